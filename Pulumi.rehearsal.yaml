@@ -45,7 +45,7 @@ config:
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
   # The first commit of .rehearsal/app: rehearsal/app in a repository of its own, with fixed dates.
-  honeydue:release: "56be224"
+  honeydue:release: "a3c680a"
   honeydue:app:
     path: .rehearsal/app
 

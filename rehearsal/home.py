@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Self
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+EXAMPLE = REPOSITORY / "rehearsal" / "app"
 
 
 class Home:

@@ -18,11 +18,10 @@ from pathlib import Path
 from typing import Final
 
 from rehearsal import serve
-from rehearsal.home import REPOSITORY, Home, replace_file
+from rehearsal.home import EXAMPLE, Home, replace_file
 from rehearsal.registry import base, binaries
 from rehearsal.registry.gitea import ForgeError
 
-EXAMPLE: Final = REPOSITORY / "rehearsal" / "app"
 PROGRAMS: Final = ("docker", "trivy")
 
 PRETENDED: Final = """\
@@ -36,6 +35,7 @@ case "$DOCKER_AUTH_CONFIG" in *assword*)
   exit 1 # as the real one
 esac
 files=$(cd "$3" && find go.mod internal "$5" -type f -exec sha256sum {{}} + | sort)
+[ "$5" = admin ] && files="$files $(echo "$*" | grep -o 'NEXT_PUBLIC_[^ ]*')"
 digest=sha256:$(echo "$5 $files" | sha256sum | cut -c1-64)
 for file; do
   case "$file" in *name=*)

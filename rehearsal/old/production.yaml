@@ -73,7 +73,7 @@ spec:
       imagePullSecrets: [{ name: gitea-credentials }]
       containers:
         - name: api
-          image: gitea.honeydue.test/admin/honeydue-api:56be224
+          image: gitea.honeydue.test/admin/honeydue-api:a3c680a
           envFrom:
             - configMapRef: { name: honeydue-config }
             - secretRef: { name: honeydue-secrets }
@@ -94,7 +94,7 @@ spec:
       imagePullSecrets: [{ name: gitea-credentials }]
       containers:
         - name: worker
-          image: gitea.honeydue.test/admin/honeydue-worker:56be224
+          image: gitea.honeydue.test/admin/honeydue-worker:a3c680a
           envFrom:
             - configMapRef: { name: honeydue-config }
             - secretRef: { name: honeydue-secrets }
@@ -115,7 +115,7 @@ spec:
       imagePullSecrets: [{ name: gitea-credentials }]
       containers:
         - name: admin
-          image: gitea.honeydue.test/admin/honeydue-admin:56be224
+          image: gitea.honeydue.test/admin/honeydue-admin:a3c680a
           envFrom:
             - configMapRef: { name: honeydue-config }
 ---

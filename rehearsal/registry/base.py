@@ -10,10 +10,10 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from rehearsal.home import Home
+from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.buildkit import BuildKit
 from rehearsal.registry.gitea import USER, ForgeError
-from rehearsal.tools.go import find_go
+from rehearsal.tools.go import download_modules, find_go
 
 PAUSE: Final = "honeydue.test/pause:1"
 _LEFT_OUT: Final = ("testdata", "*_test.go", "__pycache__")
@@ -27,9 +27,11 @@ RUN ["/bin/busybox", "sh", "-c", \
 && /bin/busybox --install -s /bin \
 && echo root:x:0:0:root:/root:/bin/sh > /etc/passwd && echo root:x:0: > /etc/group"]
 COPY go /usr/local/go
+COPY modules/cache/download /modules
 
 FROM files
 ENV PATH=/usr/local/go/bin:/go/bin:/usr/bin:/bin GOPATH=/go GOTOOLCHAIN=local
+ENV GOPROXY=file:///modules
 WORKDIR /go
 """
 # Compressed lightly: it goes over loopback only, while someone waits.
@@ -48,6 +50,7 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
     recipe = hashlib.sha256(
         repr((_DOCKERFILE, _PACKED, _LEFT_OUT, _SOURCES_OF_TOOLS)).encode() + busybox.read_bytes()
     )
+    recipe.update((EXAMPLE / "go.sum").read_bytes())
     image = f"{server}/{USER}/go:{version}-{recipe.hexdigest()[:8]}"
     digest = builder.digest(image)
     if digest is None:
@@ -90,6 +93,7 @@ def _fill(folder: Path, go: Path, busybox: Path) -> None:
     (folder / "Dockerfile").write_text(_DOCKERFILE)
     shutil.copy(busybox, folder / "busybox")
     (folder / "busybox").chmod(0o755)
+    download_modules(EXAMPLE, folder / "modules")  # a build has no network
     unwanted = shutil.ignore_patterns(*_LEFT_OUT)
 
     def left_out(inside: str, names: list[str]) -> set[str]:

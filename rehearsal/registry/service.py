@@ -51,7 +51,7 @@ class Forge:
             except BaseException:
                 self._end()
                 raise
-            others = dict.fromkeys(("RUNTIME_IMAGE", "ADMIN_IMAGE"), "scratch")
+            others = {"RUNTIME_IMAGE": "scratch"}
             self.build_args = {"GO_IMAGE": image, **others}
 
     def stop(self) -> None:

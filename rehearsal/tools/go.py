@@ -57,7 +57,7 @@ class Program:
 
     def key(self) -> str:
         digest = hashlib.sha256()
-        for file in sorted(self.source.glob("*.*")):
+        for file in sorted(self.source.rglob("*.*")):
             digest.update(file.read_bytes())
         how = (self.ldflags, self.links, self.package, self.tags, self.cgo, platform.machine())
         digest.update(repr(how).encode())
@@ -106,6 +106,12 @@ class Data:
 def find_go() -> str:
     """The program `go`. Raises ToolError."""
     return str(cache.make([GO])[GO.name] / "go" / "bin" / "go")
+
+
+def download_modules(source: Path, folder: Path) -> None:
+    """Makes `folder` a module cache with all that the module in `source` needs."""
+    variables = _environment() | {"GOMODCACHE": str(folder), "GOFLAGS": "-modcacherw"}
+    subprocess.run([find_go(), "mod", "download"], cwd=source, env=variables, check=True)
 
 
 def _environment(cgo: bool = False) -> dict[str, str]:

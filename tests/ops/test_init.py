@@ -178,7 +178,7 @@ def test_a_running_production_answers_everything_but_the_vendors_tokens(
     assert variables["DB_HOST"] == "db.honeydue.test"
     assert variables["WEATHER_URL"] == "https://weather.honeydue.test", "unknown, and passed on"
     assert not {"BASE_URL", "EMAIL_PORT", "REDIS_URL", "FCM_PROJECT_ID"} & variables.keys()
-    assert config["honeydue:release"] == config["honeydue:images"]["commit"] == "56be224"
+    assert config["honeydue:release"] == config["honeydue:images"]["commit"] == "a3c680a"
     assert config["honeydue:images"]["worker"] == f"sha256:{1:064}"
     assert config["honeydue:dns"]["ssl"] == "flexible", "as the old servers answer"
     nodes = [node["name"] for node in config["honeydue:cluster"]["nodes"]]

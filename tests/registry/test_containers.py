@@ -22,8 +22,7 @@ from honeydue.registry import Login
 from ops.common.diagnosis import diagnose
 from rehearsal.cluster.clients import Api
 from rehearsal.cluster.datacenter import Cluster
-from rehearsal.home import Home
-from rehearsal.images import EXAMPLE
+from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.gitea import PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
 from rehearsal.tools import kubernetes

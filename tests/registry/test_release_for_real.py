@@ -90,7 +90,7 @@ def test_a_release_is_found_again_and_only_what_changed_is_another_image(
 ) -> None:
     first = operator.commit()
     before = operator.release(first)
-    after = operator.release(operator.edit("api/landing/index.html"))
+    after = operator.release(operator.edit("api/main.go"))
     assert {service for service in SERVICES if after[service] != before[service]} == {"api"}
     assert operator.release(first, *digests(before), app=NO_CHECKOUT) == before
 
@@ -107,7 +107,7 @@ def test_a_changed_file_of_the_admin_panel_has_another_date(
         return (output / "admin").stat().st_mtime
 
     before = operator.release(operator.commit())
-    after = operator.release(operator.edit("admin/panel/index.html"))
+    after = operator.release(operator.edit("admin/main.go"))
     assert date(before["admin"]) != date(after["admin"])
     assert operator.release(operator.commit("--allow-empty")) == after
 
@@ -115,7 +115,7 @@ def test_a_changed_file_of_the_admin_panel_has_another_date(
 def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
     operator: Operator, forge: Forge
 ) -> None:
-    release = operator.edit("api/landing/index.html")
+    release = operator.edit("api/main.go")
     before = operator.release(release)
     login = Login(forge.server, USER, PASSWORD)
     assert login.has(before["api"])
