@@ -1,16 +1,30 @@
-"""Errors that end a run of the program. Pulumi prints a RunError without a stack trace.
-
-Each message is for the operator: what is wrong, and what fixes it.
-"""
+"""Errors for the operator, of the program and of the verbs. None is shown with a stack trace."""
 
 from __future__ import annotations
 
 from pulumi import RunError
 
 
-class NoAnswerError(RunError):
-    """Hetzner or the cluster gave no usable answer, however often it was asked."""
+class OpsError(RunError):
+    """`what` is wrong and why, and the line that fixes it. Neither text may hold a secret."""
+
+    def __init__(self, what: str, fix: str = "") -> None:
+        super().__init__(f"{what}\n  fix: {fix}" if fix else what)
+        self.what = what
+        self.fix = fix
 
 
-class NodeError(RunError):
+class NoAnswerError(OpsError):
+    """A vendor or the cluster gave no usable answer, however often it was asked."""
+
+
+class RefusedError(OpsError):
+    """A vendor refuses a request. `code` is its reason, such as `forbidden` or `not_found`."""
+
+    def __init__(self, what: str, fix: str, code: str) -> None:
+        super().__init__(what, fix)
+        self.code = code
+
+
+class NodeError(OpsError):
     """A node may not be changed now, or did not do what it should."""

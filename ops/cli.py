@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import typer
 
-from ops.common.errors import OpsError
+from honeydue.errors import OpsError
 
 PROJECT: Final = Path(__file__).parents[1] / "pyproject.toml"
 VERBS: Final = {

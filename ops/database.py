@@ -14,10 +14,10 @@ from typing import Annotated, Final
 
 import typer
 
+from honeydue.errors import OpsError
 from ops.common.backups import BACKUP, BOOK, snapshots
 from ops.common.cluster import Cluster, is_true
 from ops.common.command import Commands, Here, Yes
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed, table
 

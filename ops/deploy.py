@@ -13,11 +13,11 @@ from typing import Annotated, Final
 
 import typer
 
+from honeydue.errors import OpsError
 from ops import database
 from ops.common.apply import Outcome, apply
 from ops.common.cluster import Cluster
 from ops.common.command import Commands, DryRun, Here, Yes
-from ops.common.errors import OpsError
 from ops.common.history import running
 from ops.common.programs import run
 from ops.common.settings import RELEASE

@@ -28,10 +28,10 @@ from pydantic import TypeAdapter, ValidationError
 from honeydue import build, checks, programs, registry, settings, stacks
 from honeydue.application import ENVIRONMENT, SECRETS, Variable, complete
 from honeydue.checks import Check
+from honeydue.errors import OpsError
 from honeydue.hetzner.client import RefusedError
 from ops.common import passphrase, vendors
 from ops.common.command import Commands, Here
-from ops.common.errors import OpsError
 from ops.common.production import Production
 from ops.common.settings import IMAGES, RELEASE, STANDBY, value
 from ops.common.settings import SECRETS as SECRETS_SETTING

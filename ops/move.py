@@ -20,11 +20,11 @@ import typer
 
 from honeydue import stacks
 from honeydue.cloudflare.zone import EDGE_SECONDS
+from honeydue.errors import OpsError
 from ops.common import urls
 from ops.common.apply import Outcome
 from ops.common.cluster import Cluster, dig, name_of
 from ops.common.command import Commands, Here, Yes
-from ops.common.errors import OpsError
 from ops.common.operation import alone
 from ops.common.production import REDIS, Production
 from ops.common.settings import STANDBY, Change, write

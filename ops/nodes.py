@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from pulumi import RunError
 
-from honeydue.errors import NoAnswerError, NodeError
+from honeydue.errors import NoAnswerError, NodeError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.hetzner.joining import BOOT_SECONDS
 from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node, connect
@@ -32,7 +32,6 @@ from honeydue.versions import K3S_VERSION, NODE_IMAGE
 from ops.common.cluster import Cluster as Kubectl
 from ops.common.cluster import kubeconfig
 from ops.common.command import Commands, Here, Yes
-from ops.common.errors import OpsError
 from ops.common.maintenance import PLAN, begin, refuse_second, unfinished
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed, duration, paint, table
@@ -252,10 +251,11 @@ class Maintenance:
         """Renames the node's DNS records, `api.…` to `honeydue-2.api.…` and back. They keep their
         ids, so the state stays right, and `pulumi refresh` and `up` repair what is left half done.
         """
-        vendors = Vendors(self._settings)
-        for record in records(self._stack.export(), name):
-            host = record["inputs"]["name"]
-            vendors.rename(record, host if there else f"{name}.{host}")
+        prefix = "" if there else f"{name}."
+        Vendors(self._settings).cloudflare.rename(
+            ({**each["inputs"], "id": each["id"]}, prefix + each["inputs"]["name"])
+            for each in records(self._stack.export(), name)
+        )
 
     # Hetzner
 

@@ -16,13 +16,13 @@ import typer
 from pulumi.automation.events import EngineEvent
 
 from honeydue import build
+from honeydue.errors import OpsError
 from honeydue.hetzner.plan import sold_out
 from honeydue.release import credentials, wanted
 from honeydue.settings import parse
 from ops.common import urls
 from ops.common.cluster import Cluster, is_true, name_of
 from ops.common.command import Commands, Here, Yes
-from ops.common.errors import OpsError
 from ops.common.maintenance import refuse_second, unfinished
 from ops.common.rollout import DEPLOYMENT, Rollout
 from ops.common.settings import IMAGES, write

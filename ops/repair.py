@@ -10,9 +10,9 @@ import socket
 import time
 from contextlib import suppress
 
+from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
 from ops.common.command import Commands, Here, Yes
-from ops.common.errors import OpsError
 from ops.common.maintenance import refuse_second, unfinished
 from ops.common.operation import end_killed
 from ops.common.programs import run

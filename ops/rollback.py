@@ -10,10 +10,10 @@ from typing import Annotated
 
 import typer
 
+from honeydue.errors import OpsError
 from ops.common.apply import Outcome, apply, to_release
 from ops.common.cluster import Cluster
 from ops.common.command import Commands, DryRun, Here, Yes
-from ops.common.errors import OpsError
 from ops.common.history import find, good_before, releases, running
 from ops.common.settings import RELEASE, without_the_database
 

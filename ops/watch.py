@@ -15,8 +15,8 @@ from typing import Annotated, Final
 import httpx
 import typer
 
+from honeydue.errors import OpsError
 from ops.common.command import Commands
-from ops.common.errors import OpsError
 from ops.common.health import read, screen
 from ops.common.stack import Stack
 from ops.common.terminal import plain

@@ -14,7 +14,8 @@ ROOT = Path(__file__).resolve().parent.parent
 # What requirements.txt and, for ops, also requirements-ops.txt install. The last two come with
 # the others.
 PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
-OPS = PROGRAM | {"ops", "typer", "semver"}
+PROGRAM |= {"cloudflare", "hcloud"}
+OPS = PROGRAM | {"ops", "ruamel", "typer", "semver"}
 
 
 def nodes(part: str) -> Iterator[tuple[str, ast.AST]]:

@@ -16,10 +16,10 @@ from typing import Final
 import pytest
 
 from honeydue import build, https
+from honeydue.errors import OpsError
 from ops import deploy
 from ops.common import urls
 from ops.common.cluster import Cluster
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.container import SCRIPT

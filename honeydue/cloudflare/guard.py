@@ -1,20 +1,21 @@
-"""Who is stopped at Cloudflare, so that no node hears of it. Each part is a setting."""
+"""Optional protection at Cloudflare: a rate limit for the API, and a login before the panel."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
 from typing import Any, Final
-from urllib.error import HTTPError
 
 import pulumi
 
-from honeydue.cloudflare import api
+from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.errors import NoAnswerError, RefusedError
 from honeydue.settings import Settings
 
-TOKENS: Final = "https://dash.cloudflare.com/profile/api-tokens"
-LEFT: Final = "exists already, as after a run that broke off\n  fix: python -m ops repair"
+LEFT: Final = (
+    "exists at Cloudflare already, probably from an interrupted run\n  fix: python -m ops repair"
+)
 
 
 class Guard(pulumi.ComponentResource):
@@ -95,7 +96,7 @@ def _look_first(
             return
         why = await asyncio.to_thread(look, settings)
         if why == LEFT:  # `ops repair` begins with a preview, too
-            pulumi.log.warn(f"what honeydue:dns.{setting} makes {why}")
+            pulumi.log.warn(f"the rule of honeydue:dns.{setting} {why}")
         elif why:
             raise pulumi.RunError(f"honeydue:dns.{setting} {why}")
 
@@ -106,7 +107,7 @@ def _look_first(
 def rate_rules(settings: Settings) -> str:
     """Why the zone cannot have ours; "" when it can, or Cloudflare does not say."""
     off = f"pulumi config set -s {settings.stack} --path honeydue:dns.clientLimit 0"
-    found, lacks = _ask(settings, "rulesets/phases/http_ratelimit/entrypoint", "Zone WAF Edit")
+    found, lacks = _ask(settings, "rulesets/phases/http_ratelimit/entrypoint")
     if lacks:
         return f"{lacks}\n  To do without a limit: {off}"
     if not found:
@@ -121,7 +122,7 @@ def rate_rules(settings: Settings) -> str:
 
 def hidden_hosts(settings: Settings) -> str:
     """Why Cloudflare would not hide the admin panel; as above."""
-    found, lacks = _ask(settings, "access/apps", "Access: Apps and Policies Edit")
+    found, lacks = _ask(settings, f"access/apps?domain={settings.dns.admin}")
     if lacks:
         return (
             f"{lacks}\n  If it has that: choose a team and the free plan at "
@@ -132,17 +133,14 @@ def hidden_hosts(settings: Settings) -> str:
     return LEFT if any(each.get("domain") == ours for each in found or ()) else ""
 
 
-def _ask(settings: Settings, path: str, permission: str) -> tuple[Any, str]:
-    """What the zone has there, if Cloudflare says it; and what the token lacks."""
+def _ask(settings: Settings, path: str) -> tuple[Any, str]:
+    """Returns Cloudflare's answer or None, and the permission that the token lacks or ""."""
     token = settings.cloudflare_token.get_secret_value()
+    cloudflare = Cloudflare(token, settings.dns.zone_id, retries=1)
     try:
-        return api.get(token, f"zones/{settings.dns.zone_id}/{path}"), ""
-    except HTTPError as error:
-        if error.code != 403:  # 404: there is nothing
-            return None, ""
-        return None, (
-            "needs one more permission of the Cloudflare token\n"
-            f"  fix: {TOKENS}: edit the token, and add {permission}. Its text stays the same"
-        )
-    except (OSError, ValueError):
+        return cloudflare.call("GET", f"zones/{{zone}}/{path}"), ""
+    except RefusedError as error:
+        lacks = f"needs one more permission of the Cloudflare token\n  fix: {error.fix}"
+        return None, lacks if error.code == "forbidden" else ""
+    except NoAnswerError:
         return None, ""

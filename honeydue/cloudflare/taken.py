@@ -11,11 +11,9 @@ from typing import Any, Final
 import pulumi
 
 from honeydue import stacks, state
-from honeydue.cloudflare import api
+from honeydue.cloudflare.client import CONSOLE, Cloudflare
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.settings import Settings
-
-CONSOLE: Final = "https://dash.cloudflare.com"
 
 CNAME: Final = "CNAME"
 
@@ -36,9 +34,11 @@ def show(settings: Settings, records: Sequence[CloudflareResource]) -> None:
                 for type_, outputs in await state.resources()
                 if type_ == "cloudflare:index/dnsRecord:DnsRecord"
             }
-            found = await asyncio.to_thread(records_of, settings)
+            token = settings.cloudflare_token.get_secret_value()
+            cloudflare = Cloudflare(token, settings.dns.zone_id, retries=1)
+            found = await asyncio.to_thread(cloudflare.records)
         except Exception as error:  # the SDK raises no other
-            pulumi.log.warn(f"whether other records have our hosts is not known: {error}")
+            pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")
             return
         warnings, refused = look(settings, found, ours)
         for warning in warnings:
@@ -47,14 +47,6 @@ def show(settings: Settings, records: Sequence[CloudflareResource]) -> None:
             raise pulumi.RunError("\n\n".join(refused))
 
     ids.apply(ask, run_with_unknowns=True)
-
-
-def records_of(settings: Settings) -> list[dict[str, Any]]:
-    """All of the zone, as Cloudflare's API shows them."""
-    token = settings.cloudflare_token.get_secret_value()
-    path = f"zones/{settings.dns.zone_id}/dns_records?per_page=5000"
-    found: list[dict[str, Any]] = api.get(token, path)
-    return found
 
 
 def look(

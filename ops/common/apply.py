@@ -14,11 +14,11 @@ from dataclasses import dataclass
 from threading import Thread
 from typing import Final
 
+from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads
 from ops.common import health, registry, urls
 from ops.common.canary import end_pause
 from ops.common.cluster import Cluster
-from ops.common.errors import OpsError
 from ops.common.history import Release, images_of, last_good, releases, undo_message
 from ops.common.operation import alone
 from ops.common.rollout import DEPLOYMENT, Rollout

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from honeydue.errors import OpsError
 from honeydue.programs import environment, install
 from honeydue.settings import DatabaseBackups
 from ops.common.diagnosis import Finding
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 from ops.common.terminal import ago
 

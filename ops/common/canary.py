@@ -13,9 +13,9 @@ from contextlib import suppress
 from threading import Event
 from typing import Final
 
+from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import GATEKEEPER, NAME
 from ops.common.cluster import Cluster, dig, is_true
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 from ops.common.terminal import table
 

@@ -19,8 +19,8 @@ from typing import Any, Final
 
 import yaml
 
+from honeydue.errors import OpsError
 from honeydue.programs import environment, install
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 
 NAMESPACE: Final = "honeydue"

@@ -15,12 +15,12 @@ from typing import Final, Literal, NamedTuple, TypeVar
 
 import yaml
 
+from honeydue.errors import OpsError
 from honeydue.k3s.upgrade import unsupported
 from honeydue.kubernetes.catalogue import TAG_ANNOTATION
 from ops.common import backups, certificates, registry, urls, usage
 from ops.common.cluster import Cluster, Object, dig, is_true, name_of
 from ops.common.diagnosis import BUILD_AGAIN, KINDS, Finding, diagnose
-from ops.common.errors import OpsError
 from ops.common.history import releases
 from ops.common.logs import last_lines, masking
 from ops.common.maintenance import Plan, unfinished

@@ -9,9 +9,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import GATEKEEPER, TAG_ANNOTATION
 from ops.common.cluster import Cluster, dig
-from ops.common.errors import OpsError
 from ops.common.settings import IMAGES, RELEASE
 from ops.common.stack import Update
 

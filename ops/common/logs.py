@@ -7,8 +7,8 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
-from ops.common.errors import OpsError
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret

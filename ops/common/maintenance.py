@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from honeydue.errors import OpsError
 from ops.common.cluster import Cluster as Kubectl
-from ops.common.errors import OpsError
 from ops.common.terminal import ago
 
 PLAN: Final = ("node-maintenance", "--namespace=kube-system")

@@ -16,8 +16,8 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed
 

@@ -11,7 +11,7 @@ import secrets
 from pathlib import Path
 from typing import Final
 
-from ops.common.errors import OpsError
+from honeydue.errors import OpsError
 
 VALUE: Final = "PULUMI_CONFIG_PASSPHRASE"
 FILE: Final = "PULUMI_CONFIG_PASSPHRASE_FILE"

@@ -17,8 +17,8 @@ from typing import Any, Final
 from honeydue import application
 from honeydue.application import ENVIRONMENT, MADE_BY_THE_PROGRAM, SECRETS
 from honeydue.build import SERVICES
+from honeydue.errors import OpsError
 from ops.common.cluster import Cluster, Object, dig, name_of
-from ops.common.errors import OpsError
 from ops.common.programs import run
 
 REDIS: Final = "redis"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import subprocess
 from typing import Any
 
+from honeydue.errors import OpsError
 from honeydue.programs import environment, install
-from ops.common.errors import OpsError
 
 
 def run(

@@ -8,10 +8,10 @@ import re
 from typing import Final
 
 from honeydue.build import SERVICES
+from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import PULL_SECRET
 from honeydue.registry import NO_ANSWER, Login
 from ops.common.cluster import Cluster, dig
-from ops.common.errors import OpsError
 from ops.common.history import releases
 from ops.common.stack import Stack
 

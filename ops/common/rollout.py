@@ -14,9 +14,9 @@ from typing import Final, Self
 
 from pulumi.automation.events import EngineEvent
 
+from honeydue.errors import OpsError
 from ops.common import canary, diagnosis
 from ops.common.cluster import Cluster, Object, dig
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 from ops.common.terminal import paint
 

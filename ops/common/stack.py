@@ -14,6 +14,7 @@ import json
 import os
 import re
 import runpy
+import shutil
 import signal
 import subprocess
 import sys
@@ -29,12 +30,15 @@ from typing import Any, Final
 import yaml
 from pulumi import Output, RunError, automation, log, runtime
 from pulumi.automation import errors, events
+from ruamel.yaml import YAML
+from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 from semver import VersionInfo
 
 from honeydue import stacks
+from honeydue.errors import OpsError
 from honeydue.programs import environment, install
 from ops.common import passphrase
-from ops.common.errors import LockedError, MissingStackError, OpsError
+from ops.common.errors import LockedError, MissingStackError
 from ops.common.programs import run
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
@@ -368,24 +372,34 @@ class Stack:
     def set(self, path: str, value: Any, *, secret: bool = False) -> None:
         """`honeydue:release`, `honeydue:environment.EMAIL_PORT`, or a whole section. A secret goes
         by standard input, where no list of processes shows it."""
-        self._config = None
-        value = str(value).lower() if isinstance(value, bool) else value
-        text = self.file.read_text() if self.file.exists() else ""
-        edited = None if secret else edit(text, path, value)
-        if edited is not None:
-            self.file.write_text(edited)
-            return
-        if isinstance(value, dict):
-            for key, each in value.items():
-                self.set(f"{path}.{key}", each)
-            return
-        how = "--secret" if secret else "--plaintext"
-        # Pulumi removes one line break from the end.
-        self._settings("set", "--path", path, how, stdin=f"{value}\n")
+        with self._new_file() as file:
+            if secret:  # Pulumi removes one line break from the end
+                words = ("config", "set", "--secret", "--path", path, f"--config-file={file}")
+                self._cli(*words, stdin=f"{value}\n")
+            else:
+                _edit(file, path, value)
 
-    def unset(self, key: str) -> None:
+    def unset(self, path: str) -> None:
+        self.set(path, None)
+
+    @contextmanager
+    def _new_file(self) -> Iterator[Path]:
+        """A copy of the settings file, which replaces it when it is complete. So a full disk or a
+        kill leaves the old file."""
+        self._written()  # refuses a file that is missing or no YAML
         self._config = None
-        self._settings("rm", "--path", key)
+        new = self.file.with_name(f".new-{os.getpid()}-{self.file.name}")
+        try:
+            shutil.copy(self.file, new)
+            yield new
+            with new.open("ab") as written:
+                os.fsync(written)
+            new.replace(self.file)
+        except OSError as error:
+            what = f"{self.file.name} cannot be written, and is as before: {error.strerror}"
+            raise OpsError(what, "correct that, then run the same again") from None
+        finally:
+            new.unlink(missing_ok=True)
 
     def use(self, file: Path) -> None:
         """Another settings file from now on."""
@@ -402,39 +416,30 @@ class Stack:
         return done.stdout
 
 
-def edit(text: str, path: str, value: Any) -> str | None:
-    """The settings file with another value, and every other line as it is: Pulumi would write the
-    whole file anew. None: only Pulumi can do it."""
-    setting, _, key = path.partition(".")
-    config = (yaml.safe_load(text) or {}).get("config") or {}
-    section = config.get(setting, {} if isinstance(value, dict) else None)
-    if not re.fullmatch(r"\w*", key) or section is None or (key and not isinstance(section, dict)):
-        return None
-    wanted = {**config, setting: {**section, key: value} if key else value}
-    edited = _edited(text, setting, key, value)
-    found = yaml.safe_load(edited)["config"] if edited else None
-    return edited if found == wanted else None
+def _edit(file: Path, path: str, value: Any) -> None:
+    """Sets one value, or removes it (None). Keeps the comments, and needs no passphrase."""
+    editor = YAML()
+    editor.preserve_quotes, editor.width = True, 100_000
+    editor.indent(mapping=2, sequence=4, offset=2)
+    document = editor.load(file)
+    *parents, last = (int(key) if key.isdigit() else key for key in re.findall(r"[^.\[\]]+", path))
+    section = document["config"]
+    for key in parents:
+        if isinstance(section, dict) and section.get(key) is None:
+            section[key] = {}
+        section = section[key]
+    if value is None:
+        section.pop(last, None)
+    else:
+        section[last] = _quoted(value)
+    editor.dump(document, file)
 
 
-def _edited(text: str, setting: str, key: str, value: Any) -> str:
-    there = re.search(rf"^( +){re.escape(setting)}:.*\n(?:\n*\1 +.*\n)*", text, re.MULTILINE)
+def _quoted(value: Any) -> Any:
+    """Without quotes, Pulumi would read the commit 12e4567 as a number."""
     if isinstance(value, dict):
-        section = yaml.safe_dump({setting: value}, sort_keys=False, width=10_000)
-        before = re.findall(r"^(?:config| +honeydue:release):.*\n", text, re.MULTILINE)
-        first = re.search(r"^config:.*\n(?:\s*#.*\n|\n)*( +)", text, re.MULTILINE)
-        if not before or not first:
-            return ""
-        new = re.sub("^(?=.)", first[1], section, flags=re.MULTILINE)
-        if there:
-            return text[: there.start()] + new + text[there.end() :]
-        return text.replace(before[-1], before[-1] + new, 1)
-    if not there:
-        return ""
-    name = rf"{there[1]} +{key}" if key else rf"{there[1]}{re.escape(setting)}"
-    line = re.compile(rf"^({name}: +)(\"[^\"\n]*\"|[\w.@/-]+)(?= *(#.*)?$)", re.MULTILINE)
-    quoted = json.dumps(value, ensure_ascii=False)
-    section = line.sub(lambda old: old[1] + quoted, there[0])
-    return text[: there.start()] + section + text[there.end() :]
+        return {key: _quoted(each) for key, each in value.items()}
+    return DoubleQuotedScalarString(value) if isinstance(value, str) else value
 
 
 @contextmanager

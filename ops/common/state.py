@@ -12,7 +12,7 @@ import uuid
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from ops.common.errors import OpsError
+from honeydue.errors import OpsError
 from ops.common.stack import Exported, Stack
 from ops.common.vendors import Vendors
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-from ops.common.errors import OpsError
+from honeydue.errors import OpsError
 
 _COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
 _CODES: Final = re.compile(r"\x1b\[[0-9;]*m")

@@ -6,17 +6,14 @@ that exist already; a zone's settings always exist; keys, passwords and commands
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import Any, Final
 
-import httpx
-
-from honeydue.errors import NoAnswerError
+from honeydue.cloudflare.client import Cloudflare
+from honeydue.errors import NoAnswerError, OpsError, RefusedError
 from honeydue.hetzner.client import Hetzner
-from ops.common.errors import OpsError
 
 KINDS: Final = {
     "firewalls": "hcloud:index/firewall:Firewall",
@@ -47,7 +44,7 @@ class Vendors:
         self._zone = settings["honeydue:dns"]["zoneId"]
         self._cluster = str(settings["honeydue:cluster"]["name"])
         self._hcloud_token = settings["honeydue:hcloudToken"]
-        self._cloudflare = cloudflare(settings["honeydue:cloudflareToken"])
+        self.cloudflare = Cloudflare(settings["honeydue:cloudflareToken"], self._zone)
 
     def find(self, resource: Mapping[str, Any]) -> Found | None:
         """`resource`: an entry of Pulumi's state. None: there is nothing by that name, or nothing
@@ -64,20 +61,6 @@ class Vendors:
             "cloudflare:index/zeroTrustAccessApplication:ZeroTrustAccessApplication": self._panel,
         }.get(type_)
         return find(inputs) if find else None
-
-    def rename(self, record: Mapping[str, Any], name: str) -> None:
-        """A DNS record of Pulumi's state, which keeps its id."""
-        path = f"zones/{record['inputs']['zoneId']}/dns_records/{record['id']}"
-        _ask(self._cloudflare, "PATCH", path, json={"name": name})
-
-    def records(self) -> list[dict[str, Any]]:
-        """Those of the zone that lead somewhere, in the form of Pulumi's state."""
-        found = _get(self._cloudflare, f"zones/{self._zone}/dns_records", per_page="5000")["result"]
-        return [
-            {"id": each["id"], "inputs": {**each, "zoneId": self._zone}}
-            for each in found
-            if each["type"] in ("A", "AAAA", "CNAME")
-        ]
 
     def servers(self, stack: str) -> list[str]:
         """The names of this stack's servers, whether or not they are switched on."""
@@ -102,33 +85,33 @@ class Vendors:
 
     def _record(self, inputs: Inputs) -> Found | None:
         """Found by name and address: several records may have the same name."""
-        path = f"zones/{inputs['zoneId']}/dns_records"
-        query = {"name": inputs["name"], "type": inputs["type"]}
-        for found in _get(self._cloudflare, path, **query)["result"]:
+        query = {"name.exact": inputs["name"], "type": inputs["type"]}
+        for found in self.cloudflare.all("zones/{zone}/dns_records", **query):
             if found["content"] == inputs["content"]:
-                ours = found["comment"] == inputs["comment"]
+                ours = found.get("comment") == inputs["comment"]
                 return Found(id=found["id"], lacks="" if ours else f"comment {inputs['comment']}")
         return None
 
     def _panel(self, inputs: Inputs) -> Found | None:
         """The login in front of the admin panel. Each host has at most one."""
-        there = _get(self._cloudflare, f"zones/{inputs['zoneId']}/access/apps")["result"]
+        there = self.cloudflare.all("zones/{zone}/access/apps")
         return next((Found(id=e["id"]) for e in there if e.get("domain") == inputs["domain"]), None)
 
     def _ruleset(self, inputs: Inputs) -> Found | None:
         """A zone has one ruleset for each phase. An empty one belongs to nobody."""
-        path = f"zones/{inputs['zoneId']}/rulesets"
-        for found in _get(self._cloudflare, path)["result"]:
-            if all(found[key] == inputs[key] for key in ("kind", "phase")) and (
-                found["name"] == inputs["name"]
-                or not _get(self._cloudflare, f"{path}/{found['id']}")["result"].get("rules")
-            ):
-                return Found(id=found["id"])
-        return None
+        path = f"zones/{{zone}}/rulesets/phases/{inputs['phase']}/entrypoint"
+        try:
+            found = self.cloudflare.call("GET", path)
+        except RefusedError as error:
+            if error.code == "not_found":
+                return None
+            raise
+        ours = found["name"] == inputs["name"] or not found.get("rules")
+        return Found(id=found["id"]) if ours else None
 
     def _certificate(self, inputs: Inputs) -> Found | None:
         """Found by its signing request, which our own key has signed."""
-        there = _get(self._cloudflare, "certificates", zone_id=self._zone)["result"]
+        there = self.cloudflare.all("certificates", zone_id=self._zone)
         return next((Found(id=e["id"]) for e in there if e["csr"] == inputs["csr"]), None)
 
 
@@ -142,32 +125,3 @@ def hetzner(token: str) -> Iterator[Hetzner]:
         if getattr(error, "code", "") in ("unauthorized", "token_readonly"):
             fix = "pulumi config set --secret honeydue:hcloudToken"
         raise OpsError(str(error), fix) from None
-
-
-def cloudflare(token: str) -> httpx.Client:
-    return httpx.Client(
-        base_url=os.environ.get("CLOUDFLARE_BASE_URL") or "https://api.cloudflare.com/client/v4",
-        headers={"Authorization": f"Bearer {token}"},
-        transport=httpx.HTTPTransport(retries=2),
-        timeout=30,
-    )
-
-
-def _get(client: httpx.Client, path: str, **query: str) -> Any:
-    return _ask(client, "GET", path, params=query)
-
-
-def _ask(client: httpx.Client, method: str, path: str, **request: Any) -> Any:
-    try:
-        answer = client.request(method, path, **request)
-        answer.raise_for_status()
-        return answer.json()
-    except httpx.HTTPStatusError as error:
-        code = error.response.status_code
-        fix = "try again later"
-        if code in (401, 403):
-            fix = "pulumi config set --secret honeydue:cloudflareToken"
-        raise OpsError(f"Cloudflare answered {code} to {method} {path}", fix) from None
-    except (httpx.HTTPError, ValueError) as error:
-        what = f"Cloudflare gave no usable answer to {method} {path} ({error})"
-        raise OpsError(what, "check the network, then run it again") from None

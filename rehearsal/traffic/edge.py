@@ -57,18 +57,28 @@ class Site:
     shows: bool
 
 
+def _named(state: State, host: str) -> list[Any]:
+    """The records of a host, or else those of the wildcard above it."""
+    for name in (host, f"*.{host.partition('.')[2]}"):
+        if records := [each for each in state["records"].values() if each["name"] == name]:
+            return records
+    return []
+
+
 def find(state: State, host: str) -> Site:
     """The site of `host` in the Cloudflare stand-in's store. Raises Failed."""
-    records = [record for record in state["records"].values() if record["name"] == host]
+    records = _named(state, host)
     if not records:
         raise Failed(530, f"{host} has no record", code=1016)
     # One proxied record is enough: the vendor then proxies them all ("Round-robin DNS").
     if not any(record["proxied"] for record in records):
         raise Failed(530, f"{host} is not proxied: DNS leads past Cloudflare", code=1016)
+    if records[0]["type"] == "CNAME":
+        records = _named(state, records[0]["content"])
     # Rehearsed servers have no IPv6 address that could be dialled (they are documentation's).
     origins = tuple(sorted(r["content"] for r in records if r["type"] == "A"))
     if not origins:
-        raise Failed(523, f"{host} has AAAA records alone, and no IPv6 is played")
+        raise Failed(523, f"{host} leads to no A record, and no IPv6 is played")
     settings = state["settings"].get(records[0]["zone_id"], {})
     return Site(
         origins=origins,

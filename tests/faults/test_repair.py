@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import httpx
 import pytest
 
-from ops.common.errors import OpsError
+from honeydue.errors import OpsError
 from ops.common.stack import Stack
 from ops.common.state import complete_state
 from ops.rebuild import forget

@@ -14,10 +14,10 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.errors import OpsError
 from honeydue.settings import DatabaseBackups
 from ops import database
 from ops.common import backups
-from ops.common.errors import OpsError
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import cache, kubernetes
 

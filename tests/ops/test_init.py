@@ -17,10 +17,10 @@ import pytest
 import yaml
 
 from honeydue import build
+from honeydue.errors import OpsError
 from honeydue.registry import Login
 from ops import init
 from ops.common import passphrase
-from ops.common.errors import OpsError
 from ops.common.stack import Stack
 from rehearsal import images
 from rehearsal.clouds.cloudflare import Cloudflare

@@ -14,9 +14,9 @@ from unittest import mock
 import httpx
 import pytest
 
+from honeydue.errors import OpsError
 from ops import move
 from ops.common.cluster import Cluster
-from ops.common.errors import OpsError
 from ops.common.production import Production
 from rehearsal.clouds.cloudflare import Cloudflare
 from rehearsal.clouds.http import Listener

@@ -13,10 +13,10 @@ from typing import Any, cast
 
 import pytest
 
+from honeydue.errors import OpsError
 from honeydue.versions import K3S_VERSION
 from ops import nodes
 from ops.common.cluster import Cluster
-from ops.common.errors import OpsError
 from ops.common.maintenance import begin, unfinished
 from ops.common.stack import Stack
 from ops.nodes import Maintenance, replace, restart, upgrade

@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
-from ops.common.errors import OpsError
 from ops.common.operation import NAME, alone, current
 from ops.deploy import deploy
 from tests.ops.production import Production

@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import encoded
 from honeydue.registry import Login
 from ops.common import registry
-from ops.common.errors import OpsError
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import Registry
 

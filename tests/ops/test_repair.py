@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ops.common.errors import OpsError
+from honeydue.errors import OpsError
 from ops.common.stack import Exported
 from ops.common.state import put
 from ops.repair import repair

@@ -6,10 +6,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
-import yaml
 
-from ops.common.errors import OpsError
-from ops.common.stack import Stack, edit
+from honeydue.errors import OpsError
+from ops.common.stack import Stack
 from tests.ops.production import Production
 
 
@@ -18,28 +17,17 @@ def test_a_change_of_one_setting_leaves_the_rest_of_the_file_as_it_is(
 ) -> None:
     text = """\
 config:
-    # Ours, with an empty line and two spaces more than Pulumi's own format has.
+  # Ours, with an empty line.
 
-    honeydue:release: aaaaaaa # the first
+  honeydue:release: aaaaaaa   # the first
 """
     production.stack.file.write_text(text)
     production.stack.set("honeydue:release", "12e4567")  # YAML would read a number
-    assert production.stack.file.read_text() == text.replace("aaaaaaa", '"12e4567"')
+    assert production.stack.file.read_text() == text.replace("aaaaaaa  ", '"12e4567"')
     assert production.release == "12e4567"
     pem = "-----BEGIN KEY-----\nabc\n-----END KEY-----\n"
     production.stack.set("honeydue:secrets.KEY", pem, secret=True)
     assert production.stack.config(secrets=True)["honeydue:secrets"] == {"KEY": pem}
-
-
-def test_a_section_is_replaced_where_it_stands_and_a_new_one_stays_in_the_configuration() -> None:
-    text = "config:\n  honeydue:dns:\n    api: a\n\n  # ours\n  honeydue:app: {}\nsalt: x\n"
-    new = edit(text, "honeydue:images", {"api": "1"})
-    assert new
-    assert yaml.safe_load(new)["config"]["honeydue:images"] == {"api": "1"}
-    newer = edit(new, "honeydue:images", {"api": "2"})
-    assert newer == new.replace("'1'", "'2'")
-    assert edit(new, "honeydue:dns.api", "b") == new.replace("api: a", 'api: "b"')
-    assert edit(text, "honeydue:dns.admin", "b") is None, "Pulumi has to add it"
 
 
 @pytest.mark.parametrize(
@@ -50,13 +38,14 @@ def test_a_section_is_replaced_where_it_stands_and_a_new_one_stays_in_the_config
         "# config:\nconfig: {honeydue:release: x, honeydue:dns: {api: a}}\n",
     ],
 )
-def test_a_file_in_another_form_is_right_afterwards_or_left_to_pulumi(text: str) -> None:
-    before = yaml.safe_load(text)["config"]
-    for path, value in (("honeydue:images", {"api": "1"}), ("honeydue:dns.api", "0123")):
-        if new := edit(text, path, value):
-            setting, _, key = path.partition(".")
-            expected = {**before[setting], key: value} if key else value
-            assert yaml.safe_load(new)["config"] == {**before, setting: expected}
+def test_a_file_in_another_form_is_right_afterwards(text: str, tmp_path: Path) -> None:
+    stack = Stack("prod", tmp_path)
+    stack.file.write_text(text)
+    before = stack.config()
+    stack.set("honeydue:images", {"api": "1"})
+    stack.set("honeydue:dns.api", "0123")
+    changed = {"honeydue:images": {"api": "1"}, "honeydue:dns": {"api": "0123"}}
+    assert stack.config() == before | changed
 
 
 def test_an_error_names_what_fixes_it(

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import TAG_ANNOTATION
 from ops.common import health, urls
-from ops.common.errors import OpsError
 from tests.clouds.hetzner_cloud import BASE, TOKEN, running
 from tests.ops.production import Production
 from tests.ops.test_diagnosis import crash

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from email.message import Message
 from typing import Any
-from urllib.error import HTTPError
 
 import pytest
 
-from honeydue.cloudflare import api, guard
+from honeydue.cloudflare import guard
 from honeydue.cloudflare import taken as hosts
+from honeydue.cloudflare.client import Cloudflare
+from honeydue.errors import RefusedError
 from tests.settings import sample
 
 SETTINGS = sample.settings()
@@ -48,12 +48,12 @@ def test_each_record_that_also_has_our_host_is_told_with_what_it_means() -> None
 def zone_has(monkeypatch: pytest.MonkeyPatch, found: Any) -> None:
     """Cloudflare's answer; an exception: it refuses."""
 
-    def get(_token: str, _path: str) -> Any:
+    def get(*_: object) -> Any:
         if isinstance(found, Exception):
             raise found
         return found
 
-    monkeypatch.setattr(api, "get", get)
+    monkeypatch.setattr(Cloudflare, "call", get)
 
 
 def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
@@ -61,9 +61,9 @@ def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
 ) -> None:
     zone_has(monkeypatch, [])
     assert guard.rate_rules(SETTINGS) == guard.hidden_hosts(SETTINGS) == ""
-    zone_has(monkeypatch, HTTPError("", 403, "", Message(), None))
-    assert "Zone WAF Edit" in guard.rate_rules(SETTINGS)
-    assert "Access: Apps and Policies Edit" in guard.hidden_hosts(SETTINGS)
+    zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
+    assert "give the token more" in guard.rate_rules(SETTINGS)
+    assert "give the token more" in guard.hidden_hosts(SETTINGS)
     for theirs in ("default", "honeydue-staging"):
         zone_has(monkeypatch, {"name": theirs, "rules": ["theirs"]})
         assert "the zone's own rate limiting rules" in guard.rate_rules(SETTINGS)

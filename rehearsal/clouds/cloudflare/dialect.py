@@ -14,6 +14,7 @@ from rehearsal.clouds.http import Call, Refusal, Reply
 
 ROOT: Final = "/client/v4"
 TOKEN: Final = re.compile(r"[0-9A-Za-z\-_]{40,80}")
+PAGES: Final = {"page", "per_page"}
 _PUBLIC: Final = (f"{ROOT}/ips", "/cdn-cgi/trace")  # asked without a token
 
 
@@ -51,8 +52,16 @@ def envelope(refusal: Refusal) -> Any:
     return {"success": False, "errors": [error], "messages": [], "result": None}
 
 
-def success(result: Any) -> Reply:
-    return Reply({"result": result, "success": True, "errors": [], "messages": []})
+def success(result: Any, status: int = 200, **more: Any) -> Reply:
+    return Reply({"result": result, "success": True, "errors": [], "messages": [], **more}, status)
+
+
+def page(call: Call, entries: list[Any]) -> Reply:
+    """One page of a list."""
+    number, size = call.args.get("page", 1, type=int), call.args.get("per_page", 25, type=int)
+    result = entries[(number - 1) * size : number * size]
+    info = {"page": number, "per_page": size, "count": len(result), "total_count": len(entries)}
+    return success(result, result_info=info)
 
 
 def timestamp(now: float) -> str:

@@ -11,7 +11,7 @@ from typing import Any, Final, Literal, NotRequired, Unpack
 
 from typing_extensions import TypedDict
 
-from rehearsal.clouds.cloudflare.dialect import success
+from rehearsal.clouds.cloudflare.dialect import PAGES, page, success
 from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
 from rehearsal.clouds.http import App, Call, Refusal, Reply
 
@@ -66,10 +66,11 @@ def declare(app: App) -> None:
         there[id_] = {"id": id_, "aud": uuid.uuid4().hex, **_with_destinations(body)}
         return success(there[id_])
 
-    @app.route("GET", APPS)
+    @app.route("GET", APPS, query={"domain", *PAGES})
     def list_apps(call: Call) -> Reply:
         zone_of(call)
-        return success([*call.state["access_apps"].values()])
+        there, domain = call.state["access_apps"].values(), call.args.get("domain", "")
+        return page(call, [each for each in there if domain in each["domain"]])
 
     @app.route("PUT", f"{APPS}/<id>")
     def change_app(call: Call, **body: Unpack[Application]) -> Reply:
@@ -97,11 +98,6 @@ def _declare_rulesets(app: App) -> None:
         made = {**body, "id": uuid.uuid4().hex, "zone_id": zone_of(call)["id"]}
         call.state["rulesets"][made["id"]] = made
         return success(made)
-
-    @app.route("GET", RULESETS)
-    def list_rulesets(call: Call) -> Reply:
-        found = _entrypoint(call)
-        return success([{k: v for k, v in found.items() if k != "rules"}] if found else [])
 
     @app.route("GET", f"{RULESETS}/phases/<phase>/entrypoint")
     def get_entrypoint(call: Call) -> Reply:

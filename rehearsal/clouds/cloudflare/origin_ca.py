@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509.oid import NameOID
 
-from rehearsal.clouds.cloudflare.dialect import success
+from rehearsal.clouds.cloudflare.dialect import PAGES, page, success
 from rehearsal.clouds.cloudflare.zones import one_of, zone_of
 from rehearsal.clouds.http import App, Call, Refusal, Reply, State
 from rehearsal.cluster.certificates import self_signed, sign
@@ -60,11 +60,11 @@ def declare(app: App) -> None:
         call.state["certificates"][record["id"]] = record
         return success(record)
 
-    @app.route("GET", "/certificates", query={"zone_id"})
+    @app.route("GET", "/certificates", query={"zone_id", *PAGES})
     def list_certificates(call: Call) -> Reply:
         zone = zone_of(call, call.args.get("zone_id", ""))["name"]
         there = call.state["certificates"].values()
-        return success([c for c in there if any(_is_in(name, zone) for name in c["hostnames"])])
+        return page(call, [c for c in there if any(_is_in(name, zone) for name in c["hostnames"])])
 
 
 def _is_in(hostname: str, *zones: str) -> bool:

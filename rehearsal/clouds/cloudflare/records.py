@@ -1,14 +1,14 @@
-"""The DNS records of a zone: /zones/<id>/dns_records. A and AAAA are all that production has."""
+"""The DNS records of a zone: /zones/<id>/dns_records. It knows A, AAAA and CNAME."""
 
 import uuid
 from collections.abc import Mapping
 from contextlib import suppress
 from ipaddress import ip_address
-from typing import Any, Final, Unpack
+from typing import Any, Final, Required, Unpack
 
 from typing_extensions import TypedDict
 
-from rehearsal.clouds.cloudflare.dialect import success, timestamp, wrong
+from rehearsal.clouds.cloudflare.dialect import PAGES, page, success, timestamp, wrong
 from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
 from rehearsal.clouds.http import App, Call, Refusal, Reply
 
@@ -20,12 +20,16 @@ ADDRESSES: Final = {"A": (4, "9005"), "AAAA": (6, "9006")}
 
 
 class Fields(TypedDict, total=False):
-    name: str
-    type: str
+    name: Required[str]
+    type: Required[str]
+    ttl: Required[int | float]
     content: str
-    ttl: int | float | None
     proxied: bool | None
     comment: str | None
+
+
+class Patch(Fields):
+    id: str
 
 
 # Of other types, or read-only. The official plugin may send them, mostly as null.
@@ -44,14 +48,6 @@ def normalise(body: Mapping[str, Any], zone: str) -> Record:
     if missing := {"name", "type", "content"} - body.keys():
         raise wrong(dict.fromkeys(missing, "is required"))
     type_ = body["type"].upper()
-    if type_ not in ADDRESSES:
-        raise Refusal(400, "9004", f"DNS record type {body['type']!r} is invalid.")
-    (version, code), address = ADDRESSES[type_], None
-    with suppress(ValueError):
-        address = ip_address(body["content"])
-    if address is None or address.version != version:
-        message = f"Content for {type_} record must be a valid IPv{version} address."
-        raise Refusal(400, code, message)
     proxied, ttl = bool(body.get("proxied")), body.get("ttl") or AUTOMATIC
     if len(body.get("comment") or "") > LONGEST_COMMENT:
         message = f"The comment is longer than the quota of {LONGEST_COMMENT} characters."
@@ -59,7 +55,7 @@ def normalise(body: Mapping[str, Any], zone: str) -> Record:
     return {
         "name": full_name(body["name"], zone),
         "type": type_,
-        "content": str(address),
+        "content": body["content"] if type_ == "CNAME" else _address(type_, body["content"]),
         "proxied": proxied,
         "ttl": AUTOMATIC if proxied else int(ttl),
         "settings": {},
@@ -67,6 +63,26 @@ def normalise(body: Mapping[str, Any], zone: str) -> Record:
         "comment": body.get("comment") or None,
         "tags": [],
     }
+
+
+def _address(type_: str, content: str) -> str:
+    if type_ not in ADDRESSES:
+        raise Refusal(400, "9004", f"DNS record type {type_!r} is invalid.")
+    version, code = ADDRESSES[type_]
+    with suppress(ValueError):
+        if ip_address(content).version == version:
+            return str(ip_address(content))
+    raise Refusal(400, code, f"Content for {type_} record must be a valid IPv{version} address.")
+
+
+def _refuse_beside(new: Record, other: Record) -> None:
+    """For two records with the same name."""
+    if new["type"] == "CNAME":
+        raise Refusal(400, "81053", "An A, AAAA, or CNAME record with that host already exists.")
+    if other["type"] == "CNAME":
+        raise Refusal(400, "81054", "A CNAME record with that host already exists.")
+    if new["content"] == other["content"]:
+        raise Refusal(400, "81058", "An identical record already exists.")
 
 
 def full_name(name: str, zone: str) -> str:
@@ -80,13 +96,15 @@ def declare(app: App) -> None:
     missing = (404, "81044", "Record does not exist.")
     find = one_of(app, "records", PATH, *missing, query=_SHADOW)
 
-    @app.route("GET", PATH, query={"name", "type", "per_page", *_SHADOW})
+    @app.route("GET", PATH, query={"name.exact", "type", *PAGES, *_SHADOW})
     def list_records(call: Call) -> Reply:
-        names = {"name", "type"} & call.args.keys()
-        wanted = {"zone_id": zone_of(call)["id"]} | {name: call.args[name] for name in names}
-        return success([r for r in call.state["records"].values() if wanted.items() <= r.items()])
+        wanted = {"zone_id": zone_of(call)["id"]}
+        for name in {"name.exact", "type"} & call.args.keys():
+            wanted[name.removesuffix(".exact")] = call.args[name]
+        there = call.state["records"].values()
+        return page(call, [each for each in there if wanted.items() <= each.items()])
 
-    def keep(call: Call, body: Mapping[str, Any], old: Record | None = None) -> Reply:
+    def keep(call: Call, body: Mapping[str, Any], old: Record | None = None) -> Record:
         zone, now = zone_of(call), timestamp(call.now)
         new = normalise(body, zone["name"])
         if old and new["type"] != old["type"]:
@@ -94,24 +112,28 @@ def declare(app: App) -> None:
             # The sentence is the one of before it was allowed; the code is our guess.
             message = "Editing types after a record has been created is not allowed."
             raise Refusal(400, "9004", message)
-        # Records may share a name, but not their content.
-        same = {"zone_id": zone["id"]} | {name: new[name] for name in ("name", "type", "content")}
-        there = call.state["records"].values()
-        if any(same.items() <= other.items() for other in there if other is not old):
-            raise Refusal(400, "81058", "An identical record already exists.")
+        for other in call.state["records"].values():
+            if other is not old and other["name"] == new["name"]:
+                _refuse_beside(new, other)
         first = old or {"id": uuid.uuid4().hex, "created_on": now}
         about = {"id": first["id"], "created_on": first["created_on"], "modified_on": now}
         call.state["records"][first["id"]] = new | about | {"zone_id": zone["id"]}
-        return success(call.state["records"][first["id"]])
+        return new | about
 
     @app.route("POST", PATH, query=_SHADOW, ignored=_IGNORED)
     def create_record(call: Call, **body: Unpack[Fields]) -> Reply:
-        return keep(call, body)
+        return success(keep(call, body))
 
     @app.route("PUT", f"{PATH}/<id>", query=_SHADOW, ignored=_IGNORED)
     def overwrite_record(call: Call, **body: Unpack[Fields]) -> Reply:
-        return keep(call, body, find(call))
+        return success(keep(call, body, find(call)))
 
-    @app.route("PATCH", f"{PATH}/<id>", query=_SHADOW, ignored=_IGNORED)
-    def edit_record(call: Call, **body: Unpack[Fields]) -> Reply:
-        return keep(call, find(call) | body, find(call))
+    @app.route("POST", f"{PATH}/batch")
+    def edit_records(call: Call, patches: list[Patch]) -> Reply:
+        done = []
+        for patch in patches:
+            old = call.state["records"].get(patch["id"])
+            if old is None:
+                raise Refusal(*missing)
+            done.append(keep(call, old | patch, old))
+        return success({"patches": done})

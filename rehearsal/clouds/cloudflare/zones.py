@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Collection
 from typing import Any, Final
 
-from rehearsal.clouds.cloudflare.dialect import no_route, success, timestamp
+from rehearsal.clouds.cloudflare.dialect import PAGES, no_route, page, success, timestamp
 from rehearsal.clouds.http import App, Call, Refusal, Reply, State
 
 Record = dict[str, Any]
@@ -75,9 +75,9 @@ def one_of(
 
 
 def declare(app: App) -> None:
-    @app.route("GET", "/zones")
+    @app.route("GET", "/zones", query=PAGES)
     def list_zones(call: Call) -> Reply:
-        return success([*call.state["zones"].values()])
+        return page(call, [*call.state["zones"].values()])
 
     def find(call: Call) -> Record:
         settings, name = call.state["settings"][zone_of(call)["id"]], call.matched["name"]

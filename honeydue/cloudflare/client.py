@@ -1,0 +1,104 @@
+"""Cloudflare's API, by its official client. That repeats a request after 429 and 5xx."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from itertools import count
+from typing import Any, Final
+
+from honeydue.errors import NoAnswerError, OpsError, RefusedError
+
+CONSOLE: Final = "https://dash.cloudflare.com"
+TOKENS: Final = f"{CONSOLE}/profile/api-tokens"
+PERMISSIONS: Final = {
+    "dns_records": "DNS Edit",
+    "settings": "Zone Settings Edit",
+    "certificates": "SSL and Certificates Edit",
+    "rulesets": "Zone WAF Edit",
+    "access": "Access: Apps and Policies Edit",
+    "zones": "Zone Read",
+}
+"""A word of a request's path → the permission that the token needs for it."""
+
+Record = Mapping[str, Any]
+"""A DNS record as the API shows it."""
+
+
+class Cloudflare:
+    """All methods raise RefusedError or NoAnswerError. `{zone}` in a path becomes the zone's id."""
+
+    def __init__(self, token: str, zone_id: str = "", *, retries: int = 6) -> None:
+        # Imported here, because it takes 0.3 seconds, and most previews ask nothing.
+        import cloudflare  # noqa: PLC0415
+
+        self._client = cloudflare.Cloudflare(api_token=token, max_retries=retries, timeout=30)
+        self._errors = cloudflare.APIError
+        self._zone_id = zone_id
+
+    def zones(self) -> dict[str, str]:
+        """Domain → id, of the zones that the token opens."""
+        return {zone["name"]: zone["id"] for zone in self.all("zones")}
+
+    def setting(self, name: str) -> Any:
+        return self.call("GET", f"zones/{{zone}}/settings/{name}")["value"]
+
+    def records(self) -> list[Record]:
+        """The zone's records that lead to a server."""
+        found = self.all("zones/{zone}/dns_records")
+        return [each for each in found if each["type"] in ("A", "AAAA", "CNAME")]
+
+    def rename(self, names: Iterable[tuple[Record, str]]) -> None:
+        """Gives each record its new name, in this order and in one transaction."""
+        patches = [
+            {"id": record["id"], "type": record["type"], "ttl": record["ttl"], "name": name}
+            for record, name in names
+        ]
+        if patches:
+            self.call("POST", "zones/{zone}/dns_records/batch", {"patches": patches})
+
+    def all(self, path: str, **query: str) -> list[Any]:
+        """The entries of all pages of a list."""
+        found = []
+        for page in count(1):
+            answer = self._request("GET", path, options={"params": {**query, "page": page}})
+            found += answer["result"]
+            if len(found) >= answer["result_info"]["total_count"] or not answer["result"]:
+                break
+        return found
+
+    def call(self, method: str, path: str, body: object = None) -> Any:
+        """The `result` of one request."""
+        return self._request(method, path, **({} if body is None else {"body": body}))["result"]
+
+    def _request(self, method: str, path: str, **request: Any) -> Any:
+        send = getattr(self._client, method.lower())
+        try:
+            answer = send(path.format(zone=self._zone_id), cast_to=object, **request)
+        except self._errors as error:
+            raise _explain(error, method, path) from None
+        if not isinstance(answer, dict):
+            raise NoAnswerError("another server answers for Cloudflare", "check your network")
+        return answer
+
+
+def _explain(error: Any, method: str, path: str) -> OpsError:
+    status = getattr(error, "status_code", 0)
+    if not status:
+        return NoAnswerError("Cloudflare does not answer", "check your network, then try again")
+    reasons = (error.body.get("errors") if isinstance(error.body, dict) else None) or []
+    details = [detail for each in reasons for detail in each.get("error_chain") or ()]
+    said = "; ".join(each["message"] for each in (*reasons, *details)) or f"HTTP {status}"
+    what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {said}"
+    if status == 429:
+        return NoAnswerError(what, "try again in five minutes")
+    if status >= 500:
+        return NoAnswerError(what, "try again later: https://www.cloudflarestatus.com")
+    if status in (401, 403):  # an unknown token and a missing permission get the same answer
+        needed = next(PERMISSIONS[word] for word in PERMISSIONS if word in path)
+        fix = (
+            f"at {TOKENS}, give the token {needed}. "
+            "If it is not there: pulumi config set --secret honeydue:cloudflareToken"
+        )
+        return RefusedError(what, fix, "forbidden")
+    code = "not_found" if status == 404 else "invalid_input"
+    return RefusedError(what, f"correct that at {CONSOLE}, then try again", code)
