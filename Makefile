@@ -83,9 +83,13 @@ down: $(STAMP) ## end every process of the rehearsal, keep its state
 reset: $(STAMP) ## end every process of the rehearsal and delete its state
 	@$(BIN)/python -m rehearsal reset
 
-kubeconfig: ## write your kubeconfig to ~/.kube: honeydue-k3s.yaml for production (STACK=, PERSON=)
+# A file that names none of this cluster's addresses opens another cluster, and stays.
+kubeconfig: ## write your kubeconfig: ~/.kube/honeydue-prod.yaml for production (STACK=, PERSON=)
 	@umask 077 && mkdir -p ~/.kube && stack=$$(pulumi stack --show-name $(ON)) || exit 1; \
-	  [ "$$stack" = prod ] && stack= || stack=-$$stack; \
-	  file=~/.kube/honeydue$$stack$(PERSON:%=-%)-k3s.yaml; \
-	  pulumi stack output kubeconfig-$(or $(PERSON),operator) --show-secrets $(ON) > $$file.new \
-	  && mv $$file.new $$file && echo "wrote $$file" || { rm -f $$file.new; exit 1; }
+	  file=~/.kube/honeydue-$$stack$(PERSON:%=-%).yaml; trap 'rm -f "$$file.new"' EXIT; \
+	  pulumi stack output kubeconfig-$(or $(PERSON),operator) --show-secrets $(ON) > "$$file.new" || exit 1; \
+	  if [ -s "$$file" ] && ! grep -qF "$$(grep -o 'https://.*' "$$file.new")" "$$file"; then \
+	    echo "error: $$file opens another cluster, and stays"; \
+	    echo "  fix: mv -i $$file $$file.old, then run this again"; exit 1; \
+	  fi; \
+	  mv "$$file.new" "$$file" && echo "export KUBECONFIG=$$file"

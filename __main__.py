@@ -48,5 +48,4 @@ for person, kubeconfig in kubeconfigs.texts.items():
 pulumi.export("urls", edge.urls)
 pulumi.export("images", release.images)
 pulumi.export("release", settings.release)
-if settings.standby:
-    pulumi.export("next", "users are still elsewhere: python -m ops move KUBECONFIG")
+pulumi.export("build", settings.build)

@@ -17,6 +17,7 @@ from typing import Final, Literal
 
 from honeydue import checks
 from honeydue.checks import Check, matching, number, one_of
+from honeydue.kubernetes.hashing import content_hash
 
 Service = Literal["api", "worker", "admin"]
 _BOTH: Final[tuple[Service, ...]] = ("api", "worker")
@@ -104,7 +105,9 @@ _GROUPS: Final = (
     {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"},
     {"FCM_PROJECT_ID", "FCM_SERVER_KEY"},
 )
-MADE_BY_THE_PROGRAM: Final = ("REDIS_URL", "REDIS_PASSWORD", "PORT", "PGSSLROOTCERT")
+MADE_BY_THE_PROGRAM: Final = ("REDIS_URL", "REDIS_PASSWORD", "REDIS_DB", "PORT", "PGSSLROOTCERT")
+PUBLIC: Final = "NEXT_PUBLIC_"
+"""Next.js compiles variables that begin with this into the panel, where everybody can read them."""
 
 Place = tuple[str | int, ...]  # in the settings: ("operator", "apiCidrs", 0)
 Error = tuple[Place, str, str]  # the place, the cause, and the right value or ""
@@ -119,6 +122,15 @@ def complete(given: Mapping[str, object], **names: str) -> dict[str, object]:
         if variable.default and names.keys() >= {*re.findall(r"\{(\w+)\}", variable.default)}
     }
     return usual | {name: _text(value) for name, value in given.items() if value is not None}
+
+
+def build_arguments(environment: Mapping[str, object]) -> dict[str, str]:
+    return {name: str(value) for name, value in environment.items() if name.startswith(PUBLIC)}
+
+
+def fingerprint(name: object, value: object) -> str:
+    """Stands for a variable with this value in honeydue:inherited. None: it was not set."""
+    return content_hash({"variable": ascii((name, value))})
 
 
 def _text(value: object) -> object:
@@ -153,7 +165,7 @@ def _errors(
                 _check_unknown(name, checks_by_name)
             if not isinstance(value, str):
                 raise ValueError("must be text, in quotes")
-            checks_by_name.get(name, checks.plain)(value)
+            checks_by_name.get(name, checks.text_or_json)(value)
         except ValueError as error:
             yield (name,), str(error), ""
     for variable in variables:
@@ -173,7 +185,7 @@ def _check_unknown(name: str, known: Collection[str]) -> None:
 
 def mismatches(environment: Mapping[str, str], secrets: Mapping[str, object]) -> Iterator[Error]:
     """Variables that do not fit to one another. Places begin with the name of the setting."""
-    most, idle = (int(environment.get(f"DB_MAX_{kind}_CONNS", 0)) for kind in ("OPEN", "IDLE"))
+    most, idle = (int(environment.get(f"DB_MAX_{kind}_CONNS") or 0) for kind in ("OPEN", "IDLE"))
     if most and idle > most:
         yield ("environment", "DB_MAX_IDLE_CONNS"), "is more than DB_MAX_OPEN_CONNS", str(most)
     given = {name for name, value in {**environment, **secrets}.items() if value}
@@ -210,6 +222,7 @@ def doubts(environment: Mapping[str, str]) -> Iterator[Error]:
 def environment_of(service: str, environment: Mapping[str, str]) -> dict[str, str]:
     """The variables that `service` reads: the content of its ConfigMap."""
     readers = {variable.name: variable.services for variable in ENVIRONMENT}
+    readers |= dict.fromkeys(build_arguments(environment), ("admin",))
     return {
         name: value for name, value in environment.items() if service in readers.get(name, _BOTH)
     }

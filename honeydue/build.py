@@ -15,12 +15,13 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -33,6 +34,8 @@ SERVICES: Final = ("api", "worker", "admin")
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
 READER: Final = "READER_AUTH_CONFIG"  # the login that only reads, as DOCKER_AUTH_CONFIG has one
+ARGUMENTS: Final = "BUILD_ARGUMENTS"  # JSON: the variables that are compiled into the images
+INHERITED: Final = "inherited"  # the release of images that were taken over, and name no commit
 
 # What a program says (in lower case), what is wrong, how to fix it. The first that fits is printed.
 CAUSES: Final = (
@@ -79,10 +82,17 @@ def main(release: str, prefix: str, app: str, *digests: str) -> dict[str, Any]:
     images = named(prefix, digests)
     if images and in_registry(images.values()):
         return {"images": images, "built": 0}
-    print(f"building {release}", file=sys.stderr, flush=True)
+    if release == INHERITED:
+        raise Failed(
+            "the old cluster's images name no commit, so they cannot be built again. The registry "
+            "has lost them, or a variable NEXT_PUBLIC_… has changed",
+            "release a commit: python -m ops deploy",
+        )
+    print(f"building {release}", *left_out(app), sep="\n", file=sys.stderr, flush=True)
     choose_builder()
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
         context = export(app, release, Path(folder))
+        check_arguments(context, arguments())
         tags = [f"{prefix}-{service}:{release}" for service in SERVICES]
         images = named(prefix, pool.map(partial(build, context), SERVICES, tags))
     for image in images.values():  # one after the other: trivy locks its cache
@@ -132,6 +142,39 @@ def export(app: str, release: str, folder: Path) -> Path:
     return folder / "context"
 
 
+def left_out(app: str) -> list[str]:
+    """Warnings about files in the checkout that a build by hand would see, and ours does not."""
+    git = ("git", "--no-optional-locks", "-C", app)  # a commit may run meanwhile
+    lines = run(*git, "status", "--porcelain", "--ignored", ".").splitlines()
+    changed = [line[3:] for line in lines if not line.startswith("!!")]
+    # Ignored folders, such as node_modules/, are made by the build.
+    ignored = [line[3:] for line in lines if re.fullmatch(r"!! .*(?<!/)(?<!\.DS_Store)", line)]
+    return [
+        f"not in the images, because {why}: {', '.join(files[:8])}{' …' if files[8:] else ''}"
+        for why, files in (("it is in no commit", changed), ("git ignores it", ignored))
+        if files
+    ]
+
+
+def arguments() -> dict[str, str]:
+    return dict(json.loads(os.environ.get(ARGUMENTS, "{}")))
+
+
+def check_arguments(context: Path, values: Mapping[str, str]) -> None:
+    """Docker drops a build argument that the Dockerfile does not declare. The panel would then
+    have no API, or another stack's."""
+    files = {file: file.read_bytes() for file in context.rglob("*") if file.is_file()}
+    dockerfile = files.get(context / "Dockerfile", b"").decode()
+    for name in values:
+        used = any(f"process.env.{name}".encode() in text for text in files.values())
+        if used and not re.search(rf"(?im)^\s*ARG\b.*\s{name}\b", dockerfile):
+            raise Failed(
+                f"the admin panel reads {name} when it is built, and the Dockerfile does not "
+                "pass it on",
+                f"write `ARG {name}` before the line that builds the panel, and deploy that commit",
+            )
+
+
 def build(context: Path, service: str, image: str) -> str:
     """Pushes `image`, and returns its digest.
 
@@ -152,6 +195,7 @@ def export_image(service: str, context: Path, output: str) -> str:
     metadata = context.parent / f"{service}.json"
     buildx(
         "build", str(context), "--target", service, "--platform", "linux/amd64",
+        *(f"--build-arg={name}={value}" for name, value in arguments().items()),
         # No provenance, which would say when it was built.
         "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
         # Most of a small change's build is to compress the layers: zstd is faster than gzip here
@@ -176,16 +220,15 @@ def buildx(*arguments: str) -> None:
     run("docker", "buildx", *arguments)
 
 
-def run(*command: str, **secret: str) -> None:
-    """`secret`: variables that this program alone gets. Raises Failed with the cause, when it is a
-    known one."""
+def run(*command: str, **secret: str) -> str:
+    """Returns its output. `secret`: variables that this program alone gets. Raises Failed."""
     try:
         variables = environment(command[0], **secret)
         done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
     except FileNotFoundError:
         raise Failed(f"{command[0]} is not on the PATH", install(command[0])) from None
     if done.returncode == 0:
-        return
+        return done.stdout
     output = done.stdout + done.stderr
     if command[0] == "trivy" and done.returncode == VULNERABLE:
         raise Failed(

@@ -48,6 +48,12 @@ def plain(value: str) -> str:
     return value
 
 
+def text_or_json(value: str) -> str:
+    """For a variable that this program does not know. It may be a whole file."""
+    plain(" ".join(value.split()) if value.lstrip().startswith("{") else value)
+    return value
+
+
 def matching(pattern: str, wanted: str) -> Check:
     def check(value: str) -> str:
         if not re.fullmatch(pattern, plain(value)):
@@ -152,7 +158,7 @@ def random_secret(value: str) -> str:
     """Signs sessions, or encrypts users' data, so it must be hard to guess."""
     steps = Counter(ord(b) - ord(a) for a, b in itertools.pairwise(plain(value)))
     if (
-        len(value) < 32  # `openssl rand -base64 32` of a production that ran before this program
+        len(value) < 32
         or len(set(value)) < 12
         or max(steps.values()) > len(value) // 2  # abcdef…
         or any(value[n:] == value[:-n] for n in range(1, len(value) // 2 + 1))  # repeats itself

@@ -20,7 +20,8 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
-from honeydue.build import READER, SERVICES
+from honeydue.application import build_arguments
+from honeydue.build import ARGUMENTS, READER, SERVICES
 from honeydue.settings import Settings
 
 # Where Pulumi's docker plugin looks for Docker.
@@ -52,8 +53,8 @@ class Release(pulumi.ComponentResource):
         build = command.local.Command(
             name,
             create=shlex.join([sys.executable, "-m", "honeydue.build", *wanted(settings)]),
-            environment=pulumi.Output.secret(credentials(settings)),
-            triggers=[settings.release, settings.image_prefix],
+            environment=pulumi.Output.secret(build_environment(settings)),
+            triggers=[settings.release, settings.image_prefix, settings.build],
             opts=pulumi.ResourceOptions(
                 parent=self,
                 # Only the triggers run it again. A new token, key or path is used by the next run:
@@ -99,14 +100,15 @@ def wanted(settings: Settings) -> list[str]:
     """The arguments of honeydue/build.py, with digests when the settings have those of this
     release."""
     release, images = [settings.release, settings.image_prefix, settings.app.path], settings.images
-    if images is None or images.commit != settings.release:
+    if images is None or (images.commit, images.build) != (settings.release, settings.build):
         return release
     return [*release, images.api, images.worker, images.admin]
 
 
-def credentials(settings: Settings) -> dict[str, str]:
-    """The environment variables from which docker and trivy read their secrets."""
+def build_environment(settings: Settings) -> dict[str, str]:
+    """The variables of honeydue/build.py: build arguments, and the logins of docker and trivy."""
     return {
+        ARGUMENTS: json.dumps(build_arguments(settings.environment)),
         "DOCKER_AUTH_CONFIG": settings.writer.docker_config,
         READER: settings.reader.docker_config,
         # Where there is no ~/.docker/config.json, trivy looks at the variable above only if this

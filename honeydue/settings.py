@@ -8,7 +8,7 @@ when the earlier one is valid.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
@@ -31,9 +31,11 @@ from pydantic.alias_generators import to_camel
 
 from honeydue import application, checks, networks, stacks
 from honeydue.application import Error, Place
+from honeydue.build import INHERITED
 from honeydue.checks import Check, matching, one_of
 from honeydue.k3s.kubeconfig import PERSON
 from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads
+from honeydue.kubernetes.hashing import content_hash
 from honeydue.problems import SettingsError, explain, fields, is_secret, refuse
 from honeydue.registry import Login
 
@@ -92,7 +94,7 @@ ZoneId = Annotated[str, _text(r"[0-9a-f]{32}", "32 hexadecimal digits")]
 Commit = Annotated[
     str,
     BeforeValidator(_commit),
-    _text(r"[0-9a-f]{7,40}", "a commit: 7 to 40 hexadecimal digits, in quotes"),
+    _text(f"[0-9a-f]{{7,40}}|{INHERITED}", "a commit: 7 to 40 hexadecimal digits, in quotes"),
     AfterValidator(lambda commit: commit[:7] if len(commit) == 40 else commit),  # as images' tags
 ]
 Folder = Annotated[str, _text(r"[^~].*", "a path without ~, which only a shell knows")]
@@ -226,11 +228,16 @@ class Dns(_Section):
     api: Host  # api.myhoneydue.com
     admin: Host
     landing: Host
-    ssl: Literal["flexible", "strict"] = "strict"  # flexible: clear text from Cloudflare to nodes
+    # For the whole zone. flexible: clear text to the nodes. full: any certificate is believed.
+    ssl: Literal["flexible", "full", "strict"] = "strict"
     # Requests to the API in ten seconds from one address. More get 429. 0: no limit.
     client_limit: WholeNumber | None = Field(default=None, ge=0, le=10_000, examples=["100"])
     # Who may open the admin panel, by Cloudflare Access. Empty: everybody gets to its login.
     admin_emails: tuple[Email, ...] = Field(default=(), examples=['"$(git config user.email)"'])
+
+    @property
+    def hosts(self) -> tuple[str, str, str]:
+        return self.api, self.admin, self.landing
 
     @field_validator("api", "admin", "landing")
     @classmethod
@@ -303,6 +310,7 @@ class Images(_Section):
     They change no resource."""
 
     commit: Commit
+    build: str = ""  # the hash of their build arguments
     api: Digest
     worker: Digest
     admin: Digest
@@ -313,6 +321,18 @@ class App(_Section):
     path: Folder = Field(examples=["../honeyDueAPI-go"])
     # How long api may start. It migrates the database first, and is killed when it takes longer.
     boot_minutes: WholeNumber = Field(default=BOOT_MINUTES, ge=BOOT_MINUTES, le=1440)
+    # Secrets that api and worker read as a file. The variable of that name holds its path.
+    files: tuple[str, ...] = ()
+
+
+class Move(_Section):
+    """Exists as long as the old cluster does (docs/moving-in.md). `python -m ops move` writes
+    `users` and `worker` before it moves them."""
+
+    users: Literal["old", "new"]
+    worker: Literal["old", "none", "new"]  # none: while the queue is copied
+    kubeconfig: str  # the file that opens the old cluster
+    old_worker: str  # its Deployment there
 
 
 class Settings(_Section):
@@ -320,8 +340,9 @@ class Settings(_Section):
     hcloud_token: HcloudToken
     cloudflare_token: CloudflareToken
     protect: YesOrNo = True  # False, then `up`, is the documented first half of `destroy`
-    # Beside the production that ran before: no users and no worker, until `python -m ops move`.
-    standby: YesOrNo = False
+    move: Move | None = None
+    # Fingerprints of the variables that ran in the old cluster. No rule refuses these values.
+    inherited: SecretStr = SecretStr("")
     operator: Operator
     cluster: Cluster
     dns: Dns
@@ -347,29 +368,38 @@ class Settings(_Section):
         if dns:
             names |= {"zone": dns.zone, "api": dns.api, "admin": dns.admin, "landing": dns.landing}
         environment = application.complete(given, **names)
-        wrong = list(application.environment_errors(environment))
+        inherited = earlier.data.get("inherited")
+        wrong = _new(application.environment_errors(environment), environment, inherited)
         right = {name: str(value) for name, value in environment.items()}
         for (name, *_), _, _ in wrong:
             right.pop(str(name), None)
         cluster = earlier.data.get("cluster")
         nodes = len(cluster.nodes) if cluster else 3
-        refuse(*wrong, *_unfit(right, dns, database, nodes))
+        refuse(*wrong, *_new(_unfit(right, dns, database, nodes), right, inherited))
         return right
 
     @field_validator("secrets", mode="before")
     @classmethod
-    def _check_secrets(cls, given: object) -> object:
+    def _check_secrets(cls, given: object, earlier: ValidationInfo) -> object:
         if not isinstance(given, dict):
             raise ValueError("must be an object of KEY: value")
         given = {name: value for name, value in given.items() if value is not None}
-        refuse(*application.secret_errors(given))
+        refuse(*_new(application.secret_errors(given), given, earlier.data.get("inherited")))
         return given
 
     @model_validator(mode="after")
     def _variables_fit_together(self) -> Settings:
         secrets = {name: value.get_secret_value() for name, value in self.secrets.items()}
-        refuse(*application.mismatches(self.environment, secrets))
+        unfit = application.mismatches(self.environment, secrets)
+        refuse(*_new(unfit, self.environment | secrets, self.inherited))
+        missing = [name for name in self.app.files if name not in secrets]
+        refuse(*((("secrets", name), "is missing: app.files names it", "") for name in missing))
         return self
+
+    @property
+    def build(self) -> str:
+        """The hash of the build arguments. With other ones, a commit has other images."""
+        return content_hash(application.build_arguments(self.environment))
 
     @property
     def labels(self) -> dict[str, str]:
@@ -403,10 +433,17 @@ class Settings(_Section):
         another = stack == self.stack and cluster != self.cluster.name
         return f"{stack} of the cluster {cluster}" if another else stack
 
-    @property
-    def hosts(self) -> tuple[str, str, str]:
-        """The names that point at the nodes: api, admin panel, landing page."""
-        return self.dns.api, self.dns.admin, self.dns.landing
+
+def _new(
+    errors: Iterable[Error], values: Mapping[Any, object], inherited: SecretStr | None
+) -> list[Error]:
+    """Keeps the errors of new values. A value that ran in the old cluster is right."""
+    known = inherited.get_secret_value() if inherited else ""
+    return [
+        (place, cause, right)
+        for place, cause, right in errors
+        if application.fingerprint(place[-1], values.get(place[-1])) not in known
+    ]
 
 
 def _unfit(

@@ -28,12 +28,6 @@ def hosts(stack: str, zone: str) -> dict[str, str]:
     return {"api": f"api-{own}", "admin": f"admin-{own}", "landing": own}
 
 
-def standby(host: str, zone: str) -> str:
-    """The name of records that no user asks for. They wait until `ops move` gives them `host`, and
-    this name to those of the production before."""
-    return f"standby.{zone}" if host == zone else f"standby-{host}"
-
-
 def _label(stack: str) -> str:
     """The stack's name as a part of host names and server names."""
     return re.sub(r"[^a-z0-9]+", "-", stack.lower()).strip("-")

@@ -13,6 +13,7 @@ from typing import Annotated, Final
 
 import typer
 
+from honeydue import build
 from honeydue.errors import OpsError
 from ops import database
 from ops.common.apply import Outcome, apply
@@ -49,7 +50,8 @@ def deploy(
     """Release a commit, with your settings. If it fails, the last good release comes back."""
     new = short(stack, commit or "HEAD")
     if not commit:
-        say_what_stays_behind(_checkout(stack))
+        for warning in build.left_out(str(_checkout(stack))):
+            print(paint(warning, "yellow"))
     return apply(
         stack,
         f"deploy {new}",
@@ -77,16 +79,6 @@ def save_database(stack: Stack, new: str, *, yes: bool) -> None:
         print(paint(f"the release may migrate the database. Its backup failed: {error}", "red"))
         if yes or not confirmed("Release it without a backup?", yes=False):
             raise OpsError("nothing was released", error.fix) from None
-
-
-def say_what_stays_behind(checkout: Path) -> None:
-    """Names the files that are not committed."""
-    # Without the option git would lock the index, and disturb a commit that runs meanwhile.
-    done = run("git", "--no-optional-locks", "-C", str(checkout), "status", "--porcelain", ".")
-    files = [line[3:] for line in done.stdout.splitlines()]
-    if files:
-        some = ", ".join(files[:3]) + (f" and {len(files) - 3} more" if len(files) > 3 else "")
-        print(paint(f"not released, because it is in no commit: {some} ({checkout})", "yellow"))
 
 
 def short(stack: Stack, commit: str) -> str:

@@ -13,7 +13,7 @@ import re
 import secrets
 import subprocess
 import sys
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -25,18 +25,22 @@ import typer
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue import build, checks, programs, registry, settings, stacks
-from honeydue.application import ENVIRONMENT, SECRETS, Variable, complete
+from honeydue import build, checks, errors, programs, registry, settings, stacks
+from honeydue.application import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
 from honeydue.checks import Check
+from honeydue.cloudflare.client import TOKENS, Cloudflare
+from honeydue.cloudflare.moving import side_of
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import RefusedError
 from ops.common import passphrase, vendors
 from ops.common.command import Commands, Here
-from ops.common.production import Production
-from ops.common.settings import IMAGES, RELEASE, STANDBY, value
+from ops.common.settings import MOVE, RELEASE, value
 from ops.common.settings import SECRETS as SECRETS_SETTING
 from ops.common.stack import PassphraseError, Stack
+from ops.common.terminal import ask, choose
 from ops.deploy import short
+from ops.moving.running import old_cluster
+from ops.moving.take_over import TakeOver
 
 MISSING: Final = "CHANGE_ME"
 MOVING_IN: Final = "docs/moving-in.md"
@@ -58,6 +62,7 @@ _COPIED: Final = (
 _NOT_COPIED: Final = (
     *("POSTGRES_DB", "POSTGRES_PASSWORD", "SECRET_KEY"),
     *("B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"),
+    *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
 )
 
 
@@ -92,20 +97,20 @@ def init(
     print("Each answer is kept at once: you can stop, and run this again.")
     fill("honeydue:hcloudToken", hetzner_token, hidden=True)
     fill("honeydue:cloudflareToken", cloudflare_token, hidden=True)
+    fill("honeydue:dns.zoneId", partial(zone_id, stack))
     left_out = take_over(stack, running) if running else []
     config = stack.config(secrets=True)
-    fill("honeydue:dns.zoneId", partial(zone_id, stack))
     fill("honeydue:operator.apiCidrs[0]", own_address)
     fill("honeydue:operator.sshPublicKey", partial(ssh_key, stack))
     fill("honeydue:app.path", partial(checkout, stack.folder))
     for variable in ENVIRONMENT:
-        if variable.required and not variable.default:
+        if _is_needed(variable, config):
             fill(f"honeydue:environment.{variable.name}", partial(plain, variable))
     fill(RELEASE, partial(short, stack, "HEAD"))
     fill("honeydue:registry.token", partial(registry_token, config, "write"), hidden=True)
     fill("docker:registryAuth[0].password", partial(registry_token, config, "read"), hidden=True)
     for variable in SECRETS:
-        if variable.required:
+        if _is_needed(variable, config):
             fill(f"honeydue:secrets.{variable.name}", partial(secret, variable), hidden=True)
 
     print("\nNothing is missing. This is what `pulumi up` would do:\n", flush=True)
@@ -118,6 +123,12 @@ def init(
     print(f"    pulumi up --stack {stack.name}")
     if running:
         print(f"That touches no user. The next step: {MOVING_IN}")
+
+
+def _is_needed(variable: Variable, config: Mapping[str, Any]) -> bool:
+    """False also for a variable without which the old cluster ran."""
+    ran_without = fingerprint(variable.name, None) in config.get("honeydue:inherited", "")
+    return variable.required and not variable.default and not ran_without
 
 
 def _begin_beside_production(stack: Stack) -> Mapping[str, str]:
@@ -134,6 +145,13 @@ def _begin_beside_production(stack: Stack) -> Mapping[str, str]:
         ):
             for name in names:
                 copied[setting].pop(name, None)
+        if copied[RELEASE] == build.INHERITED:  # only production has those images
+            del copied[RELEASE]
+        variables = copied["honeydue:environment"]
+        for name in [*variables]:
+            if name.startswith(PUBLIC) and copied["honeydue:dns"]["zone"] in str(variables[name]):
+                print(f"{name} leads to production, and is not copied.")
+                del variables[name]
         node = {"name": f"{stacks.cluster(stack.name)}-1"}
         text = yaml.safe_dump(
             {
@@ -156,8 +174,12 @@ def _begin_beside_production(stack: Stack) -> Mapping[str, str]:
     except OpsError:  # it has another passphrase
         return {}
     secrets = config.get(SECRETS_SETTING) or {}
-    shared = [f"{SECRETS_SETTING}.{name}" for name in secrets if name not in _NOT_COPIED]
-    paths = ("honeydue:cloudflareToken", *_REGISTRY_TOKENS, *shared)
+    # An unknown secret, such as DATABASE_URL, may lead to production's data.
+    known = {each.name for each in SECRETS} | {*(value(config, "honeydue:app.files") or ())}
+    if unknown := sorted(secrets.keys() - known):
+        print(f"Not copied from {SECRETS_SETTING} of production: {', '.join(unknown)}")
+    shared = [f"{SECRETS_SETTING}.{name}" for name in sorted(known) if name not in _NOT_COPIED]
+    paths = ("honeydue:cloudflareToken", "honeydue:inherited", *_REGISTRY_TOKENS, *shared)
     return {path: str(found) for path in paths if (found := value(config, path))}
 
 
@@ -193,102 +215,34 @@ def _open(stack: Stack) -> None:
 def take_over(stack: Stack, kubeconfig: str) -> list[str]:
     """Writes its settings, unless an earlier `init` has done so. Returns what is left out."""
     config = stack.config(secrets=True)
-    with vendors.hetzner(config["honeydue:hcloudToken"]) as client:
-        servers = [server["name"] for server in client.all("servers")]
-    with (
-        vendors.cloudflare(config["honeydue:cloudflareToken"]) as client,
-        Production.open(kubeconfig) as old,
-    ):
-        dns = _dns(client, old)
-        change = _settings(stack, old, dns, servers)
-        left_out = list(dict.fromkeys([*old.left_out, *old.others()]))
-    if not config.get(STANDBY) and not stack.outputs():
+    if stack.outputs():
+        return []
+    with old_cluster(kubeconfig) as cluster:
+        old = TakeOver(cluster, config["honeydue:dns"]["zone"], stacks.database(stack.name))
+    if MOVE not in config:
+        with vendors.hetzner(config["honeydue:hcloudToken"]) as client:
+            servers = [server["name"] for server in client.all("servers")]
+        free = (name for n in count(1) if (name := f"{old.name}-{n}") not in servers)
+        nodes = [{**node, "name": next(free)} for node in config["honeydue:cluster"]["nodes"]]
+        names = {"honeydue:cluster.name": old.name, "honeydue:cluster.nodes": nodes}
         print(f"\nFrom {kubeconfig}, whose users notice nothing of this:")
-        for path, found in change.items():
-            hidden = path.startswith(SECRETS_SETTING) or path in _REGISTRY_TOKENS
-            if found != value(config, path):
-                stack.set(path, found, secret=hidden)
-            shown = ", ".join(found) if isinstance(found, dict) else found
-            print(f"  {path}  {'set' if hidden else shown}")
-    return left_out
+        _keep_encryption(stack, config["honeydue:dns"]["zoneId"])
+        for path, found in (names | old.plain | old.secret).items():
+            stack.set(path, found, secret=path in old.secret)
+            print(f"  {path}  {found if path in old.plain and isinstance(found, str) else 'set'}")
+        where = {"kubeconfig": kubeconfig, "oldWorker": old.worker}
+        stack.set(MOVE, {"users": "old", "worker": "old", **where})  # last: all others are there
+    return list(dict.fromkeys(old.left_out))
 
 
-def _dns(client: httpx.Client, old: Production) -> dict[str, str]:
-    """The section honeydue:dns. The zone's mode stays, as the old servers need it."""
-    zones, hosts = _zones(client), old.hosts()
-    api = [host for host, service in hosts.items() if service == "api"]
-    zone = next(
-        (zone for zone in zones if any(f".{host}".endswith(f".{zone}") for host in api)), ""
-    )
-    if not zone:
-        raise OpsError(
-            f"Cloudflare's token opens {', '.join(zones)}, and the Ingress sends users of "
-            f"{', '.join(api) or 'no host'} to api",
-            "pulumi config set --secret honeydue:cloudflareToken",
-        )
-    found = stacks.hosts(stacks.PRODUCTION, zone)
-    found["api"] = next((host for host in api if host != zone), zone)
-    found["admin"] = next((host for host in hosts if hosts[host] == "admin"), found["admin"])
-    # A landing page elsewhere keeps its host.
-    others = [host for host in api if host != found["api"]]
-    found["landing"] = others[0] if others else f"landing.{zone}"
-    old.left_out += [f"the host {host}" for host in others[1:]]
-    mode = _request(client, "GET", f"zones/{zones[zone]}/settings/ssl").json()["result"]["value"]
-    ssl = "strict" if mode in ("full", "strict") else "flexible"
-    return {"zoneId": zones[zone], "zone": zone, **found, "ssl": ssl}
-
-
-def _settings(
-    stack: Stack, old: Production, dns: dict[str, str], servers: Collection[str]
-) -> dict[str, Any]:
-    """By their path. The last one says that all others are there."""
-    registry, namespace, name, tag = old.images()
-    user, token = old.login(registry)
-    usual = complete({}, database=stacks.database(stack.name), **dns)
-    plain, secret = old.variables(usual)
-    cluster = stack.config()["honeydue:cluster"]
-    free = (each for n in count(1) if (each := f"{name}-{n}") not in servers)
-    nodes = [{**node, "name": next(free)} for node in cluster["nodes"]]
-    found: dict[str, Any] = {
-        "honeydue:cluster": {"name": name, **cluster, "nodes": nodes},
-        "honeydue:dns": {**stack.config()["honeydue:dns"], **dns},
-        "docker:registryAuth[0].address": registry,
-        "docker:registryAuth[0].username": user,
-        "honeydue:registry.namespace": namespace,
-        "honeydue:environment": plain,
-        **{f"{SECRETS_SETTING}.{name}": value for name, value in secret.items()},
-        **dict.fromkeys(_REGISTRY_TOKENS, token),
-    }
-    digests = old.digests()
-    if re.fullmatch("[0-9a-f]{7,40}", tag) and len(digests) == len(build.SERVICES):
-        found |= {RELEASE: tag, IMAGES: {"commit": tag, **digests}}
-    else:
-        old.left_out.append(f"the images with the tag {tag}, which is no commit: they are built")
-    return {path: value for path, value in found.items() if value} | {STANDBY: "true"}
+def _keep_encryption(stack: Stack, zone_id: str) -> None:
+    """The zone keeps its mode when other servers are behind it."""
+    cloudflare = Cloudflare(stack.config(secrets=True)["honeydue:cloudflareToken"], zone_id)
+    if any(side_of(each) == "old" and each["proxied"] for each in cloudflare.records()):
+        stack.set("honeydue:dns.ssl", cloudflare.setting("ssl").replace("off", "flexible"))
 
 
 # Questions
-
-
-def ask(question: str, check: Check, default: str = "", *, hidden: bool = False) -> str:
-    """Asks until `check` takes the answer."""
-    print(f"\n{question}")
-    usual = f"[{default}] " * bool(default)
-    prompt = f"{'(nothing is shown) ' * hidden}{usual}> "
-    while True:
-        try:
-            if sys.stdin.isatty():
-                answer = getpass.getpass(prompt) if hidden else input(prompt)
-            else:  # a file with one answer a line
-                answer = input()
-            return check(answer.strip() or default)
-        except ValueError as error:
-            print(f"  Not taken: it {error}.")
-        except EOFError:
-            raise OpsError(
-                f"the input ended before an answer to: {question.splitlines()[0]}",
-                "run it again; what was answered is kept",
-            ) from None
 
 
 def _rule(kind: Any) -> Check:
@@ -332,64 +286,37 @@ def hetzner_token() -> str:
 def cloudflare_token() -> str:
     def check(token: str) -> str:
         _rule(settings.CloudflareToken)(token)
-        with vendors.cloudflare(token) as client:
-            zones = _zones(client)
-            if not zones:
-                raise ValueError("opens no zone: it needs Zone Read, and your zone")
-            zone = next(iter(zones.values()))
-            lacking = [
-                permission
-                for permission, (method, path) in PERMISSIONS.items()
-                if _request(client, method, path.format(zone=zone)).status_code == 403
-            ]
+        try:
+            zones = Cloudflare(token).zones()
+        except errors.RefusedError:
+            raise ValueError("is no token that Cloudflare knows") from None
+        if not zones:
+            raise ValueError("opens no zone: it needs Zone Read, and your zone")
+        cloudflare, lacking = Cloudflare(token, next(iter(zones.values()))), []
+        for permission, (method, path) in PERMISSIONS.items():
+            try:
+                cloudflare.call(method, path, None if method == "GET" else {})
+            except errors.RefusedError as error:
+                if error.code == "forbidden":
+                    lacking.append(permission)
         if lacking:
             raise ValueError(f"lacks the permission {', '.join(lacking)}")
         return token
 
     question = (
         f"Cloudflare's API token for your zone, with Zone Read, {', '.join(PERMISSIONS)}\n"
-        "https://dash.cloudflare.com/profile/api-tokens: Create Token, Custom token"
+        f"{TOKENS}: Create Token, Custom token"
     )
     return ask(question, check, hidden=True)
 
 
-def _zones(client: httpx.Client) -> dict[str, str]:
-    """Domain → id."""
-    answer = _request(client, "GET", "zones")
-    if answer.status_code in (400, 401, 403):
-        raise ValueError("is no token that Cloudflare knows")
-    return {zone["name"]: zone["id"] for zone in answer.json()["result"]}
-
-
-def _request(client: httpx.Client, method: str, path: str) -> httpx.Response:
-    try:
-        answer = client.request(method, path, json=None if method == "GET" else {})
-    except httpx.HTTPError as error:
-        cause = str(error)
-    else:
-        if answer.status_code < 500 and answer.status_code != 429:
-            return answer
-        cause = f"HTTP {answer.status_code}"
-    raise OpsError(f"{client.base_url.host} does not answer: {cause}", "run it again later")
-
-
 def zone_id(stack: Stack) -> str:
     config = stack.config(secrets=True)
-    with vendors.cloudflare(config["honeydue:cloudflareToken"]) as client:
-        try:
-            zones = _zones(client)
-        except ValueError as error:
-            fix = f"pulumi config set --secret --stack {stack.name} honeydue:cloudflareToken"
-            raise OpsError(f"honeydue:cloudflareToken {error}", fix) from None
-
-    def check(domain: str) -> str:
-        if domain not in zones:
-            raise ValueError(f"is not a zone of the token; it opens {', '.join(zones)}")
-        return domain
-
-    domain = ask("Your domain", check, next(iter(zones), ""))
-    if domain != config["honeydue:dns"]["zone"]:
-        stack.set("honeydue:dns.zone", domain)
+    zones = Cloudflare(config["honeydue:cloudflareToken"]).zones()
+    domain = choose("Which domain is yours?", zones, config["honeydue:dns"]["zone"])
+    stack.set("honeydue:dns.zone", domain)
+    print(f"  honeydue:dns.zone  {domain}")
+    _keep_encryption(stack, zones[domain])
     return zones[domain]
 
 
@@ -452,7 +379,8 @@ def own_address() -> str:
 
     with httpx.Client(transport=httpx.HTTPTransport(local_address="0.0.0.0")) as client:
         try:
-            url = vendors.cloudflare("").base_url.copy_with(path="/cdn-cgi/trace")
+            url = httpx.URL(os.environ.get("CLOUDFLARE_BASE_URL") or "https://cloudflare.com")
+            url = url.copy_with(path="/cdn-cgi/trace")
             found = re.search(r"^ip=(.*)$", client.get(url).text, re.MULTILINE)
             return check(found[1] if found else "")
         except (httpx.HTTPError, ValueError):

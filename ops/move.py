@@ -1,41 +1,39 @@
-"""`python -m ops move`: users, the worker and its queue come here from the production before.
+"""`python -m ops move`: users, the worker and its queue go to the new cluster, or back.
 
-both answer users → only this one does → the old worker ends → its queue is copied → the new worker
-starts → `pulumi up` with the final settings
+    check everything → users → the worker ends → its queue is copied → the worker starts
 
-`--back` is the same in the other direction. The production before stays as it is, so this can be
-killed at any moment and run again.
+honeydue:move says before each step where users and the worker belong. So after a kill `pulumi up`
+does no harm, and the same command goes on.
 """
 
 from __future__ import annotations
 
 import time
-from collections.abc import Collection, Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
 from datetime import UTC, datetime
-from typing import Annotated, Any, Final
-from urllib.parse import urlsplit
+from typing import Annotated, Final
 
 import typer
 
-from honeydue import stacks
+from honeydue.cloudflare.client import Cloudflare, Record
+from honeydue.cloudflare.moving import other_hosts, renames, side_of
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.errors import OpsError
+from honeydue.patience import Patience
+from honeydue.settings import Dns
 from ops.common import urls
 from ops.common.apply import Outcome
-from ops.common.cluster import Cluster, dig, name_of
+from ops.common.cluster import Cluster, is_true, name_of
 from ops.common.command import Commands, Here, Yes
-from ops.common.operation import alone
-from ops.common.production import REDIS, Production
-from ops.common.settings import STANDBY, Change, write
+from ops.common.operation import alone, unlock
+from ops.common.settings import MOVE
 from ops.common.stack import Stack
-from ops.common.terminal import confirmed, duration
-from ops.common.vendors import Vendors
+from ops.common.terminal import confirmed, paint, phase
+from ops.moving.queue import Queue
+from ops.moving.running import Process, old_cluster, pods_of, routes
 
-SSL: Final = "honeydue:dns.ssl"
-PATIENCE: Final = 300  # seconds, for a worker to end or to start
-QUIET_MINUTES: Final = range(1, 55)  # of an hour: reminders are due when it is full
-
+QUIET_MINUTES: Final = range(1, 55)  # reminders are due at the full hour
 
 app = Commands()
 
@@ -43,204 +41,150 @@ app = Commands()
 @app.add
 def move(
     stack: Here,
-    kubeconfig: Annotated[str, typer.Argument(help="Of the production before this one.")],
+    kubeconfig: Annotated[str, typer.Argument(show_default="that of `init --from`")] = "",
     *,
-    back: Annotated[bool, typer.Option("--back", help="Send them back there.")] = False,
+    back: Annotated[bool, typer.Option("--back", help="Go back to the old cluster.")] = False,
     yes: Yes = False,
 ) -> Outcome:
-    """Bring users and the worker here from the production before. They notice nothing."""
-    with Production.open(kubeconfig) as before, Cluster.open(stack) as cluster:
-        here = Production(cluster)
-        source, target = (here, before) if back else (before, here)
-        _check_ready(target)
-        where = f"{'back to' if back else 'from'} {next(iter(before.cluster.servers.values()))}"
-        if not confirmed(f"Move users and the worker {where}?", yes=yes):
+    """Bring users and the worker here from the old cluster. They notice nothing."""
+    settings = stack.settings()
+    if not settings.move:
+        raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
+    dns, kubeconfig = settings.dns, kubeconfig or settings.move.kubeconfig
+    cloudflare = Cloudflare(settings.cloudflare_token.get_secret_value(), dns.zone_id)
+    with old_cluster(kubeconfig) as there, Cluster.open(stack) as here:
+        old, new = Side("old", there, dns, settings.move.old_worker), Side("new", here, dns)
+        if not old.identity or old.identity == new.identity:
+            what = "\n".join([f"{kubeconfig} does not open the old cluster", *old.problems])
+            raise OpsError(what, "python -m ops move FILE, with /etc/rancher/k3s/k3s.yaml of it")
+        source, target = (new, old) if back else (old, new)
+        if not _agreed(source, target, cloudflare.records(), dns, yes=yes):
             return Outcome(1, "unchanged")
-        with alone(stack, "move"):
-            _send_users(stack, here=not back)
-            _hand_over_the_worker(source, target)
-            _up(stack, {STANDBY: "true"} if back else {STANDBY: None, SSL: None})
+        with alone(stack, "move") if new.identity else nullcontext():
+            if not unlock(stack, yes=yes):
+                return Outcome(1, "unchanged")
+            _send_users(stack, cloudflare, dns, target.name)
+            _hand_over(stack, source, target)
+            if not new.problems:
+                _update_state(stack)
     answers = urls.check(stack.outputs()["urls"], patience=urls.PATIENCE)
     print(f"\n{urls.as_table(answers)}\n")
-    if back:
-        print(f"Users are where they were. To move again: python -m ops move {kubeconfig}")
-    else:
-        print(f"Users are here. The way back: python -m ops move --back {kubeconfig}")
+    print(f"Users and the worker are at the {target.name} cluster. Commit {stack.file.name}.")
+    if not (source.queue and target.queue):
+        raise OpsError("waiting tasks were not copied", "when both clusters answer, run this again")
     return Outcome(5 if any(each.wrong for each in answers) else 0, "done")
 
 
-def _check_ready(production: Production) -> None:
-    for service in ("api", "admin"):
-        workload = production.workload(service)
-        if (dig(workload, "status", "readyReplicas") or 0) < workload["spec"]["replicas"]:
-            raise OpsError(
-                f"{service} is not ready where users would go, so they stay",
-                f"kubectl -n {workload['metadata']['namespace']} describe deployment {service}",
-            )
+class Side:
+    """The "old" or the "new" cluster. Looks at everything that the move will need."""
+
+    def __init__(self, name: str, cluster: Cluster, dns: Dns, worker: str = "worker") -> None:
+        self.name, self._cluster, self._worker = name, cluster, worker
+        self.identity = ""  # stays empty when the cluster does not answer
+        self.queue: Queue | None = None
+        self.problems: list[str] = []
+        self.unready: list[str] = []
+        try:
+            found = routes(cluster)
+            if not {dns.api, dns.admin} <= found.keys():
+                raise OpsError(f"no Ingress has {dns.api} and {dns.admin}")
+            self._namespace = found[dns.api][0]
+            pods_of(cluster, "deployment", self._namespace, worker)
+            self.identity = cluster.find("namespace", "kube-system")["metadata"]["uid"]
+            for host in (dns.api, dns.admin):
+                pods = pods_of(cluster, "service", *found[host])
+                ready = sum(is_true(pod, "Ready") for pod in pods)
+                if ready < max(len(pods), 1):
+                    self.unready.append(f"{host} has {ready} of {len(pods)} {name} pods ready")
+            self.queue = Queue(Process(cluster, "service", *found[dns.api]))
+        except OpsError as error:
+            self.problems.append(f"the {name} cluster: {error.what}")
+
+    def scale_worker(self, replicas: int) -> None:
+        """Returns when exactly so many pods exist, and are ready."""
+
+        def wrong() -> list[str]:
+            pods = pods_of(self._cluster, "deployment", self._namespace, self._worker)
+            right = len(pods) == replicas and all(is_true(pod, "Ready") for pod in pods)
+            return [] if right else [*map(name_of, pods)] or ["no pod"]
+
+        worker = (f"deployment/{self._worker}", "-n", self._namespace)
+        self._cluster.kubectl("scale", *worker, f"--replicas={replicas}")
+        if left := Patience(300).until(wrong):
+            what = f"the {self.name} worker does not {'start' if replicas else 'end'}: {left[0]}"
+            raise OpsError(what, f"there: kubectl describe {' '.join(worker)}; then run this again")
 
 
-def _up(stack: Stack, change: Change) -> None:
-    write(stack, change)
-    stack.up(message="move")
+def _agreed(source: Side, target: Side, records: Sequence[Record], dns: Dns, *, yes: bool) -> bool:
+    """A problem stops the way in. On the way back, the operator decides."""
+    problems = [*source.problems, *target.problems, *target.unready]
+    problems += _unreachable(renames(records, dns, target.name), target.name)
+    if problems and target.name == "new":
+        what = "\n    ".join(["nothing was moved", *problems])
+        raise OpsError(what, "correct that, then run this again")
+    for problem in problems:
+        print(paint(problem, "yellow"))
+    if not source.identity:
+        print(paint("Its worker cannot be ended. If that runs, reminders come twice.", "yellow"))
+    if others := [host for host in other_hosts(records, dns) if not host.startswith("old")]:
+        print(f"These hosts do not move, and the zone stays {dns.ssl}: {', '.join(others)}")
+    return confirmed(f"Move users and the worker to the {target.name} cluster?", yes=yes)
 
 
-# Users
+def _unreachable(names: Sequence[tuple[Record, str]], to: str) -> Iterator[str]:
+    """Asks by the parked names. A server that Cloudflare reaches answers them with 404."""
+    hosts = {each["name"] for each, _ in names if side_of(each) == to and each["proxied"]}
+    for answer in urls.check({host: f"https://{host}" for host in hosts}):
+        if not 0 < answer.status < 500:
+            yield f"{answer.url}: {answer.wrong}"
 
 
-def _send_users(stack: Stack, *, here: bool) -> None:
-    """Exchanges the names of the DNS records of both productions. Nothing is deleted."""
-    vendors = Vendors(stack.config(secrets=True))
-    dns = stack.config()["honeydue:dns"]
-    usual = stacks.hosts(stack.name, dns["zone"])
-    hosts = [dns.get(key, usual[key]) for key in stacks.HOSTS]
-    waiting = {stacks.standby(host, dns["zone"]): host for host in hosts}
-    own = {each.get("id") for each in stack.export()["resources"]}
-    records = vendors.records()
-
-    def named(names: Collection[str], *, ours: bool) -> list[dict[str, Any]]:
-        return [r for r in records if r["inputs"]["name"] in names and (r["id"] in own) == ours]
-
-    coming, leaving = named(waiting, ours=here), named(hosts, ours=not here)
-    if not coming and not named(hosts, ours=here):
-        raise OpsError("no DNS record waits for users", f"pulumi up --stack {stack.name}")
-    names = {each["inputs"]["name"] for each in coming}
-    if not here and not _answer(names):
-        # The old servers may speak http only. This changes how Cloudflare asks all servers.
-        _up(stack, {SSL: "flexible"})
-    if not _answer(names):
-        raise OpsError(
-            "Cloudflare gets no answer from the servers where users would go, so they stay",
-            "python -m ops status; do the firewall and Traefik let Cloudflare in?",
-        )
-    # Cloudflare takes no other record beside a CNAME.
-    by_themselves = {
-        waiting.get(each["inputs"]["name"], each["inputs"]["name"])
-        for each in (*coming, *leaving)
-        if each["inputs"]["type"] == "CNAME"
-    }
-    first = [each for each in leaving if each["inputs"]["name"] in by_themselves]
-    with phase("both productions answer users"):
-        for each in first:
-            vendors.rename(each, stacks.standby(each["inputs"]["name"], dns["zone"]))
-        for each in coming:
-            vendors.rename(each, waiting[each["inputs"]["name"]])
-        time.sleep(EDGE_SECONDS if coming else 0)
-    with phase("only the new one does" if here else "only the old one does"):
-        for each in leaving:
-            vendors.rename(each, stacks.standby(each["inputs"]["name"], dns["zone"]))
-        time.sleep(EDGE_SECONDS if leaving else 0)
+def _send_users(stack: Stack, cloudflare: Cloudflare, dns: Dns, to: str) -> None:
+    stack.set(f"{MOVE}.users", to)
+    with phase(f"users go to the {to} cluster"):
+        records = cloudflare.records()
+        cloudflare.rename(renames(records, dns, to))
+    # Phones remember a record that is not proxied: for its TTL, or five minutes if that is "auto".
+    api = [each for each in records if each["name"].removeprefix("old-") == dns.api]
+    seconds = max([EDGE_SECONDS] + [max(each["ttl"], 300) for each in api if not each["proxied"]])
+    with phase(f"the last ones follow within {seconds} s"):
+        time.sleep(seconds)
 
 
-def _answer(hosts: Collection[str]) -> bool:
-    """Whether servers answer at these names. They know no such host, and say 404."""
-    answers = urls.check({host: f"https://{host}" for host in hosts})
-    return all(0 < each.status < 500 for each in answers)
-
-
-# The worker
-
-
-def _hand_over_the_worker(source: Production, target: Production) -> None:
-    """Two workers would send each reminder twice, and none would miss those of a full hour."""
-    if (minute := datetime.now(UTC).minute) not in QUIET_MINUTES:
+def _hand_over(stack: Stack, source: Side, target: Side) -> None:
+    """No worker runs while a task is in both queues, so none is done twice."""
+    minute = datetime.now(UTC).minute
+    if minute not in QUIET_MINUTES and stack.config()[MOVE]["worker"] != "none":
         with phase("reminders of the full hour go out first"):
             time.sleep(60 * ((61 - minute) % 60))
+    stack.set(f"{MOVE}.worker", "none")
     with phase("the worker ends"):
-        _scale(source, 0)
-    with phase("its queue is copied"):
-        queue = _redis(source, EXPORT)
-        if queue != "{}":
-            _scale(target, 0)  # a task that runs already must not come a second time
-            _redis(target, IMPORT, queue)
-            _redis(source, FORGET, queue)
-    with phase("the worker starts at the other side"):
-        _scale(target, 1)
+        for side in (source, target):
+            if side.identity:
+                side.scale_worker(0)
+    if source.queue and target.queue:
+        with phase("its queue is copied"):
+            tasks = source.queue.do("export")
+            target.queue.do("import", tasks)
+            source.queue.do("forget", tasks)
+    if target.name == "new":
+        stack.set(f"{MOVE}.worker", "new")
+    with phase(f"the {target.name} worker starts"):
+        target.scale_worker(1)
+    # No `pulumi up` can start the old worker, so the move counts as unfinished until it runs.
+    stack.set(f"{MOVE}.worker", target.name)
 
 
-def _scale(production: Production, replicas: int) -> None:
-    """Returns when so many pods of the worker are there, and ready."""
-    worker, cluster = production.workload("worker"), production.cluster
-    where = f"--namespace={worker['metadata']['namespace']}"
-    cluster.kubectl("scale", f"deployment/{name_of(worker)}", f"--replicas={replicas}", where)
-    labels = ",".join(f"{k}={v}" for k, v in worker["spec"]["selector"]["matchLabels"].items())
-    limit = time.monotonic() + PATIENCE
-    while time.monotonic() < limit:
-        pods = dig(cluster.find("pods", f"--selector={labels}", where), "items") or []
-        ready = [pod for pod in pods if dig(pod, "status", "containerStatuses", 0, "ready")]
-        if len(pods) == len(ready) == replicas:
+def _update_state(stack: Stack) -> None:
+    """Lets Pulumi write down the move, unless `up` would change something else too."""
+    with phase("Pulumi's state follows"):
+        steps = [step for step in stack.preview(quiet=True) if step.op.value != "same"]
+        moved = [
+            step
+            for step in steps
+            if step.type.endswith("DnsRecord") or step.urn.endswith("-worker")
+        ]
+        if steps == moved and all(step.op.value == "update" for step in steps):
+            stack.up(message="move", quiet=True)
             return
-        time.sleep(1)
-    raise OpsError(
-        f"the worker has {len(pods)} pods after {duration(PATIENCE)}, and should have {replicas}",
-        "python -m ops status; then run the same again",
-    )
-
-
-# The queue: Asynq's keys (github.com/hibiken/asynq, internal/base). Two Redis of different versions
-# do not read each other's DUMP, so a key becomes the commands that write it.
-EXPORT: Final = """\
-local commands = {}
-local function add(...) commands[#commands + 1] = {...} end
-for _, key in ipairs(redis.call('KEYS', 'asynq:{*')) do
-  local kind = redis.call('TYPE', key).ok
-  if kind == 'hash' then
-    add('HSET', key, unpack(redis.call('HGETALL', key)))
-  elseif kind == 'list' then
-    for _, id in ipairs(redis.call('LRANGE', key, 0, -1)) do
-      add('LREM', key, '0', id)
-      add('RPUSH', key, id)
-    end
-  elseif kind == 'zset' then
-    local found = redis.call('ZRANGE', key, 0, -1, 'WITHSCORES')
-    for i = 1, #found, 2 do add('ZADD', key, found[i + 1], found[i]) end
-  elseif string.find(key, ':unique:', 1, true) then
-    add('SET', key, redis.call('GET', key), 'PX', tostring(redis.call('PTTL', key)))
-  end
-end
-local queues = 'asynq:queues'
-if #commands > 0 then add('SADD', queues, unpack(redis.call('SMEMBERS', queues))) end
-return cjson.encode(commands)
-"""
-IMPORT: Final = """\
-for _, command in ipairs(cjson.decode(ARGV[1])) do redis.call(unpack(command)) end
-return 'OK'
-"""
-FORGET: Final = """\
-for _, command in ipairs(cjson.decode(ARGV[1])) do
-  local name, key = command[1], command[2]
-  if name == 'LREM' then redis.call(unpack(command))
-  elseif name == 'ZADD' then redis.call('ZREM', key, command[4])
-  elseif name == 'HSET' or name == 'SET' then redis.call('DEL', key) end
-end
-return 'OK'
-"""
-_CLI: Final = (
-    'read -r REDISCLI_AUTH; [ "$REDISCLI_AUTH" ] && export REDISCLI_AUTH || unset REDISCLI_AUTH; '
-    'exec redis-cli -n "$1" -x EVAL "$2" 0'
-)
-
-
-def _redis(production: Production, script: str, argument: str = "") -> str:
-    """Runs a script in its Redis. The password goes by standard input, where no list of processes
-    shows it."""
-    redis, url = production.workload(REDIS), urlsplit(production.variable("REDIS_URL"))
-    database = url.path.strip("/") or "0"
-    where = f"--namespace={redis['metadata']['namespace']}"
-    what = ("exec", "--stdin", where, f"{redis['kind']}/{name_of(redis)}", "--")
-    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), -1)
-    with production.cluster.start(
-        *what, "sh", "-c", _CLI, "sh", database, script, encoding="latin-1", **pipes
-    ) as child:
-        out, err = child.communicate(f"{url.password or ''}\n{argument}")
-    if child.returncode or not out.startswith(("OK", "[", "{")):
-        said = (err or out).strip().splitlines()[-1:] or ["it said nothing"]
-        raise OpsError(f"Redis did not copy the queue: {said[0]}", "run the same again")
-    return out.rstrip("\n")
-
-
-@contextmanager
-def phase(what: str) -> Iterator[None]:
-    began = time.monotonic()
-    print(f"  {what:<44}", end="", flush=True)
-    yield
-    print(f"{duration(time.monotonic() - began):>7}")
+    print("Your settings have other changes too. To see and apply them: pulumi up")

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
@@ -34,7 +33,7 @@ from ops.common.cluster import kubeconfig
 from ops.common.command import Commands, Here, Yes
 from ops.common.maintenance import PLAN, begin, refuse_second, unfinished
 from ops.common.stack import Stack
-from ops.common.terminal import ago, confirmed, duration, paint, table
+from ops.common.terminal import ago, confirmed, paint, phase, table
 from ops.common.vendors import Vendors
 
 WORK: Final = {
@@ -332,16 +331,3 @@ def records(state: Mapping[str, Any], node: str) -> Iterator[dict[str, Any]]:
         mine = str((each.get("inputs") or {}).get("comment")).startswith(f"{node}, ")
         if mine and each["type"] == "cloudflare:index/dnsRecord:DnsRecord":
             yield each
-
-
-@contextmanager
-def phase(what: str) -> Iterator[None]:
-    """One line: what is done, and how long it took."""
-    began = time.monotonic()
-    print(f"  {what:<40}", end="", flush=True)
-    try:
-        yield
-    except BaseException:
-        print()
-        raise
-    print(f"{duration(time.monotonic() - began):>7}")

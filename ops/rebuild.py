@@ -18,19 +18,19 @@ from pulumi.automation.events import EngineEvent
 from honeydue import build
 from honeydue.errors import OpsError
 from honeydue.hetzner.plan import sold_out
-from honeydue.release import credentials, wanted
+from honeydue.release import build_environment, wanted
 from honeydue.settings import parse
 from ops.common import urls
 from ops.common.cluster import Cluster, is_true, name_of
 from ops.common.command import Commands, Here, Yes
 from ops.common.maintenance import refuse_second, unfinished
+from ops.common.operation import unlock
 from ops.common.rollout import DEPLOYMENT, Rollout
 from ops.common.settings import IMAGES, write
 from ops.common.stack import Exported, Stack, UpdateError, variables
 from ops.common.state import VENDORS, complete_state, drop_dead_links
 from ops.common.terminal import confirmed, paint, table
 from ops.common.vendors import Vendors, hetzner
-from ops.repair import unlock
 
 SERVER: Final = "hcloud:index/server:Server"
 KEYS: Final = ("tls:", "random:")
@@ -177,12 +177,12 @@ def _find_images(stack: Stack) -> None:
     built now, and not while users wait."""
     settings = parse(stack.name, stack.config(secrets=True))
     try:
-        with variables(**credentials(settings)):
+        with variables(**build_environment(settings)):
             images = build.main(*wanted(settings))["images"]
     except build.Failed as error:
         raise OpsError(str(error), "correct that; nothing was deleted") from None
     digests = {service: image.partition("@")[2] for service, image in images.items()}
-    write(stack, {IMAGES: {"commit": settings.release, **digests}})
+    write(stack, {IMAGES: {"commit": settings.release, "build": settings.build, **digests}})
 
 
 def _show(state: Exported, servers: Sequence[str]) -> None:

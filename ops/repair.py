@@ -5,17 +5,15 @@ It ends the killed run, completes Pulumi's state (ops/common/state.py), and appl
 
 from __future__ import annotations
 
-import re
-import socket
-import time
 from contextlib import suppress
 
 from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
 from ops.common.command import Commands, Here, Yes
 from ops.common.maintenance import refuse_second, unfinished
-from ops.common.operation import end_killed
-from ops.common.programs import run
+from ops.common.operation import end_killed, unlock
+from ops.common.rollout import DEPLOYMENT
+from ops.common.settings import unfinished_move
 from ops.common.stack import Stack
 from ops.common.state import complete_state
 from ops.common.terminal import confirmed
@@ -30,7 +28,18 @@ def repair(stack: Here, *, yes: Yes = False) -> bool:
     if not unlock(stack, yes=yes) or not end_killed(stack, yes=yes):
         return False
     complete_state(stack)
-    return finish(stack, "repair", yes=yes)
+    services = [each["urn"] for each in stack.export()["resources"] if each["type"] == DEPLOYMENT]
+    if services:
+        with suppress(OpsError):  # the cluster may not answer yet
+            stack.refresh(urns=services, quiet=True)
+    # A person has to see the rest, because it may take a killed release back.
+    changes = any(step.op.value != "same" for step in stack.preview())
+    if changes and not confirmed("Do the rest?", yes=yes):
+        return False
+    stack.up(message="repair", quiet=not changes)
+    if fix := unfinished_move(stack):
+        raise OpsError("Pulumi's part is repaired, but the worker has not followed the users", fix)
+    return True
 
 
 def _refuse_during_maintenance(stack: Stack) -> None:
@@ -40,42 +49,3 @@ def _refuse_during_maintenance(stack: Stack) -> None:
     with suppress(OpsError), Cluster.open(stack) as cluster:  # there may be none that answers
         plan = unfinished(cluster)
     refuse_second(plan)
-
-
-def unlock(stack: Stack, *, yes: bool) -> bool:
-    """Removes the lock that a killed run of Pulumi has left. False: that run is not to be ended."""
-    locked = stack.locked()
-    if not locked:
-        return True
-    print(locked.what)
-    processes = [_process_here(holder) for holder in locked.holders]
-    if processes and all(processes):
-        print("Waiting until it has ended …", flush=True)
-        while any(map(_is_alive, processes)):
-            time.sleep(1)
-    elif not confirmed("Was it killed, or is its machine gone?", yes=yes):
-        return False
-    stack.unlock()
-    return True
-
-
-def _process_here(holder: str) -> str:
-    """Of `anna@laptop (pid 123)`, if this is that laptop; else ""."""
-    found = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
-    return found[2] if found and found[1] == socket.gethostname() else ""
-
-
-def _is_alive(process: str) -> bool:
-    state = run("ps", "-o", "stat=", "-p", process).stdout.strip()
-    return bool(state) and not state.startswith("Z")  # Z: ended, and its parent has not noticed
-
-
-def finish(stack: Stack, message: str, *, yes: bool) -> bool:
-    """Applies what is still missing. A person has to see it, because it may take a killed release
-    back."""
-    if all(step.op.value == "same" for step in stack.preview()):
-        return True
-    if not confirmed("Do the rest?", yes=yes):
-        return False
-    stack.up(message=message)
-    return True

@@ -16,7 +16,7 @@ from rehearsal.home import Home
 from rehearsal.kubelet.behaviour import KINDS, Behaviour, behave
 from rehearsal.lose import lose
 from rehearsal.registry.gitea import ForgeError
-from rehearsal.tools.cache import ToolError
+from rehearsal.tools.cache import ToolError, make, wait
 from rehearsal.tour import PulumiError
 
 Verb = Callable[[argparse.Namespace, Home], int]
@@ -100,6 +100,7 @@ def old_verb(_options: argparse.Namespace, home: Home) -> int:
     from rehearsal import old  # noqa: PLC0415 - the other verbs need not wait for it
 
     environment(home)
+    wait("the sample application is built (once)", lambda: make(old.PROGRAMS, home))
     made = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
     print(old.next_steps(made["kubeconfig"]))
     return 0

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import pulumi
 
+from honeydue.cloudflare.moving import MADE_BY
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.hetzner.addresses import NodeAddress
 
@@ -15,13 +16,12 @@ from honeydue.hetzner.addresses import NodeAddress
 class DnsArgs:
     zone_id: str
     hosts: Mapping[str, str]
-    """Host → the name of its records, which differs on standby. Their logical names are the host's,
-    so a renamed host is a new record."""
+    """Public host → DNS name of its records: the same name, or `standby-…` until `ops move`."""
     addresses: Sequence[NodeAddress]
     servers: Mapping[str, pulumi.Resource]
     """By the node's name."""
     stack: str
-    after: Sequence[pulumi.Resource]
+    after: Sequence[pulumi.Input[pulumi.Resource]]
     """What must be there before users come."""
 
 
@@ -39,8 +39,8 @@ class Dns(pulumi.ComponentResource):
         self.records = []
         for host, record_name in args.hosts.items():
             for node in args.addresses:
-                # Of the server directly, or Pulumi would delete it before its records. By no input,
-                # or a new server would be a new record.
+                # Pulumi deletes a record before its server only with this direct dependency.
+                # No input comes from the server, or a new server would replace the record.
                 after = [*args.after, args.servers[node.name]]
                 for kind, content in (("A", node.ipv4), ("AAAA", node.ipv6)):
                     record = CloudflareResource(
@@ -52,7 +52,7 @@ class Dns(pulumi.ComponentResource):
                         content=content,
                         proxied=True,  # the nodes' firewall lets only Cloudflare in
                         ttl=1,  # "automatic", the only value that a proxied record may have
-                        comment=f"{node.name}, made by Pulumi stack {args.stack}",
+                        comment=f"{node.name}{MADE_BY}{args.stack}",
                         opts=pulumi.ResourceOptions(parent=self, depends_on=after),
                     )
                     self.records.append(record)

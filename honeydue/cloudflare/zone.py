@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Literal
+from typing import Final
 
 import pulumi
 import pulumi_tls as tls
 
+from honeydue.cloudflare.client import Cloudflare
+from honeydue.cloudflare.moving import other_hosts
 from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.errors import OpsError
+from honeydue.settings import Dns
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
 EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone
@@ -28,11 +33,10 @@ HONEYDUE_ORIGIN_PULL_CA names another file, where a stand-in plays Cloudflare.""
 
 @dataclass(frozen=True, kw_only=True)
 class ZoneArgs:
-    zone_id: str
-    zone: str
-    ssl: Literal["flexible", "strict"]
-    standby: bool = False
-    """Another production uses the zone, so its settings stay as they are."""
+    dns: Dns
+    token: str = field(repr=False)
+    moving: bool
+    """The old cluster uses the zone too, so only the settings that the nodes need are set."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -57,26 +61,31 @@ class Zone(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:cloudflare:Zone", name, None, opts)
         self._name, self._args = name, args
-        self.origin = self._origin(name, args) if args.ssl == "strict" else None
-        if args.standby:
-            if self.origin:  # the nodes ask for it, and other servers do not mind
-                self._setting("tls_client_auth", "on")
-            self.register_outputs({})
-            return
-        self._setting("min_tls_version", "1.2")
-        self._setting("always_use_https", "on")
-        # Browsers keep a file as long as the application says. A new zone's setting makes it four
-        # hours at least, so that a release would reach them late. 0: "Respect existing headers".
-        self._setting("browser_cache_ttl", 0)
-        # Cloudflare shows the nodes a client certificate, which is the same for all its customers.
-        self._setting("tls_client_auth", "on")
+        self.origin = None if args.dns.ssl == "flexible" else self._origin(name, args.dns)
+        options = pulumi.ResourceHookOptions(on_dry_run=True)
+        hook = pulumi.ResourceHook("other-hosts", self._warn_of_other_hosts, options)
+        self._hooks = pulumi.ResourceHookBinding(before_create=[hook], before_update=[hook])
+        if self.origin or not args.moving:
+            # Cloudflare shows the nodes a client certificate, the same for all its customers.
+            self._setting("tls_client_auth", "on")
+        if not args.moving:
+            self._setting("min_tls_version", "1.2")
+            self._setting("always_use_https", "on")
+            # 0: browsers keep a file as long as the application says. A new zone makes that four
+            # hours at least, and a release would reach them late.
+            self._setting("browser_cache_ttl", 0)
         self.register_outputs({})
 
     def set_ssl(self, *, after: pulumi.Resource) -> pulumi.Resource:
         """Tells Cloudflare how to speak to the nodes, once they answer that way (`after`)."""
-        if self._args.standby:
-            return after
-        return self._setting("ssl", self._args.ssl, after)
+        return self._setting("ssl", self._args.dns.ssl, after)
+
+    async def _warn_of_other_hosts(self, setting: pulumi.ResourceHookArgs) -> None:
+        if pulumi.runtime.is_dry_run() and setting.new_inputs:
+            cloudflare = Cloudflare(self._args.token, self._args.dns.zone_id, retries=1)
+            change = setting.new_inputs["settingId"], setting.new_inputs["value"]
+            if warning := await asyncio.to_thread(side_effect, cloudflare, self._args.dns, *change):
+                pulumi.log.warn(warning)
 
     def _setting(
         self, setting: str, value: str | int, *after: pulumi.Resource
@@ -85,25 +94,25 @@ class Zone(pulumi.ComponentResource):
         return CloudflareResource(
             "ZoneSetting",
             f"{self._name}-{setting.replace('_', '-')}",
-            zone_id=self._args.zone_id,
+            zone_id=self._args.dns.zone_id,
             setting_id=setting,
             value=value,
-            opts=pulumi.ResourceOptions(parent=self, depends_on=after),
+            opts=pulumi.ResourceOptions(parent=self, depends_on=after, hooks=self._hooks),
         )
 
-    def _origin(self, name: str, args: ZoneArgs) -> OriginPair:
+    def _origin(self, name: str, dns: Dns) -> OriginPair:
         child = pulumi.ResourceOptions(parent=self)
         key = tls.PrivateKey(
             f"{name}-origin-key", algorithm="ECDSA", ecdsa_curve="P256", opts=child
         )
         # For every host that the zone can have: a renamed one needs no other certificate.
-        names = [f"*.{args.zone}", args.zone]
+        names = [f"*.{dns.zone}", dns.zone]
         # The API token needs Zone > SSL and Certificates > Edit for this one.
         request = tls.CertRequest(
             f"{name}-origin-request",
             private_key_pem=key.private_key_pem,
             dns_names=names,
-            subject=tls.CertRequestSubjectArgs(common_name=args.zone),
+            subject=tls.CertRequestSubjectArgs(common_name=dns.zone),
             opts=child,
         )
         # Not protected: choosing `flexible` deletes it, after Cloudflare has stopped using it.
@@ -123,3 +132,20 @@ class Zone(pulumi.ComponentResource):
             certificate=certificate.certificate,
             private_key=pulumi.Output.secret(key.private_key_pem),
         )
+
+
+def side_effect(cloudflare: Cloudflare, dns: Dns, setting: str, value: object) -> str:
+    """A warning when this value changes the zone for other hosts, too; else ""."""
+    try:
+        now, hosts = cloudflare.setting(setting), other_hosts(cloudflare.records(), dns)
+    except OpsError as error:
+        return f"could not look for other hosts that the zone's {setting} changes: {error.what}"
+    if now == value or not hosts:
+        return ""
+    warning = f"the zone's {setting} changes from {now} to {value}, also for {', '.join(hosts)}"
+    if setting == "ssl":
+        warning += (
+            ". Their users get errors unless their servers are ready for it\n"
+            f"  fix: to keep it: pulumi config set --path honeydue:dns.ssl {now}"
+        )
+    return warning

@@ -47,7 +47,8 @@ class Application(pulumi.ComponentResource):
             "policies",
             PoliciesArgs(
                 namespace=namespace,
-                environment=settings.environment,
+                environment=settings.environment
+                | {name: each.get_secret_value() for name, each in settings.secrets.items()},
             ),
             child,
         )
@@ -87,7 +88,8 @@ class Application(pulumi.ComponentResource):
                 images=args.release.images,
                 boot_minutes=settings.app.boot_minutes,
                 nodes=len(settings.cluster.nodes),
-                standby=settings.standby,
+                with_worker=settings.move is None or settings.move.worker == "new",
+                files=settings.app.files,
                 configuration=configuration,
                 after=(policies, redis),
             ),

@@ -211,9 +211,10 @@ def deployment(
     secrets: Text,
     ca: Text | None,
     host: str | None,
+    files: tuple[str, ...] = (),
 ) -> Manifest:
     """Metadata and spec of the Deployment. `host`: its public name, which the probes ask for.
-    `ca`: the name of the ConfigMap with the database's own CA.
+    `ca`: the name of the ConfigMap with the database's own CA. `files`: secrets that are files.
 
     `config` and `secrets` are the names of its ConfigMap and the Secret: a new content is a new
     name and so, by the pod template, a rollout. `image` is a digest; the tag that it was pushed
@@ -222,6 +223,15 @@ def deployment(
     env_from: list[Manifest] = [{"configMapRef": {"name": config}}]
     if workload.secrets:
         env_from.append({"secretRef": {"name": secrets}})
+    pod = _pod(workload, image=image, env_from=env_from, host=host)
+    if workload.secrets and ca is not None:
+        # Go's PostgreSQL drivers read this variable, as libpq does.
+        volume = {"name": "database-ca", "configMap": {"name": ca}}
+        _mount(pod, volume, "/etc/postgresql", {"PGSSLROOTCERT": CA_FILE})
+    if workload.secrets and files:
+        items = [{"key": name, "path": name} for name in files]
+        volume = {"name": "secrets", "secret": {"secretName": secrets, "items": items}}
+        _mount(pod, volume, "/secrets", {name: name for name in files})
     return {
         "metadata": {
             "name": workload.name,
@@ -245,7 +255,7 @@ def deployment(
             "strategy": _strategy(workload),
             "template": {
                 "metadata": {"labels": labels(workload.name)},
-                "spec": _pod(workload, image=image, env_from=env_from, ca=ca, host=host),
+                "spec": pod,
             },
         },
     }
@@ -274,13 +284,18 @@ def _strategy(workload: Workload) -> Manifest:
     return {"type": "RollingUpdate", "rollingUpdate": limits}
 
 
+def _mount(pod: Manifest, volume: Manifest, folder: str, files: Mapping[str, str]) -> None:
+    """Adds a volume. `files`: variable → the file in it whose path that variable gets."""
+    (container,) = pod["containers"]
+    pod["volumes"].append(volume)
+    mount = {"name": volume["name"], "mountPath": folder, "readOnly": True}
+    container["volumeMounts"].append(mount)
+    for variable, file in files.items():
+        container.setdefault("env", []).append({"name": variable, "value": f"{folder}/{file}"})
+
+
 def _pod(
-    workload: Workload,
-    *,
-    image: Text,
-    env_from: list[Manifest],
-    ca: Text | None,
-    host: str | None,
+    workload: Workload, *, image: Text, env_from: list[Manifest], host: str | None
 ) -> Manifest:
     container: Manifest = {
         "name": workload.name,
@@ -334,14 +349,6 @@ def _pod(
             {"name": v, "emptyDir": {"sizeLimit": workload.disk}} for v in workload.writable
         ],
     }
-    if workload.secrets and ca is not None:  # who sees the database's password
-        folder = "/etc/postgresql"
-        # Go's PostgreSQL drivers read it, as libpq does.
-        variable = {"name": "PGSSLROOTCERT", "value": f"{folder}/{CA_FILE}"}
-        container.setdefault("env", []).append(variable)
-        mount = {"name": "database-ca", "mountPath": folder, "readOnly": True}
-        container["volumeMounts"].append(mount)
-        pod["volumes"].append({"name": "database-ca", "configMap": {"name": ca}})
     if workload.replicas > 1:
         pod["topologySpreadConstraints"] = [
             {

@@ -22,8 +22,8 @@ from honeydue.settings import Dns
 @dataclass(frozen=True, kw_only=True)
 class WorkloadsArgs:
     """`images`: service → `…@sha256:…`, all of the commit `release`. `boot_minutes`: how long api
-    may take to start. `nodes`: their number. `standby`: the worker runs elsewhere, and may not run
-    twice. `after`: what must work before the first pod starts."""
+    may take to start. `nodes`: their number. `with_worker`: false while the old cluster has it.
+    `files`: the secrets that are files. `after`: what must work before the first pod starts."""
 
     namespace: Namespace
     dns: Dns
@@ -31,7 +31,8 @@ class WorkloadsArgs:
     images: Mapping[str, pulumi.Input[str]]
     boot_minutes: int
     nodes: int
-    standby: bool
+    with_worker: bool
+    files: tuple[str, ...]
     configuration: Configuration
     after: tuple[pulumi.Resource, ...] = ()
 
@@ -54,7 +55,7 @@ class Workloads(pulumi.ComponentResource):
         hosts = {"api": args.dns.api, "admin": args.dns.admin}
         gatekeeper: list[pulumi.Resource] = []
         for workload in workloads(args.boot_minutes, args.nodes):
-            if args.standby and workload.singleton:
+            if workload.singleton and not args.with_worker:
                 workload = replace(workload, replicas=0)  # noqa: PLW2901
             patience = f"{workload.wait_seconds}s"
             rollout = KubernetesObject(
@@ -69,6 +70,7 @@ class Workloads(pulumi.ComponentResource):
                     secrets=args.configuration.secrets,
                     ca=args.configuration.ca,
                     host=hosts.get(workload.name),
+                    files=args.files,
                 ),
                 opts=pulumi.ResourceOptions.merge(
                     child,

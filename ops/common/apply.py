@@ -310,7 +310,8 @@ def _digests(stack: Stack) -> Change:
     """The digests of the images that run. A rebuild finds them by the settings."""
     outputs = stack.outputs()
     images = {name: image.partition("@")[2] for name, image in outputs.get("images", {}).items()}
-    return {IMAGES: {"commit": outputs.get("release"), **images}} if images else {}
+    source = {"commit": outputs.get("release"), "build": outputs.get("build", "")}
+    return {IMAGES: source | images} if images else {}
 
 
 def _tidy(stack: Stack) -> None:

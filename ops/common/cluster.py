@@ -136,6 +136,12 @@ class Cluster:
         self.kubectl("get", "--raw", "/livez")  # finds a node that answers
         return self._start(*self._at(self._order[0]), *arguments, **options)
 
+    def execute(self, *arguments: str, typed: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        """`kubectl exec`. Secrets belong into `typed`, which no list of processes shows."""
+        command = [*self._kubectl, *self._at(self._order[0]), "exec", "--stdin", *arguments]
+        variables = environment("kubectl", **self._secret)
+        return subprocess.run(command, env=variables, input=typed, capture_output=True, check=False)
+
     def _at(self, node: str) -> tuple[str, ...]:
         return ("--context", node, "--namespace", NAMESPACE)
 

@@ -26,6 +26,7 @@ from ops.common.logs import last_lines, masking
 from ops.common.maintenance import Plan, unfinished
 from ops.common.operation import Operation
 from ops.common.rollout import DEPLOYMENT
+from ops.common.settings import MOVE, unfinished_move
 from ops.common.stack import Stack
 from ops.common.terminal import ago, aligned, paint
 from ops.common.vendors import Vendors
@@ -98,6 +99,14 @@ def _unfinished(stack: Stack) -> Iterator[Line]:
         yield Finding("`pulumi up`", "unfinished", "", cause, "python -m ops repair", grave=False)
 
 
+def _move(stack: Stack) -> Iterator[Line]:
+    if move := stack.config().get(MOVE):
+        yield Fact("move", f"users: {move['users']} cluster, worker: {move['worker']}")
+    if fix := unfinished_move(stack):
+        cause = "it still runs, or it was killed. Mails and push messages wait until it ends"
+        yield Finding("`move`", "unfinished", "", cause, fix)
+
+
 def _database(stack: Stack) -> Iterator[Line]:
     saved, findings = backups.check(stack)
     if saved:
@@ -160,10 +169,12 @@ def _scaled_by_hand(seen: Seen) -> Iterator[Line]:
     resources = seen.stack.export()["resources"]
     deployments = [each["inputs"] for each in resources if each["type"] == DEPLOYMENT]
     wanted = {name_of(each): dig(each, "spec", "replicas") for each in deployments}
+    if move := seen.stack.config().get(MOVE):  # the settings are ahead of the state
+        wanted["worker"] = None if unfinished_move(seen.stack) else int(move["worker"] == "new")
     for each in seen.objects["Deployment"]:
         pods, planned = dig(each, "spec", "replicas"), wanted.get(name_of(each))
         if planned is not None and pods != planned:
-            cause = f"somebody has set it to {pods} pods, and it should have {planned}"
+            cause = f"it is set to {pods} pods, and it should have {planned}"
             fix = "pulumi up --refresh"
             yield Finding(name_of(each), "scaled by hand", "", cause, fix, grave=not pods)
 
@@ -206,6 +217,7 @@ OF_THE_STACK: Final[Mapping[str, Check[Stack]]] = {
     "the operation under way": _under_way,
     "Pulumi's history": _last_update,
     "Pulumi's state": _unfinished,
+    "the move": _move,
     "the database's backups": _database,
 }
 OF_THE_CLUSTER: Final[Mapping[str, Check[Seen]]] = {

@@ -9,7 +9,9 @@ from __future__ import annotations
 import getpass
 import json
 import os
+import re
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -18,6 +20,7 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
+from ops.common.programs import run
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed
 
@@ -116,3 +119,31 @@ def end_killed(stack: Stack, *, yes: bool) -> bool:
 
 def end(cluster: Cluster) -> None:
     cluster.kubectl("delete", "configmap", NAME, "--ignore-not-found")
+
+
+def unlock(stack: Stack, *, yes: bool) -> bool:
+    """Removes the lock that a killed run of Pulumi has left. False: that run is not to be ended."""
+    locked = stack.locked()
+    if not locked:
+        return True
+    print(locked.what)
+    processes = [_process_here(holder) for holder in locked.holders]
+    if processes and all(processes):
+        print("Waiting until it has ended …", flush=True)
+        while any(map(_is_alive, processes)):
+            time.sleep(1)
+    elif not confirmed("Was it killed, or is its machine gone?", yes=yes):
+        return False
+    stack.unlock()
+    return True
+
+
+def _process_here(holder: str) -> str:
+    """Of `anna@laptop (pid 123)`, if this is that laptop; else ""."""
+    found = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
+    return found[2] if found and found[1] == socket.gethostname() else ""
+
+
+def _is_alive(process: str) -> bool:
+    state = run("ps", "-o", "stat=", "-p", process).stdout.strip()
+    return bool(state) and not state.startswith("Z")  # Z: ended, and its parent has not noticed

@@ -20,7 +20,7 @@ RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"
 ENVIRONMENT: Final = "honeydue:environment"
 SECRETS: Final = "honeydue:secrets"
-STANDBY: Final = "honeydue:standby"
+MOVE: Final = "honeydue:move"
 _DATABASE: Final = ("DB_HOST", "DB_PORT", "DB_SSLMODE", "POSTGRES_DB", "POSTGRES_USER")
 _HASHED: Final = re.compile(r"honeydue-(config-\w+|secrets)-[0-9a-f]+")
 
@@ -121,5 +121,9 @@ def prune(cluster: Cluster) -> None:
                 cluster.kubectl("delete", kind, name)
 
 
-def environment(stack: Stack) -> dict[str, str]:
-    return dict(stack.config().get(ENVIRONMENT) or {})
+def unfinished_move(stack: Stack) -> str:
+    """The command that brings the worker to the users; "" when it is there."""
+    move = stack.config().get(MOVE)
+    if not move or move["users"] == move["worker"]:
+        return ""
+    return "python -m ops move" + (" --back" if move["users"] == "old" else "")

@@ -36,7 +36,9 @@ from semver import VersionInfo
 
 from honeydue import stacks
 from honeydue.errors import OpsError
+from honeydue.problems import SettingsError
 from honeydue.programs import environment, install
+from honeydue.settings import Settings, parse
 from ops.common import passphrase
 from ops.common.errors import LockedError, MissingStackError
 from ops.common.programs import run
@@ -355,6 +357,13 @@ class Stack:
             cluster = self._config.get("honeydue:cluster") or {}
             self._config["honeydue:cluster"] = {"name": stacks.cluster(self.name), **cluster}
         return self._config
+
+    def settings(self) -> Settings:
+        """All settings, checked as the program checks them."""
+        try:
+            return parse(self.name, self.config(secrets=True))
+        except SettingsError as error:
+            raise OpsError(str(error)) from None
 
     def _written(self) -> dict[str, Any]:
         try:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import getpass
 import os
 import re
 import sys
-from collections.abc import Iterable, Sequence
+import time
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Final
 
+from honeydue.checks import Check, one_of
 from honeydue.errors import OpsError
 
 _COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
@@ -61,3 +65,46 @@ def confirmed(question: str, *, yes: bool) -> bool:
     if not sys.stdin.isatty():
         raise OpsError("there is no terminal to ask on", "add --yes to go on without a question")
     return input(f"\n{question} [y/N] ").strip().lower() in ("y", "yes")
+
+
+def ask(question: str, check: Check, default: str = "", *, hidden: bool = False) -> str:
+    """Asks until `check` takes the answer."""
+    print(f"\n{question}")
+    usual = f"[{default}] " * bool(default)
+    prompt = f"{'(nothing is shown) ' * hidden}{usual}> "
+    while True:
+        try:
+            if sys.stdin.isatty():
+                answer = getpass.getpass(prompt) if hidden else input(prompt)
+            else:  # a file with one answer a line
+                answer = input()
+            return check(answer.strip() or default)
+        except ValueError as error:
+            print(f"  Not taken: it {error}.")
+        except EOFError:
+            raise OpsError(
+                f"the input ended before an answer to: {question.splitlines()[0]}",
+                "run it again; what was answered is kept",
+            ) from None
+
+
+def choose(question: str, options: Collection[str], usual: str = "") -> str:
+    """Asks only when there is a choice, and the `usual` answer is none of the options."""
+    if usual in options:
+        return usual
+    if len(options) == 1:
+        return next(iter(options))
+    return ask(f"{question} {', '.join(sorted(options))}", one_of(*options))
+
+
+@contextmanager
+def phase(what: str) -> Iterator[None]:
+    """One line: what is done, and how long it took."""
+    began = time.monotonic()
+    print(f"  {what:<44}", end="", flush=True)
+    try:
+        yield
+    except BaseException:
+        print()
+        raise
+    print(f"{duration(time.monotonic() - began):>7}")

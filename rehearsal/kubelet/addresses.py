@@ -31,6 +31,9 @@ class Container:
     arguments: list[str]
     environment: dict[str, str]
     address: str  # the pod's
+    namespace: str
+    paths: Mapping[str, str]
+    """Paths in the container → those on this machine."""
 
 
 @dataclass(frozen=True)

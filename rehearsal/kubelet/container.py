@@ -1,7 +1,7 @@
 """What a container is given: its command, its variables, and the files that are mounted."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -15,13 +15,20 @@ Data = Callable[[str, str], dict[str, bytes]]
 def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Container:
     """`spec`: the container's; `folder`: the pod's. There its volumes are, and a file of the
     container's name with its last words. Raises LookupError when something is missing."""
-    known: dict[str, str] = {}
+    # Kubernetes adds such variables for each Service, and the runtime the pod's name.
+    known = {"KUBERNETES_PORT": "tcp://10.43.0.1:443", "HOSTNAME": pod["metadata"]["name"]}
+
+    def expanded(text: str) -> str:
+        return re.sub(r"\$\(([^()]+)\)", lambda found: known.get(found[1], found[0]), text)
+
     for source in spec.get("envFrom") or ():
-        known |= {name: value.decode() for name, value in _named(source, data)[1].items()}
+        for name, content in _named(source, data)[1].items():
+            known[source.get("prefix", "") + name] = content.decode()
     for variable in spec.get("env") or ():
         wanted, found = _named(variable.get("valueFrom") or {}, data)
-        value = found[wanted["key"]].decode() if wanted else variable.get("value", "")
-        known[variable["name"]] = value
+        value = found[wanted["key"]].decode() if wanted else expanded(variable.get("value", ""))
+        is_field = "fieldRef" in (variable.get("valueFrom") or {})
+        known[variable["name"]] = address if is_field else value
     volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
     mounts = {"/dev/termination-log": folder / spec["name"]}
     for mount in spec.get("volumeMounts") or ():
@@ -32,19 +39,23 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
             file = target / item["path"]
             file.touch(0o600)  # PostgreSQL's client refuses a key that others may read
             file.write_bytes(found[item["key"]])
-    paths = "|".join(re.escape(path) for path in sorted(mounts, key=len, reverse=True))
-
-    def here(text: str) -> str:
-        """With its variables (`$(NAME)` is Kubernetes' own) and our folders."""
-        text = re.sub(r"\$\(([^()]+)\)", lambda found: known.get(found[1], found[0]), text)
-        return re.sub(rf"({paths})(?![\w.-])", lambda found: str(mounts[found[0]]), text)
-
+    environ = mounts["/proc/1/environ"] = mounts["/proc/self/environ"] = folder / "environ"
+    environ.write_text("".join(f"{name}={value}\0" for name, value in known.items()))
+    paths = {inside: str(outside) for inside, outside in mounts.items()}
     return Container(
-        command=[here(word) for word in spec.get("command") or ()],
-        arguments=[here(word) for word in spec.get("args") or ()],
-        environment={name: here(value) for name, value in known.items()},
+        command=[here(expanded(word), paths) for word in spec.get("command") or ()],
+        arguments=[here(expanded(word), paths) for word in spec.get("args") or ()],
+        environment={name: here(value, paths) for name, value in known.items()},
         address=address,
+        namespace=pod["metadata"]["namespace"],
+        paths=paths,
     )
+
+
+def here(text: str, paths: Mapping[str, str]) -> str:
+    """The text with this machine's paths in place of the container's."""
+    inside = "|".join(re.escape(path) for path in sorted(paths, key=len, reverse=True))
+    return re.sub(rf"({inside})(?![\w.-])", lambda found: paths[found[0]], text)
 
 
 def _named(source: Json, data: Data) -> tuple[Json, dict[str, bytes]]:

@@ -30,7 +30,10 @@ def serving(find: Callable[[str, str], Pod | None]) -> Any:
             case ["", "containerLogs", namespace, name, container]:
                 pod = find(namespace, name)
             case ["", "exec", namespace, name, _] if asked := find(namespace, name):
-                words, stdin = request.args.getlist("command"), "input" in request.args
+                words, stdin = (
+                    asked.command(request.args.getlist("command")),
+                    "input" in request.args,
+                )
                 exec.run(request.environ["werkzeug.socket"], words, asked.environment, stdin=stdin)
                 raise ConnectionAbortedError  # it was answered, in another protocol
             case _:

@@ -12,6 +12,7 @@ import signal
 import subprocess
 import threading
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from http import HTTPStatus
 from itertools import chain, repeat
@@ -23,7 +24,7 @@ from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
 from rehearsal.kubelet.behaviour import Behaviour, behaviour_of
-from rehearsal.kubelet.container import given
+from rehearsal.kubelet.container import given, here
 from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]
@@ -99,6 +100,7 @@ class Pod:
         self._process: subprocess.Popen[bytes] | None = None
         self.environment = {"PATH": os.environ.get("PATH", os.defpath)}
         """Of the program in its place."""
+        self._paths: Mapping[str, str] = {}
         name = f"pod {about['name']}"
         self._thread = threading.Thread(target=self._live, name=name, daemon=True)
 
@@ -119,6 +121,14 @@ class Pod:
 
     def join(self) -> None:
         self._thread.join()
+
+    def command(self, words: list[str]) -> list[str]:
+        """A command of `kubectl exec`, with this machine's paths."""
+        if not self._paths:  # no program runs in its place
+            self._paths = given(
+                self.pod, self._main.spec, self.address, self._data, self.folder
+            ).paths
+        return [here(word, self._paths) for word in words]
 
     def log(self, name: str, *, previous: bool) -> tuple[Path, bool]:
         """Of that container; and whether it grows."""
@@ -190,7 +200,9 @@ class Pod:
         # Ready from when its probe passes for the first time.
         probe = container.spec.get("readinessProbe") or {}
         if "httpGet" in probe:
-            at, path = program.ports[probe["httpGet"]["port"]], probe["httpGet"]["path"]
+            named = {each.get("name"): each["containerPort"] for each in container.spec["ports"]}
+            port, path = probe["httpGet"]["port"], probe["httpGet"]["path"]
+            at = program.ports[named.get(port, port)]
             self._wait(probe.get("initialDelaySeconds", 0))
         while (code := self._process.poll()) is None:
             ready = container.ready or "httpGet" not in probe or answers(*at, path)
@@ -237,7 +249,7 @@ class Pod:
                 container.waits("CreateContainerConfigError", str(error))
                 self._wait(RETRY)
         kubelets = self._node.kubelets
-        program = start(asked, kubelets)
+        program, self._paths = start(asked, kubelets), asked.paths
         name = self.pod["metadata"]["name"]
         kubelets.pods[self.address] = Known(name, container.spec["image"], ports=program.ports)
         self.environment |= {**asked.environment, **program.environment}

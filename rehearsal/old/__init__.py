@@ -1,8 +1,7 @@
 """A production that was set up by hand, to be moved as docs/moving-in.md says.
 
-Its K3s is one server with a real API server and pretended pods. Three addresses answer users, by
-http only. A request to the API becomes a task in Redis, and the worker writes each task that it has
-done into `sent`; so does the worker of the new production.
+Its K3s is one server with a real API server. Three addresses answer users, by http only. From now
+on Redis and the sample application really run, in both clusters. Each worker's log goes to `sent`.
 """
 
 from __future__ import annotations
@@ -10,6 +9,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import re
 import shlex
 import shutil
 import socket
@@ -17,23 +17,26 @@ import subprocess
 import sys
 import time
 import uuid
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+import httpx
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from werkzeug.wrappers import Request, Response
 
 from rehearsal import images
-from rehearsal.clouds.cloudflare.records import AUTOMATIC
+from rehearsal.clouds.cloudflare.records import normalise
 from rehearsal.clouds.http import Listener
 from rehearsal.clouds.machines import Machine
 from rehearsal.cluster import commands
 from rehearsal.cluster.boot import CONFIG, NODE_ENV, TLS
 from rehearsal.cluster.certificates import self_signed
-from rehearsal.home import Home, replace_file
+from rehearsal.home import EXAMPLE, Home, replace_file
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
+from rehearsal.tools import go
+from rehearsal.tools.cache import places
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -45,30 +48,22 @@ if TYPE_CHECKING:
     from rehearsal.traffic.way import Way
 
 OBJECTS: Final = Path(__file__).with_name("production.yaml")
-HOSTS: Final = ("api.honeydue.test", "admin.honeydue.test", "honeydue.test")
+ZONE: Final = "honeydue.test"
+HOSTS: Final = {f"api.{ZONE}": 8000, ZONE: 8000, f"admin.{ZONE}": 3000}  # → the port of its pods
 NETWORK: Final = 2**31 - 1  # and number of its server: Hetzner's stand-in counts from 1
 AUTHORITIES: Final = (
     *("server-ca", "client-ca", "request-header-ca", "etcd/peer-ca", "etcd/server-ca"),
 )
-# Asynq's keys: github.com/hibiken/asynq, internal/base.
-QUEUE: Final = "asynq:{default}:"
-WORKER: Final = """\
-trap 'over=1' TERM
-while [ ! "$over" ]; do
-  task=$(redis-cli --no-auth-warning EVAL "$1" 0 "$(date +%s)")
-  if [ "$task" ]; then echo "$task" >> "$2"; else sleep 0.2; fi
-done
-"""
-NEXT_TASK: Final = """\
-local queue = 'asynq:{default}:'
-for _, id in ipairs(redis.call('ZRANGEBYSCORE', queue .. 'scheduled', 0, ARGV[1])) do
-  redis.call('ZREM', queue .. 'scheduled', id)
-  redis.call('LPUSH', queue .. 'pending', id)
-end
-local id = redis.call('RPOP', queue .. 'pending')
-if id then redis.call('DEL', queue .. 't:' .. id) end
-return id
-"""
+PROGRAMS: Final = [
+    go.Program(
+        service,
+        ldflags=f"-s -w -X main.api=https://api.{ZONE}",
+        wrappers=EXAMPLE.parent,
+        wrapper=EXAMPLE.name,
+        package=f"./{service}",
+    )
+    for service in ("api", "worker", "admin")
+]
 
 
 class OldProduction:
@@ -76,6 +71,8 @@ class OldProduction:
         self._home, self._zone, self._cluster, self._way = home, zone, cluster, way
         self._addresses = [f"127.{block}.254.{number}" for number in (1, 2, 3)]
         self._listeners: list[Listener] = []
+        self._ports: dict[int, int] = {}  # of its pods → where one of them listens
+        self._client = httpx.Client(trust_env=False, timeout=60)
         self.folder = home.root / "old"
         self.kubeconfig = self.folder / "kubeconfig"
         if self.folder.exists():
@@ -86,7 +83,9 @@ class OldProduction:
             return
         first = not self.folder.exists()
         self.folder.mkdir(parents=True, exist_ok=True)
-        self._cluster.programs |= {"redis": self._redis, "honeydue-worker": self._worker}
+        self._cluster.programs["redis"] = self._redis
+        for each in PROGRAMS:
+            self._cluster.programs[f"honeydue-{each.name}"] = partial(self._service, each.name)
         self._cluster.start(self._machine())
         for address in self._addresses:
             self._listeners.append(Listener(self._serve, address).start())
@@ -94,10 +93,9 @@ class OldProduction:
         if first:
             self._point_the_zone_here()
             for service in ("api", "worker", "admin"):
-                tag = (
-                    images.made_up(self._home) / f"honeydue-{service}" / images.release(self._home)
-                )
-                replace_file(tag, f"sha256:{hashlib.sha256(service.encode()).hexdigest()}")
+                digest = f"sha256:{hashlib.sha256(service.encode()).hexdigest()}"
+                for tag in ("latest", images.release(self._home)):
+                    replace_file(images.made_up(self._home) / f"honeydue-{service}" / tag, digest)
 
     def stop(self) -> None:
         for listener in self._listeners:
@@ -122,14 +120,13 @@ class OldProduction:
         with self._zone.transaction() as state:
             zone = next(iter(state["zones"]))
             state["settings"][zone]["ssl"]["value"] = "flexible"
-            for name in HOSTS:
-                for address in self._addresses:
-                    id_ = uuid.uuid4().hex
-                    about = {"created_on": "2026-04-01T00:00:00Z", "comment": None}
-                    state["records"][id_] = about | {
-                        "id": id_, "zone_id": zone, "name": name, "type": "A", "content": address,
-                        "proxied": True, "ttl": AUTOMATIC,
-                    }  # fmt: skip
+            hosts = (ZONE, f"admin.{ZONE}", f"www.{ZONE}", f"servers.{ZONE}")
+            records = [(name, "A", address) for name in hosts for address in self._addresses]
+            for name, type_, content in [*records, (f"api.{ZONE}", "CNAME", f"servers.{ZONE}")]:
+                given = {"name": name, "type": type_, "content": content, "proxied": True}
+                id_, made = uuid.uuid4().hex, "2026-04-01T00:00:00Z"
+                about = {"id": id_, "zone_id": zone, "created_on": made, "modified_on": made}
+                state["records"][id_] = normalise(given, ZONE) | about
 
     def _machine(self) -> Machine:
         """With user_data that is K3s's own files, as somebody would write them there by hand."""
@@ -161,36 +158,21 @@ class OldProduction:
     # What runs there
 
     def _serve(self, environ: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
-        return self._answer(Request(environ).host.partition(":")[0])(environ, start)
+        request = Request(environ)
+        host = request.host.partition(":")[0]
+        answer = Response("404 page not found\n", 404)  # Traefik's words
+        if host == f"www.{ZONE}":
+            answer = Response("the blog\n")
+        elif host in HOSTS:
+            said = self.ask(request.method, host, request.full_path)
+            answer = Response(said.content, said.status_code, {"X-Cluster": "old"})
+        return answer(environ, start)
 
-    def _answer(self, host: str) -> Response:
-        if host not in HOSTS:
-            return Response("404 page not found\n", 404)  # Traefik's words
-        if host == HOSTS[0]:
-            self.enqueue()
-        return Response("the old production\n")
-
-    def enqueue(self, *, due: float = 0) -> None:
-        """A task of the API for the worker, at once or at that time."""
-        id_ = uuid.uuid4().hex
-        add = f"ZADD {QUEUE}scheduled {due} {id_}" if due else f"LPUSH {QUEUE}pending {id_}"
-        words = [f"HSET {QUEUE}t:{id_} msg {id_}", add, "SADD asynq:queues default", "QUIT"]
-        with socket.create_connection(("127.0.0.1", self._port(NETWORK))) as redis:
-            redis.sendall("\r\n".join(["AUTH rehearsal-redis", *words, ""]).encode())
-            said = redis.makefile().read()
-        assert "-" not in said, said
-        with (self.folder / "queued").open("a") as queued:
-            queued.write(f"{id_}\n")
-
-    @staticmethod
-    @cache
-    def _port(_network: int) -> int:
-        """Of the Redis in that network."""
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            return int(free.getsockname()[1])
+    def ask(self, method: str, host: str, path: str) -> httpx.Response:
+        return self._client.request(method, f"http://127.0.0.1:{self._ports[HOSTS[host]]}{path}")
 
     def _redis(self, container: Container, kubelets: Kubelets) -> Program:
-        port = self._port(self._network_of(kubelets))
+        port = _port(kubelets, container.namespace)
         folder = self.folder / f"redis-{port}"
         folder.mkdir(exist_ok=True)
         real = shlex.quote(shutil.which("redis-cli") or "/usr/bin/redis-cli")
@@ -205,11 +187,18 @@ class OldProduction:
         path = f"{folder}:{os.environ['PATH']}"
         return Program(command, {"PATH": path}, {6379: ("127.0.0.1", port)})
 
-    def _worker(self, container: Container, kubelets: Kubelets) -> Program:
-        path = f"{self.folder}/redis-{self._port(self._network_of(kubelets))}:{os.environ['PATH']}"
-        login = {"REDISCLI_AUTH": container.environment["REDIS_PASSWORD"], "PATH": path}
-        sent = str(self.folder / "sent")
-        return Program(["sh", "-c", WORKER, "sh", NEXT_TASK, sent], login)
+    def _service(self, name: str, container: Container, kubelets: Kubelets) -> Program:
+        binary, port = str(places(PROGRAMS)[name] / name), _port(kubelets, container.address)
+        redis = f"127.0.0.1:{_port(kubelets, container.namespace)}"
+        url = re.sub(r"[\w.-]+:6379", redis, container.environment.get("REDIS_URL", ""))
+        variables = {"REDIS_URL": url, "HOST": "127.0.0.1", "PORT": str(port)}
+        if name == "worker":
+            sent = str(self.folder / "sent")
+            return Program(["sh", "-c", 'exec "$0" >> "$1"', binary, sent], variables)
+        inside = HOSTS[f"{name}.{ZONE}"]
+        if self._network_of(kubelets) == NETWORK and container.namespace == "honeydue":
+            self._ports[inside] = port
+        return Program([binary], variables, {inside: ("127.0.0.1", port)})
 
     def _network_of(self, kubelets: Kubelets) -> int:
         return next(
@@ -219,16 +208,23 @@ class OldProduction:
         )
 
 
+@cache
+def _port(_cluster: Kubelets, _name: str) -> int:
+    """A free port, and the same one for the same arguments."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        return int(free.getsockname()[1])
+
+
 def wait(old: OldProduction) -> None:
-    """Until it runs, with some reminders for the next minutes."""
+    """Until it answers users, and has a reminder for tomorrow."""
     while not old.ready():
         time.sleep(1)
     while True:
         try:
-            for seconds in range(0, 360, 12):
-                old.enqueue(due=time.time() + seconds)
+            old.ask("GET", f"admin.{ZONE}", "/").raise_for_status()
+            old.ask("POST", f"api.{ZONE}", "/api/reminders?in=24h").raise_for_status()
             return
-        except (AssertionError, OSError):  # its Redis starts
+        except (KeyError, httpx.HTTPError):  # its pods start
             time.sleep(1)
 
 
@@ -239,5 +235,5 @@ The old production runs. Now move it, as docs/moving-in.md says:
   eval "$(.venv/bin/python -m rehearsal env)"
   python -m ops init --from {kubeconfig}
   pulumi up
-  python -m ops move {kubeconfig}
+  python -m ops move
 """

@@ -1,4 +1,4 @@
-# A production that was set up by hand: three Deployments, Redis and an Ingress, without TLS.
+# A production that was set up by hand, without TLS, and as untidy as real ones are.
 apiVersion: v1
 kind: Namespace
 metadata: { name: honeydue }
@@ -11,7 +11,8 @@ data:
   ALLOWED_HOSTS: api.honeydue.test,honeydue.test
   CORS_ALLOWED_ORIGINS: https://admin.honeydue.test,https://honeydue.test
   BASE_URL: https://api.honeydue.test
-  NEXT_PUBLIC_API_URL: https://api.honeydue.test
+  SMTP_PASS: rehearsal-in-a-configmap
+  REDIS_DB: "2"
   DB_HOST: db.honeydue.test
   DB_PORT: "5432"
   DB_SSLMODE: require
@@ -35,11 +36,11 @@ apiVersion: v1
 kind: Secret
 metadata: { name: honeydue-secrets, namespace: honeydue }
 stringData:
-  SECRET_KEY: hYv1u8Zr5QkXw3Nq7TmB2cLd9GfJs4Pa6EoRi0Uy
-  POSTGRES_PASSWORD: rehearsal-database-1
+  SECRET_KEY: hYv1u8Zr5QkXw3Nq7TmB
+  POSTGRES_PASSWORD: honeydue_app-100%
   EMAIL_HOST_PASSWORD: rehearsal-mail
-  REDIS_PASSWORD: rehearsal-redis
-  REDIS_URL: redis://:rehearsal-redis@redis:6379/0
+  REDIS_PASSWORD: rehearsal@redis
+  REDIS_URL: redis://:rehearsal%40redis@queue.honeydue.svc:6379
   B2_KEY_ID: rehearsal-b2-key
   B2_APP_KEY: rehearsal-b2-application-key
   STRIPE_KEY: rehearsal-stripe
@@ -73,7 +74,10 @@ spec:
       imagePullSecrets: [{ name: gitea-credentials }]
       containers:
         - name: api
-          image: gitea.honeydue.test/admin/honeydue-api:a3c680a
+          image: gitea.honeydue.test/admin/honeydue-api:latest
+          env:
+            - { name: POD_IP, valueFrom: { fieldRef: { fieldPath: status.podIP } } }
+            - { name: HOOK_URL, value: $(BASE_URL)/hooks }
           envFrom:
             - configMapRef: { name: honeydue-config }
             - secretRef: { name: honeydue-secrets }
@@ -180,3 +184,66 @@ spec:
     metadata: { labels: { app.kubernetes.io/name: dozzle } }
     spec:
       containers: [{ name: dozzle, image: "amir20/dozzle:v8" }]
+---
+apiVersion: v1
+kind: Service
+metadata: { name: queue, namespace: honeydue }
+spec:
+  selector: { app.kubernetes.io/name: redis }
+  ports: [{ port: 6379 }]
+---
+# A second application, with the same names and labels.
+apiVersion: v1
+kind: Namespace
+metadata: { name: blog }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: api, namespace: blog }
+spec:
+  selector: { matchLabels: { app.kubernetes.io/name: api } }
+  template:
+    metadata: { labels: { app.kubernetes.io/name: api } }
+    spec:
+      containers:
+        - name: api
+          image: gitea.honeydue.test/admin/blog-api:1234567
+          env:
+            - { name: SECRET_KEY, value: the-key-of-the-blog }
+            - { name: REDIS_URL, value: "redis://redis:6379" }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: redis, namespace: blog }
+spec:
+  selector: { matchLabels: { app.kubernetes.io/name: redis } }
+  template:
+    metadata: { labels: { app.kubernetes.io/name: redis } }
+    spec:
+      containers: [{ name: redis, image: "redis:7-alpine", command: [redis-server, --save, ""] }]
+---
+apiVersion: v1
+kind: Service
+metadata: { name: redis, namespace: blog }
+spec:
+  selector: { app.kubernetes.io/name: redis }
+  ports: [{ port: 6379 }]
+---
+apiVersion: v1
+kind: Service
+metadata: { name: api, namespace: blog }
+spec:
+  selector: { app.kubernetes.io/name: api }
+  ports: [{ port: 8000 }]
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: { name: blog, namespace: blog }
+spec:
+  rules:
+    - host: www.honeydue.test
+      http:
+        paths:
+          - path: /
+            pathType: Prefix
+            backend: { service: { name: api, port: { number: 8000 } } }

@@ -1,22 +1,16 @@
 """`ops init` against the vendors' stand-ins, with its answers in a file. A stack beside another one
-is made in tests/production/test_stacks.py."""
+is made in tests/production/test_stacks.py, one from an old cluster in test_moving_in.py."""
 
 from __future__ import annotations
 
 import io
-import json
-import os
 import shutil
-from base64 import b64encode
 from collections.abc import Callable
 from pathlib import Path
 from unittest import mock
 
-import httpx
 import pytest
-import yaml
 
-from honeydue import build
 from honeydue.errors import OpsError
 from honeydue.registry import Login
 from ops import init
@@ -28,8 +22,7 @@ from rehearsal.clouds.hetzner import Hetzner
 from rehearsal.clouds.http import Listener
 from rehearsal.home import Home
 from tests.clouds.faults import Fault, inject
-from tests.clouds.hetzner_cloud import BASE
-from tests.ops.production import KUBECONFIG, environment
+from tests.ops.production import environment
 
 ZONES = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
 ROOT = Path(__file__).resolve().parents[2]
@@ -100,7 +93,7 @@ def test_from_nothing_to_a_preview_with_every_setting_and_a_strong_passphrase(
     clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     answer(
-        *(HCLOUD, CLOUDFLARE, "", "rehearsal/app"),
+        *(HCLOUD, CLOUDFLARE, "rehearsal/app"),
         *("db.honeydue.test", "honeydue_app", "smtp.honeydue.test", "noreply@honeydue.test"),
         *("AB12CD34EF", "TEAM123456", "com.honeydue.app"),
         *("builds-token", "nodes-token", "correct-horse-battery", "mail-password", "~/AuthKey.p8"),
@@ -116,83 +109,6 @@ def test_from_nothing_to_a_preview_with_every_setting_and_a_strong_passphrase(
     said = capsys.readouterr().out
     for secret in (HCLOUD, CLOUDFLARE, *TOKENS, before[1].strip()):
         assert secret not in said
-
-
-KUBECTL = """#!/bin/sh
-case "$*" in *"config view"*) cat {folder}/old.json ;; *" get "*) cat {folder}/objects.json ;; esac
-"""
-
-
-@pytest.fixture
-def old_production(clone: Path) -> str:
-    """Its kubeconfig. `kubectl` shows the objects of rehearsal/old/production.yaml."""
-    objects = list(yaml.safe_load_all((ROOT / "rehearsal/old/production.yaml").read_text()))
-    for each in objects:
-        if each["kind"] == "Secret":
-            data = {k: b64encode(v.encode()).decode() for k, v in each.pop("stringData").items()}
-            each["data"] = data
-    for number, service in enumerate(build.SERVICES):
-        image = f"gitea.honeydue.test/admin/honeydue-{service}"
-        status = {"name": service, "imageID": f"{image}@sha256:{number:064}"}
-        about = {"namespace": "honeydue", "labels": {"app.kubernetes.io/name": service}}
-        pod = {"kind": "Pod", "metadata": about, "status": {"containerStatuses": [status]}}
-        objects.append(pod)
-    (clone / "objects.json").write_text(json.dumps({"items": objects}))
-    (clone / "old.json").write_text(json.dumps(KUBECONFIG))
-    kubectl = clone / "bin/kubectl"
-    kubectl.parent.mkdir()
-    kubectl.write_text(KUBECTL.format(folder=clone))
-    kubectl.chmod(0o755)
-    return "~/.kube/honeydue-k3s.yaml"
-
-
-@pytest.mark.usefixtures("hetzner")
-def test_a_running_production_answers_everything_but_the_vendors_tokens(
-    old_production: str,
-    cloudflare: Cloudflare,
-    answer: Answer,
-    capsys: pytest.CaptureFixture[str],
-) -> None:
-    for number in (1, 2, 3):
-        server = {"name": f"honeydue-{number}", **BASE}
-        url = f"{os.environ['HCLOUD_ENDPOINT']}/servers"
-        login = {"Authorization": f"Bearer {HCLOUD}"}
-        httpx.post(url, json=server, headers=login).raise_for_status()
-    with cloudflare.app.store.transaction() as state:
-        state["settings"][next(iter(ZONES))]["ssl"]["value"] = "flexible"
-    answer(HCLOUD, CLOUDFLARE, "rehearsal/app")  # the last one: no checkout is beside this one
-    stack = Stack("prod", Path(os.environ["HOME"]))
-    init.init(stack, running=old_production)
-    config, said = stack.config(secrets=True), capsys.readouterr().out
-
-    assert config["honeydue:secrets"] == {
-        "SECRET_KEY": "hYv1u8Zr5QkXw3Nq7TmB2cLd9GfJs4Pa6EoRi0Uy",  # nobody is logged out
-        "POSTGRES_PASSWORD": "rehearsal-database-1",
-        "EMAIL_HOST_PASSWORD": "rehearsal-mail",
-        "APNS_AUTH_KEY": APPLE_KEY,
-        "B2_KEY_ID": "rehearsal-b2-key",
-        "B2_APP_KEY": "rehearsal-b2-application-key",
-        "STRIPE_KEY": "rehearsal-stripe",
-    }
-    variables = config["honeydue:environment"]
-    assert variables["DB_HOST"] == "db.honeydue.test"
-    assert variables["WEATHER_URL"] == "https://weather.honeydue.test", "unknown, and passed on"
-    assert not {"BASE_URL", "EMAIL_PORT", "REDIS_URL", "FCM_PROJECT_ID"} & variables.keys()
-    assert config["honeydue:release"] == config["honeydue:images"]["commit"] == "a3c680a"
-    assert config["honeydue:images"]["worker"] == f"sha256:{1:064}"
-    assert config["honeydue:dns"]["ssl"] == "flexible", "as the old servers answer"
-    nodes = [node["name"] for node in config["honeydue:cluster"]["nodes"]]
-    assert nodes == ["honeydue-4", "honeydue-5", "honeydue-6"], "the others are taken"
-    for left_out in ("Deployment dozzle", "DB_MAX_OPEN_CONNS: it is 25", "APNS_AUTH_KEY_PATH"):
-        assert left_out in said
-    for secret in config["honeydue:secrets"].values():
-        assert secret not in said
-
-    before = stack.file.read_text()
-    answer()  # a second run asks nothing, changes nothing, and says the same
-    init.init(stack, running=old_production)
-    assert stack.file.read_text() == before
-    assert "Deployment dozzle" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("weak", ["correct-horse", "a" * 30])

@@ -2,26 +2,27 @@
 
 from __future__ import annotations
 
-import json
+import os
 import socket
 import subprocess
-from collections.abc import Callable, Iterator
+import time
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
-import httpx
 import pytest
 
+from honeydue.cloudflare import client, moving
 from honeydue.errors import OpsError
 from ops import move
-from ops.common.cluster import Cluster
-from ops.common.production import Production
+from ops.moving import queue
 from rehearsal.clouds.cloudflare import Cloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.tools.system import dying_with_parent
-from tests.ops.production import KUBECONFIG
+from rehearsal.traffic.edge import find
+from tests.settings import sample
 
 OLD, NEW = "192.0.2.1", "192.0.2.9"
 ZONE = "0123456789abcdef0123456789abcdef"
@@ -34,164 +35,117 @@ redis.call('HSET', KEYS[1], 'msg', all)
 return redis.sha1hex(all)
 """
 READ = "return redis.sha1hex(redis.call('HGET', KEYS[1], 'msg'))"
-KUBECTL = """#!/bin/sh
-# `kubectl exec … -- command` runs here, beside the pod's Redis.
-case "$*" in *" exec "*)
-  while [ "$1" != -- ]; do shift; done
-  shift
-  PATH={folder}:$PATH exec "$@" ;;
-esac
-cat {folder}/objects.json
-"""
+DNS = sample.settings().dns
+PASSWORD = "p@ss 100%"
 
 
-@pytest.fixture
-def productions(tmp_path: Path) -> Iterator[list[Any]]:
-    """Two, each with a real Redis; and how to ask that."""
-    with ExitStack() as ends:
-        found = []
-        for name, password in (("old", "secret-word"), ("new", "")):
-            folder = tmp_path / name
-            folder.mkdir()
-            with socket.create_server(("127.0.0.1", 0)) as free:
-                port = str(free.getsockname()[1])
-            options = ["--port", port, "--save", "", "--requirepass", password]
-            server = ends.enter_context(
-                subprocess.Popen(dying_with_parent(["redis-server", *options]), cwd=folder,
-                                 stdout=subprocess.DEVNULL)
-            )  # fmt: skip
-            ends.callback(server.terminate)
-            cli = folder / "redis-cli"
-            cli.write_text(f'#!/bin/sh\nexec /usr/bin/redis-cli -p {port} "$@"\n')
-            url = f"redis://:{password}@redis:6379/0" if password else "redis://redis:6379/0"
-            container = {"name": "x", "image": "x", "env": [{"name": "REDIS_URL", "value": url}]}
-            objects = [
-                {
-                    "kind": "Deployment",
-                    "metadata": {"name": each, "namespace": "ours"},
-                    "spec": {"template": {"spec": {"containers": [container]}}},
-                }
-                for each in ("worker", "redis")
-            ]
-            (folder / "objects.json").write_text(json.dumps({"items": objects}))
-            kubectl = folder / "kubectl"
-            kubectl.write_text(KUBECTL.format(folder=folder))
-            for program in (cli, kubectl):
-                program.chmod(0o755)
-            cluster = Cluster(json.dumps(KUBECONFIG), folder / "kubeconfig")
-            cluster._kubectl[0] = str(kubectl)
+class Pod:
+    """An api with these variables, and the pod of its real Redis."""
 
-            def ask(*words: str, cli: Path = cli, password: str = password) -> str:
-                login = ["-a", password, "--no-auth-warning"] if password else []
-                return subprocess.run(
-                    [cli, *login, *words], capture_output=True, check=False, text=True
-                ).stdout.removesuffix("\n")  # fmt: skip
+    namespace = "honeydue"
 
-            while ask("PING") != "PONG":
-                pass
-            found += [Production(cluster), ask]
-        yield found
+    def __init__(self, folder: Path, ends: ExitStack) -> None:
+        folder.mkdir()
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = str(free.getsockname()[1])
+        server = ["redis-server", "--port", port, "--bind", "127.0.0.1", "--requirepass", PASSWORD]
+        process = subprocess.Popen(dying_with_parent(server), cwd=folder, stdout=subprocess.DEVNULL)
+        ends.callback(ends.enter_context(process).kill)
+        (folder / "redis-cli").write_text(f'#!/bin/sh\nexec /usr/bin/redis-cli -p {port} "$@"\n')
+        (folder / "redis-cli").chmod(0o755)
+        self._path = {"PATH": f"{folder}:{os.environ['PATH']}"}
+        self.cluster = self
+        self.variables = lambda: {"REDIS_URL": "redis://:p%40ss%20100%25@redis:6379/0"}
+        while self.ask("PING") != "PONG":
+            time.sleep(0.05)
 
-
-def test_what_waits_in_asynqs_queue_is_moved_once_whatever_is_killed(
-    productions: list[Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    old, ask_old, new, ask_new = productions
-    monkeypatch.setattr(move, "_scale", lambda *_: None)
-    message = ask_old("EVAL", WRITE, "1", TASK)
-    ask_old("LPUSH", "asynq:{default}:pending", "1", "2")
-    ask_old("ZADD", "asynq:{default}:scheduled", "1900000000", "3")
-    ask_old("ZADD", "asynq:{default}:retry", "1900000001", "4")
-    ask_old("SET", "asynq:{default}:unique:mail:", "3", "EX", "1000")
-    ask_old("SADD", "asynq:queues", "default")
-    ask_old("SET", "cache", "stays")
-    ask_new("LPUSH", "asynq:{default}:pending", "5")
-
-    move._redis(new, move.IMPORT, move._redis(old, move.EXPORT))  # and then it is killed
-    move._hand_over_the_worker(old, new)
-    assert ask_new("LRANGE", "asynq:{default}:pending", "0", "-1").split() == ["5", "2", "1"]
-    assert ask_new("ZSCORE", "asynq:{default}:scheduled", "3") == "1900000000"
-    assert ask_new("ZCARD", "asynq:{default}:retry") == "1"
-    assert ask_new("EVAL", READ, "1", TASK) == message
-    assert 900 < int(ask_new("TTL", "asynq:{default}:unique:mail:")) <= 1000
-    assert {*ask_old("KEYS", "*").split()} == {"asynq:queues", "cache"}
-    assert ask_new("EXISTS", "cache") == "0"
-
-
-def test_a_worker_is_not_changed_when_reminders_are_due(
-    productions: list[Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    waited: list[float] = []
-    monkeypatch.setattr(move, "_scale", lambda *_: None)
-    monkeypatch.setattr("time.sleep", waited.append)
-    for minute, seconds in ((54, None), (55, 360), (0, 60)):
-        monkeypatch.setattr(
-            move, "datetime", mock.Mock(now=lambda _, m=minute: mock.Mock(minute=m))
+    def run(self, *command: str, typed: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        return subprocess.run(
+            command, env=self._path, input=typed, capture_output=True, check=False
         )
-        waited.clear()
-        move._hand_over_the_worker(productions[0], productions[2])
-        assert waited == ([] if seconds is None else [seconds])
+
+    def ask(self, *words: str) -> str:
+        return self.run("redis-cli", "-a", PASSWORD, *words).stdout.decode().strip()
 
 
 @pytest.fixture
-def zone(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """What shows the address of each name, with the records of both productions; and the stack."""
-    cloud = Cloudflare(tmp_path / "cloudflare.json", "c" * 40, {ZONE: "honeydue.test"})
-    url = Listener(cloud.wsgi_app).start().url
-    monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{url}/client/v4")
-    monkeypatch.setattr(move, "EDGE_SECONDS", 0)
-    for prefix, address in (("", OLD), ("standby-", NEW)):
-        for host in ("api", "admin"):
-            name = f"{prefix}{host}.honeydue.test"
-            record = {"name": name, "type": "A", "content": address, "proxied": True}
-            login = {"Authorization": f"Bearer {'c' * 40}"}
-            path = f"{url}/client/v4/zones/{ZONE}/dns_records"
-            httpx.post(path, json=record, headers=login).raise_for_status()
-
-    def names() -> dict[str, str]:
-        return {r["name"]: r["content"] for r in cloud.app.store.snapshot()["records"].values()}
-
-    records = cloud.app.store.snapshot()["records"]
-    ours = [{"id": id_} for id_ in records if records[id_]["content"] == NEW]
-    return names, stack(ours)
+def pods(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Pod]]:
+    monkeypatch.setattr(queue, "Process", lambda pod, *_: pod)
+    with ExitStack() as ends:
+        yield [Pod(tmp_path / name, ends) for name in ("old", "new")]
 
 
-def stack(resources: list[dict[str, str]]) -> Any:
-    config = {
-        "honeydue:dns": {"zone": "honeydue.test", "zoneId": ZONE},
-        "honeydue:cluster": {"name": "honeydue"},
-        "honeydue:hcloudToken": "h" * 64,
-        "honeydue:cloudflareToken": "c" * 40,
-    }
-    found = mock.Mock(config=lambda **_: config, export=lambda: {"resources": resources})
-    found.name = "prod"
-    return found
+def test_what_waits_in_asynqs_queue_is_moved_once_whatever_is_killed(pods: Any) -> None:
+    old, new = pods
+    message = old.ask("EVAL", WRITE, "1", TASK)
+    old.ask("LPUSH", "asynq:{default}:pending", "1", "2")
+    old.ask("ZADD", "asynq:{default}:scheduled", "1900000000", "3")
+    old.ask("ZADD", "asynq:{low}:retry", "1900000001", "4")
+    old.ask("SET", "asynq:{default}:unique:mail:", "3", "EX", "1000")
+    old.ask("SET", "cache", "stays")
+    new.ask("LPUSH", "asynq:{default}:pending", "5")
+    source, target = queue.Queue(old), queue.Queue(new)
+    target.do("import", source.do("export"))  # and then it is killed
+    target.do("import", tasks := source.do("export"))
+    source.do("forget", tasks)
+    assert new.ask("LRANGE", "asynq:{default}:pending", "0", "-1").split() == ["5", "2", "1"]
+    assert new.ask("ZSCORE", "asynq:{default}:scheduled", "3") == "1900000000"
+    assert new.ask("EVAL", READ, "1", TASK) == message
+    assert 900 < int(new.ask("TTL", "asynq:{default}:unique:mail:")) <= 1000
+    assert {*new.ask("SMEMBERS", "asynq:queues").split()} == {"default", "low"}
+    assert (old.ask("KEYS", "*"), new.ask("EXISTS", "cache")) == ("cache", "0")
 
 
-def test_records_exchange_their_names_and_change_back(
-    zone: tuple[Callable[[], dict[str, str]], Any], monkeypatch: pytest.MonkeyPatch
+def test_the_queue_is_found_whichever_variable_the_application_reads(pods: Any) -> None:
+    old = pods[0]
+    old.ask("-n", "2", "LPUSH", "asynq:{default}:pending", "1")
+    for url, beside in (
+        ("redis://:p%40ss%20100%25@redis/2", {"REDIS_PASSWORD": "stale", "REDIS_DB": "1"}),
+        ("redis://:$(REDIS_PASSWORD)@redis/0", {"REDIS_PASSWORD": PASSWORD, "REDIS_DB": "2"}),
+        ("redis://default@redis/2", {"REDIS_PASSWORD": PASSWORD}),
+    ):
+        old.variables = {"REDIS_URL": url, **beside}.copy
+        assert b"pending" in queue.Queue(old).do("export")
+    old.variables = {"REDIS_URL": "redis://:wrong@redis"}.copy
+    with pytest.raises(OpsError, match="NOAUTH"):
+        queue.Queue(old)
+
+
+def test_a_worker_is_not_changed_when_reminders_are_due(monkeypatch: pytest.MonkeyPatch) -> None:
+    waited: list[float] = []
+    monkeypatch.setattr("time.sleep", waited.append)
+    for minute in (54, 55, 0):
+        now = mock.Mock(return_value=mock.Mock(minute=minute))
+        monkeypatch.setattr(move, "datetime", mock.Mock(now=now))
+        move._hand_over(mock.MagicMock(), mock.Mock(), mock.Mock())
+    assert waited == [360, 60]
+
+
+def test_an_ill_pod_stops_the_way_in_but_not_the_way_back() -> None:
+    old, new = (mock.Mock(problems=[], unready=["2 of 3 pods ready"]) for _ in range(2))
+    old.name, new.name = "old", "new"
+    assert move._agreed(new, old, [], DNS, yes=True)
+    with pytest.raises(OpsError, match="2 of 3"):
+        move._agreed(old, new, [], DNS, yes=True)
+
+
+@pytest.mark.parametrize(
+    "old", [("api", "A", OLD), ("*", "A", OLD), ("api", "CNAME", "servers.myhoneydue.com")]
+)
+def test_records_of_any_kind_lead_users_in_and_back(
+    old: tuple[str, str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    names, stack = zone
-    before = names()
-    monkeypatch.setattr(move, "_answer", lambda _: True)
-    for _ in range(2):  # the second time nothing is left to do
-        move._send_users(stack, here=True)
-        assert names() == {
-            "api.honeydue.test": NEW,
-            "admin.honeydue.test": NEW,
-            "standby-api.honeydue.test": OLD,
-            "standby-admin.honeydue.test": OLD,
-        }
-    move._send_users(stack, here=False)
-    assert names() == before
-
-
-def test_users_stay_when_cloudflare_gets_no_answer_from_the_new_servers(
-    zone: tuple[Callable[[], dict[str, str]], Any], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    names, stack = zone
-    before = names()
-    monkeypatch.setattr(move, "_answer", lambda _: False)
-    with pytest.raises(OpsError, match="so they stay"):
-        move._send_users(stack, here=True)
-    assert names() == before
+    cloud = Cloudflare(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
+    zone = client.Cloudflare("c" * 40, ZONE)
+    others = [(f"host-{number}", "A", OLD) for number in range(30)]  # more than one page
+    for name, type_, content in (*others, ("servers", "A", OLD), old, ("standby-api", "A", NEW)):
+        record = {"name": name, "type": type_, "content": content, "proxied": True, "ttl": 1}
+        comment = f"honeydue-1{moving.MADE_BY}prod" if content == NEW else None
+        zone.call("POST", "zones/{zone}/dns_records", record | {"comment": comment})
+    for to, address in (("new", NEW), ("new", NEW), ("old", OLD), ("new", NEW)):
+        zone.rename(moving.renames(zone.records(), DNS, to))
+        assert find(cloud.app.store.snapshot(), DNS.api).origins == (address,)
+    ours = [each for each in zone.records() if each["content"] == NEW]
+    with pytest.raises(OpsError, match="users stay"):  # the old records were deleted
+        moving.renames(ours, DNS, "old")

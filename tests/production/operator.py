@@ -5,8 +5,10 @@ from __future__ import annotations
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
+import time
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -78,11 +80,11 @@ class Operator:
         a second, and there are a hundred commands. `typed`: what it reads."""
         return self._run(command, self.led() | environment, typed)
 
-    def kill_at(self, line: str, *command: str) -> None:
-        """Kills the command as soon as it has printed `line`."""
+    def kill_at(self, line: str, *command: str, after: float = 0) -> None:
+        """Kills the command and its children, `after` seconds after it has printed `line`."""
         process = subprocess.Popen(
             command, cwd=self.checkout, env=self.led(),
-            stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True,
+            stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True, start_new_session=True,
         )  # fmt: skip
         with process:
             assert process.stdout
@@ -91,7 +93,8 @@ class Operator:
                 more = process.stdout.read(1)
                 assert more, said
                 said += more
-            process.kill()
+            time.sleep(after)
+            os.killpg(process.pid, signal.SIGKILL)
 
     def led(self) -> dict[str, str]:
         """The environment of a shell that works on the rehearsal."""

@@ -70,7 +70,7 @@ def test_the_page_shuts_a_thief_out_while_users_are_served(
             follow(operator, line, tmp_path)
     assert [each for each in answers if each[1] != 200] == []
     assert "Forbidden" in operator.refusal(stolen)
-    written = (tmp_path / ".kube/honeydue-rehearsal-k3s.yaml").read_text()
+    written = (tmp_path / ".kube/honeydue-rehearsal.yaml").read_text()
     assert operator.refusal(written) == ""
     waits_for_new_nodes = {"update": ["configuration-pull"]}
     assert operator.changes() == waits_for_new_nodes

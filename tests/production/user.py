@@ -26,10 +26,14 @@ class User:
         self.address, authority = edge.split(",")
         self._trusting = ssl.create_default_context(cafile=authority)
 
-    def ask(self, host: str) -> httpx.Response:
+        self.reminders: list[str] = []
+        """The ids of those that the API has taken."""
+
+    def ask(self, host: str, method: str = "GET", path: str = "/") -> httpx.Response:
         with httpx.Client(verify=self._trusting, trust_env=False, timeout=PATIENCE) as client:
-            return client.get(
-                f"https://{self.address}/",
+            return client.request(
+                method,
+                f"https://{self.address}{path}",
                 headers={"Host": host},
                 extensions={"sni_hostname": host},
             )
@@ -42,9 +46,12 @@ class User:
 
         def ask() -> None:
             while not over.wait(0.2):
-                for host in ("api.honeydue.test", "admin.honeydue.test"):
-                    status = self.ask(host).status_code
-                    answers.append((f"{time.strftime('%H:%M:%S')} {host}", status))
+                delay = 60 * (len(self.reminders) % 2)
+                api = self.ask("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
+                self.reminders.append(api.text)
+                for each in (api, self.ask("admin.honeydue.test")):
+                    host = each.request.headers["Host"]
+                    answers.append((f"{time.strftime('%H:%M:%S')} {host}", each.status_code))
 
         thread = threading.Thread(target=ask)
         thread.start()

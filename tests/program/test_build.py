@@ -227,3 +227,15 @@ def test_a_registry_that_does_not_answer_is_no_reason_to_build(world: World) -> 
     assert "gitea.treytartt.com does not answer" in done.stderr, "the nodes may have the images"
     assert json.loads(done.stdout)["built"] == 0
     assert world.calls == []
+
+
+def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(world: World) -> None:
+    world.environment["BUILD_ARGUMENTS"] = '{"NEXT_PUBLIC_API_URL": "https://api-staging.test"}'
+    (world.app / ".gitignore").write_text(".env*")
+    (world.app / ".env.production").write_text("NEXT_PUBLIC_API_URL=https://api.test")
+    said = world.run(world.commit("fetch(process.env.NEXT_PUBLIC_API_URL)")).stderr
+    assert "git ignores it: .env.production" in said
+    assert "write `ARG NEXT_PUBLIC_API_URL`" in said
+    (world.app / "Dockerfile").write_text("FROM scratch AS admin\nARG NEXT_PUBLIC_API_URL\n")
+    world.images(world.commit())
+    assert "--build-arg=NEXT_PUBLIC_API_URL=https://api-staging.test" in world.calls[-4]

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.ranges import MOST, PINNED, UnusableRangesError, checked
 from tests.settings import sample
 
 from .test_whole_program import run
 
-STANDBY = sample.config("standby", "true")
+STANDBY = sample.config(
+    "move", {"users": "old", "worker": "old", "kubeconfig": "old.yaml", "oldWorker": "worker"}
+)
 
 
 def test_every_name_leads_to_every_node_by_both_families_and_through_cloudflare(
@@ -31,12 +34,12 @@ def test_on_standby_nothing_is_changed_that_users_of_another_production_notice(
 ) -> None:
     """Its worker sends reminders, too: a second one would send each twice."""
     hosts = {"api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com"}
+    monkeypatch.setattr(Cloudflare, "records", lambda _: [])
     recording = run(monkeypatch, STANDBY)
     records = {each.inputs["name"] for each in recording.all("DnsRecord")}
     assert len(records) == 3
     assert not records & hosts
-    for kind in ("ZoneSetting", "Ruleset", "ZeroTrustAccessApplication"):
-        assert recording.all(kind) == []
+    assert [each.inputs["value"] for each in recording.all("ZoneSetting")] == ["flexible"]
     replicas = {
         service: recording.named(f"workloads-{service}").inputs["spec"]["replicas"]
         for service in ("api", "worker", "admin")

@@ -9,11 +9,12 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.application import fingerprint
 from honeydue.checks import plain
 from honeydue.problems import fields
 from honeydue.settings import Settings
 
-from .sample import APNS_KEY, GONE, Change, both, certificate, config, env, problems
+from .sample import APNS_KEY, GONE, Change, both, certificate, config, env, problems, settings
 
 SHORT_RSA: Final = (b"ssh-rsa", b"\1\0\1", b"\0\xff" + b"\x11" * 127)
 SSH_KEY: Final = b"".join(len(part).to_bytes(4, "big") + part for part in SHORT_RSA)
@@ -132,6 +133,20 @@ def test_nodes_that_cannot_be_are_named(setting: str, cause: str, change: Change
     (problem,) = problems(change)
     assert problem.setting == f"honeydue:{setting}"
     assert cause in problem.cause
+
+
+@pytest.mark.parametrize(
+    ("path", "value"),
+    [
+        ("secrets.SECRET_KEY", "only-twenty-letters!"),
+        ("secrets.POSTGRES_PASSWORD", "honeydue_app-2026"),
+        ("environment.ALLOWED_HOSTS", "*"),
+    ],
+)
+def test_a_value_that_ran_is_right_and_a_new_one_is_checked(path: str, value: str) -> None:
+    ran = config("inherited", fingerprint(path.partition(".")[2], value))
+    settings(ran, config(path, value))
+    assert problems(both(ran, config(path, f"{value}2")))
 
 
 SET: Final = "pulumi config set -s prod"

@@ -75,7 +75,7 @@ def test_a_copy_of_productions_settings_has_names_of_its_own() -> None:
     follows = [config(f"dns.{host}", GONE) for host in ("api", "admin", "landing")]
     follows += [config("cluster", {})]
     production, staging = settings(*follows), settings(*follows, stack="staging")
-    assert staging.hosts == (
+    assert staging.dns.hosts == (
         *("api-staging.myhoneydue.com", "admin-staging.myhoneydue.com", "staging.myhoneydue.com"),
     )
     assert staging.environment["POSTGRES_DB"] == "honeydue_staging"
