@@ -8,13 +8,15 @@ when the earlier one is valid.
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
+from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import urlsplit
 
+import yaml
 from pydantic import (
     AfterValidator,
     BaseModel,
@@ -354,9 +356,14 @@ class Settings(_Section):
     images: Images | None = None  # of this release or of another one
     app: App
     # Who has a kubeconfig. Another number makes a new one, and the old one opens nothing any more.
-    kubeconfigs: dict[Person, WholeNumber] = {"operator": 1}
+    kubeconfigs: dict[Person, WholeNumber] = {}  # the operator always has one
     environment: dict[str, str]  # the application's variables: become the ConfigMaps
     secrets: dict[str, SecretStr]  # its secrets: become the Secret
+
+    @field_validator("kubeconfigs")
+    @classmethod
+    def _with_the_operator(cls, people: dict[str, int]) -> dict[str, int]:
+        return {"operator": 1} | people
 
     @field_validator("environment", mode="before")
     @classmethod
@@ -476,10 +483,11 @@ def load() -> Settings:
     stack = pulumi.get_stack()
     # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.
     everything = {**pulumi_config.get_config_env(), **pulumi_config.CONFIG.get()}
-    secret_keys = set(pulumi_config.get_config_secret_keys_env())
-    secret_keys |= {key for key in everything if pulumi_config.is_config_secret(key)}
+    # Pulumi calls a whole section secret when one of its values is. Only the file tells them apart.
+    file = Path(f"Pulumi.{stack}.yaml")
+    written = yaml.safe_load(file.read_bytes()).get("config") if file.exists() else None
     try:
-        settings = parse(stack, everything, secret_keys=secret_keys)
+        settings = parse(stack, everything, written=written)
     except SettingsError as error:
         problem = str(error)
     else:
@@ -496,13 +504,12 @@ def doubts(settings: Settings) -> Iterator[Error]:
 
 
 def parse(
-    stack: str, config: Mapping[str, object], *, secret_keys: Collection[str] | None = None
+    stack: str, config: Mapping[str, object], *, written: Mapping[str, object] | None = None
 ) -> Settings:
     """The settings, or a `SettingsError` with every problem.
 
     `config` maps keys (`honeydue:` may be left out) to text as Pulumi hands it over, objects as
-    JSON, or to plain objects. `secret_keys`: the keys that the file holds encrypted; None: not
-    checked.
+    JSON, or to plain objects. `written`: the same as the file has it, with encrypted secrets.
     """
     given = {
         _short(key): _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"
@@ -525,9 +532,8 @@ def parse(
             )
             errors.setdefault(each["loc"], (each["loc"], cause, right or ""))
     known = fields(Settings)
-    if secret_keys is not None:
-        for place, why in _wrongly_encrypted(given, {*map(_short, secret_keys)}):
-            errors.setdefault(place, (place, why, ""))
+    for wrong in wrongly_encrypted(written or {}):
+        errors.setdefault(wrong[0], wrong)
     if errors:
         raise SettingsError(stack, [explain(error, known, stack) for error in errors.values()])
     return settings
@@ -544,21 +550,29 @@ def _name_after(stack: str, given: dict[str, Any]) -> None:
         given["dns"] = {**stacks.hosts(stack, str(dns.get("zone"))), **dns}
 
 
-def _wrongly_encrypted(
-    given: Mapping[str, object], encrypted: Collection[str]
-) -> Iterator[tuple[Place, str]]:
-    """Secrets that anybody can read in the settings file, and the opposite."""
-    why = "is not encrypted in the settings file; if it was ever committed, revoke it"
-    for place, field in fields(Settings).items():
-        readable = place[0] not in encrypted and field.alias != "secrets"
-        if is_secret(field) and readable and (written := _written(given, place)):
-            yield written, why
-    secrets = given["secrets"]
-    if "secrets" not in encrypted and isinstance(secrets, dict):
-        yield from ((("secrets", name), why) for name in secrets)
-    if "environment" in encrypted:
-        why = "has an encrypted value, and pods get it in clear; secrets belong into "
-        yield ("environment",), f"{why}honeydue:secrets"
+def wrongly_encrypted(written: Mapping[str, object]) -> Iterator[Error]:
+    """Secrets that anybody can read in the settings file, and encrypted plain variables."""
+    secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
+    for place, value in _values({_short(key): each for key, each in written.items()}):
+        names = tuple(part for part in place if isinstance(part, str))
+        encrypted = isinstance(value, dict)
+        if value and not encrypted and (names in secrets or place[0] == "secrets"):
+            yield place, "is not encrypted; if it was ever committed, revoke it", ""
+        elif encrypted and place[0] == "environment":
+            yield (
+                place,
+                "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets",
+                "",
+            )
+
+
+def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
+    """Each single value with its place. An encrypted one is `{"secure": "v1:…"}`."""
+    if isinstance(given, list) or (isinstance(given, dict) and "secure" not in given):
+        for key, each in given.items() if isinstance(given, dict) else enumerate(given):
+            yield from _values(each, (*place, key))
+    else:
+        yield place, given
 
 
 def _short(key: str) -> str:
@@ -571,15 +585,3 @@ def _from_json(value: object) -> object:
         with suppress(ValueError):
             return json.loads(value)
     return None if value == "" else value
-
-
-def _written(given: object, place: Place) -> Place:
-    """The place, with the number of a list's first entry; () when nothing is there."""
-    found: list[str | int] = []
-    for part in place:
-        if isinstance(given, list) and given:
-            given = given[0]
-            found.append(0)
-        given = given.get(part) if isinstance(given, dict) else None
-        found.append(part)
-    return tuple(found) if given else ()

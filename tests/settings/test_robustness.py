@@ -33,7 +33,7 @@ def told(change: Change) -> str:
     change(stack)
     stack["one"] = "problem"  # for certain, so that there is always something told
     with pytest.raises(SettingsError) as caught:
-        parse("prod", stack, secret_keys=())
+        parse("prod", stack, written=stack)
     error = caught.value
     assert all(problem.cause and problem.fix for problem in error.problems)
     return f"{error}{error!r}" + "".join(traceback.format_exception(error))

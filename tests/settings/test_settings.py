@@ -16,7 +16,7 @@ from pulumi.runtime import config as pulumi_config
 from pulumi.runtime import settings as pulumi_settings
 
 from honeydue.problems import SettingsError
-from honeydue.settings import Settings, doubts, load, parse
+from honeydue.settings import Settings, load, parse
 
 from .sample import CONFIG, GONE, Change, both, certificate, config, env, problems, settings
 
@@ -111,30 +111,24 @@ def test_every_problem_is_reported_at_once_sorted_by_place() -> None:
     assert "honeydue:environment.BASE_URL" not in missing, "it follows from the domain"
 
 
-def test_a_secret_that_is_not_encrypted_is_reported() -> None:
-    encrypted = {"hcloudToken", "cloudflareToken", "secrets"}
+def test_each_value_must_be_encrypted_or_not_whatever_its_neighbours_are() -> None:
+    encrypted = {"secure": "v1:a:b"}
+    written = {
+        "docker:registryAuth": [{"password": "in-clear"}],
+        "honeydue:environment": {"DB_HOST": encrypted, "DB_PORT": 5432},
+        "honeydue:secrets": {"SECRET_KEY": encrypted, "STRIPE_KEY": "in-clear"},
+    }
     with pytest.raises(SettingsError, match="not encrypted") as caught:
-        parse("prod", CONFIG, secret_keys=encrypted)
-    found = [problem.setting for problem in caught.value.problems]
-    assert found == ["docker:registryAuth[0].password", "honeydue:registry.token"]
+        parse("prod", CONFIG, written=written)
+    assert [each.setting for each in caught.value.problems] == [
+        "docker:registryAuth[0].password",
+        "honeydue:environment.DB_HOST",
+        "honeydue:secrets.STRIPE_KEY",
+    ]
 
 
-def test_an_encrypted_variable_is_reported_because_pods_get_it_in_clear() -> None:
-    everything = {*CONFIG}
-    with pytest.raises(SettingsError, match="secrets belong into honeydue:secrets") as caught:
-        parse("prod", CONFIG, secret_keys=everything)
-    assert [each.setting for each in caught.value.problems] == ["honeydue:environment"]
-
-
-@pytest.mark.parametrize(
-    ("change", "doubted"),
-    [
-        (env("EMAIL_PORT", "465"), ["environment.EMAIL_PORT"]),
-        (env("DB_SSLMODE", "require"), ["environment.DB_SSLMODE"]),
-    ],
-)
-def test_what_works_and_is_usually_wrong_is_doubted(change: Change, doubted: list[str]) -> None:
-    assert [".".join(map(str, place)) for place, _, _ in doubts(settings(change))] == doubted
+def test_a_colleagues_kubeconfig_does_not_take_the_operators_away() -> None:
+    assert loaded(kubeconfigs={"anna": 1}).kubeconfigs == {"operator": 1, "anna": 1}
 
 
 @contextmanager
@@ -181,6 +175,6 @@ def test_load_ends_the_program_with_every_problem_and_no_trace_of_the_values() -
 def test_production_as_committed_lacks_only_what_the_operator_knows() -> None:
     written = yaml.safe_load((ROOT / "Pulumi.prod.yaml").read_text())["config"]
     with pytest.raises(SettingsError) as caught:
-        parse("prod", written, secret_keys=())
+        parse("prod", written, written=written)
     causes = [problem.cause for problem in caught.value.problems]
     assert [each for each in causes if not re.search("placeholder|missing|required", each)] == []
