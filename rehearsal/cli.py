@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 from rehearsal import images, serve, tour
 from rehearsal.environment import environment, prepare, variables
 from rehearsal.home import Home
-from rehearsal.kubelet.behaviour import KINDS, Behaviour, behave
+from rehearsal.kubelet.trouble import KINDS
 from rehearsal.lose import lose
 from rehearsal.registry.gitea import ForgeError
 from rehearsal.tools.cache import ToolError, make, wait
@@ -61,8 +61,8 @@ def parser() -> argparse.ArgumentParser:
     lose_ = add("lose", lose_verb, "lose something without Pulumi's knowledge")
     lose_.add_argument("what", choices=["server", "servers", "state", "everything"])
     lose_.add_argument("name", nargs="?", help="the server's name")
-    behave_ = add("behave", behave_verb, "make the pods that start from now on misbehave")
-    behave_.add_argument("service")
+    behave_ = add("behave", behave_verb, "commit a trouble to the sample application")
+    behave_.add_argument("service", choices=["api", "worker", "admin"])
     kinds = "; ".join(f"{kind}: {is_}" for kind, is_ in KINDS.items())
     behave_.add_argument("kind", choices=KINDS, help=kinds)
     behave_.add_argument("seconds", type=float, nargs="?", default=60, help="of `slow`")
@@ -130,8 +130,9 @@ def behave_verb(options: argparse.Namespace, home: Home) -> int:
             "this rehearsal's containers are real, and do what their images do\n"
             f"  fix: break {images.app_folder(home)}, commit that, and deploy it"
         )
-    behave(home, options.service, Behaviour(options.kind, options.seconds))
-    print(f"{options.service}: for pods that start from now on, {KINDS[options.kind]}")
-    if options.kind != "ok":
-        print(f"  to undo: python -m rehearsal behave {options.service} ok")
+    file = images.app_folder(home) / options.service / "trouble.go"
+    file.write_text(f"package main\n\n// rehearsal: {options.kind} {options.seconds}\n")
+    images.commit(home, f"{options.service}: {options.kind}")
+    print(f"{options.service} of the commit {images.release(home)}: {KINDS[options.kind]}")
+    print("To release it: python -m ops deploy")
     return 0

@@ -10,7 +10,6 @@
   edge/                     the authority that vouches for the site's certificates
   app/                      the application's checkout
   registry/                 with IMAGES=1: Gitea and BuildKit
-  behaviour.json            which pods are to misbehave
   serve.json                the serving process' ports
   serve.lock                locked while it runs
   logs/                     one file per process

@@ -37,6 +37,8 @@ esac
 files=$(cd "$3" && find go.mod internal "$5" -type f -exec sha256sum {{}} + | sort)
 [ "$5" = admin ] && files="$files $(echo "$*" | grep -o 'NEXT_PUBLIC_[^ ]*')"
 digest=sha256:$(echo "$5 $files" | sha256sum | cut -c1-64)
+mkdir -p {folder}
+grep -rhoE 'panic[(]|rehearsal: .*' "$3/$5" | head -1 >{folder}/"$digest.trouble"
 for file; do
   case "$file" in *name=*)
     image=${{file#*name=}} image=${{image%%,*}} image=${{image##*/}}
@@ -122,17 +124,22 @@ def _checkout(home: Home) -> None:
         return
     shutil.rmtree(folder, ignore_errors=True)
     shutil.copytree(EXAMPLE, folder)
+    _git(home, "init", "--initial-branch=main")
+    commit(home, "The example application")
+
+
+def commit(home: Home, message: str) -> None:
+    """Commits all files of the application's checkout."""
+    _git(home, "add", "--all")
+    _git(home, "commit", "--allow-empty", "--no-gpg-sign", "--message", message)
+
+
+def _git(home: Home, *words: str) -> None:
     author = {"NAME": "honeyDue", "EMAIL": "rehearsal@honeydue.test", "DATE": "2026-11-01T00:00Z"}
     who = {f"GIT_{role}_{k}": v for role in ("AUTHOR", "COMMITTER") for k, v in author.items()}
-    for words in (
-        ("init", "--quiet", "--initial-branch=main"),
-        ("add", "--all"),
-        ("commit", "--quiet", "--no-gpg-sign", "--message", "The example application"),
-    ):
-        done = subprocess.run(
-            ["git", "-c", "core.autocrlf=false", *words], cwd=folder, env=os.environ | who,
-            capture_output=True, text=True, check=False,
-        )  # fmt: skip
-        if done.returncode:
-            shutil.rmtree(folder, ignore_errors=True)
-            raise ForgeError(f"`git {words[0]}` failed in {folder}: {done.stderr.strip()}")
+    done = subprocess.run(
+        ["git", "-c", "core.autocrlf=false", *words], cwd=app_folder(home), env=os.environ | who,
+        capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    if done.returncode:
+        raise ForgeError(f"`git {words[0]}` failed: {done.stderr.strip()}\n  fix: make reset")

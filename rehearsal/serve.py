@@ -271,7 +271,7 @@ def reset(home: Home) -> None:
         home.root / "old",
     ):
         shutil.rmtree(folder, ignore_errors=True)
-    files = (home.serve_file, home.lock_file, home.kubeconfig, home.root / "behaviour.json")
+    files = (home.serve_file, home.lock_file, home.kubeconfig)
     for file in files:
         file.unlink(missing_ok=True)
     with contextlib.suppress(OSError):  # not ours alone, or already gone: then it stays

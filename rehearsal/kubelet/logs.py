@@ -18,7 +18,7 @@ from rehearsal.kubelet import exec
 from rehearsal.kubelet.pod import Pod
 
 POLL: Final = 0.2  # seconds between two looks at a log that is followed
-KNOWN: Final = {"follow", "tailLines", "previous"}
+KNOWN: Final = {"follow", "tailLines", "previous", "sinceSeconds"}  # the last one is ignored
 
 
 def serving(find: Callable[[str, str], Pod | None]) -> Any:

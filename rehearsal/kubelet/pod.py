@@ -1,5 +1,5 @@
-"""One pretended pod, in a thread of its own. Nothing runs, and it is Ready at once, unless it was
-told something else (behaviour.py) or its image has a program here (`Kubelets.programs`).
+"""One pretended pod, in a thread of its own. Nothing runs, and it is Ready at once, unless its
+image has a trouble (trouble.py), or a program here (`Kubelets.programs`).
 
 Its containers run one after the other, as init containers do: no pod has two others beside.
 """
@@ -23,8 +23,8 @@ from rehearsal.cluster.clients import Api, NoAnswer, Refused, now
 from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
-from rehearsal.kubelet.behaviour import Behaviour, behaviour_of
 from rehearsal.kubelet.container import given, here
+from rehearsal.kubelet.trouble import Trouble, trouble_of
 from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]
@@ -147,28 +147,28 @@ class Pod:
 
     def _play(self) -> None:
         kubelets, image = self._node.kubelets, self._main.spec["image"]
-        told = behaviour_of(kubelets.home, self.pod)
+        trouble = trouble_of(kubelets.home, image)
         name, digest = self.pod["metadata"]["name"], image.rpartition("@")[2]
-        answers = 500 if told.kind == "answers-500" else 200
+        answers = 500 if trouble.kind == "answers-500" else 200
         kubelets.pods[self.address] = Known(name, digest, answers)
         self.folder.mkdir(parents=True, exist_ok=True)
-        if told.kind == "pull-fails":
+        if trouble.kind == "pull-fails":
             why = f"{image}: not found"
             self._tell("Warning", "Failed", f'Failed to pull image "{image}": {why}')
             self._main.waits("ImagePullBackOff", f'Back-off pulling image "{image}": {why}')
             self._wait()
         code = 0
         for container in (*self._first, self._main):
-            code = code or self._until_done(container, told)
+            code = code or self._until_done(container, trouble)
         self._phase = "Failed" if code else "Succeeded"
         self._wait()
 
-    def _until_done(self, container: _Container, told: Behaviour) -> int:
+    def _until_done(self, container: _Container, trouble: Trouble) -> int:
         """Its exit code, when it is not to be started again."""
         again = self.pod["spec"].get("restartPolicy", "Always")
         for pause in chain(BACK_OFF, repeat(300)):
             began = now()
-            code = self._run(container, told)
+            code = self._run(container, trouble)
             ended = {"exitCode": code, "reason": "Error" if code else "Completed"}
             ended |= {"startedAt": began, "finishedAt": now()}
             if (last_words := self.folder / container.spec["name"]).is_file():
@@ -186,7 +186,7 @@ class Pod:
             container.restarts += 1
         return code
 
-    def _run(self, container: _Container, told: Behaviour) -> int:
+    def _run(self, container: _Container, trouble: Trouble) -> int:
         """Until it ends; returns its exit code."""
         start = self._node.kubelets.programs.get(image_name(container.spec["image"]))
         program = self._started(container, start) if start else None
@@ -211,12 +211,14 @@ class Pod:
         self._process = None
         return code if code >= 0 else 128 - code
 
-    def _pretend(self, container: _Container, told: Behaviour, runs: Json) -> int:
+    def _pretend(self, container: _Container, trouble: Trouble, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
         log.write_text("this container is pretended, so it writes no log\n")
-        match told.kind:
+        match trouble.kind:
             case "crashes":
-                log.write_text("told to crash: python -m rehearsal behave … crashes\n")
+                log.write_text(
+                    "panic: this commit crashes\n\ngoroutine 1 [running]:\nmain.main()\n\t/src/main.go:16\n"
+                )
                 self._wait(CRASH_SECONDS)
                 return 1
             case "never-ready":
@@ -227,8 +229,8 @@ class Pod:
                 self._tell("Warning", "Unhealthy", f"Startup {_SAYS_503}")
                 probe = spec.get("startupProbe") or {}
                 patience = probe.get("failureThreshold", 3) * probe.get("periodSeconds", 10)
-                self._wait(min(told.seconds, patience))
-                if told.seconds > patience:
+                self._wait(min(trouble.seconds, patience))
+                if trouble.seconds > patience:
                     said = f"Container {spec['name']} failed startup probe, will be restarted"
                     self._tell("Normal", "Killing", said)
                     return 128 + signal.SIGKILL

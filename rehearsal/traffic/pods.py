@@ -74,7 +74,7 @@ class _Connection(BaseHTTPRequestHandler):
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         said = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
         body = json.dumps(said).encode() + b"\n"
-        self.send_response(self.pod.answers)
+        self.send_response(200 if self.path in ("/", "/api/health/") else self.pod.answers)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
