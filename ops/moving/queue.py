@@ -21,7 +21,7 @@ class Queue:
         url = urlsplit(variables.get("REDIS_URL", ""))
         service, namespace, *_ = f"{url.hostname}.{api.namespace}".split(".")
         try:
-            self._redis = Process(api.cluster, "service", namespace, service)
+            self.redis = Process(api.cluster, "service", namespace, service)
         except OpsError as error:
             what = f"REDIS_URL of api leads to no Redis in its cluster: {error.what}"
             raise OpsError(what, error.fix) from None
@@ -45,5 +45,5 @@ class Queue:
 
     def _ask(self, *words: str, typed: bytes = b"") -> bytes:
         typed = f"{self._password}\n".encode() + typed
-        done = self._redis.run("sh", "-c", _CLI, "sh", *self._options, *words, typed=typed)
+        done = self.redis.run("sh", "-c", _CLI, "sh", *self._options, *words, typed=typed)
         return (done.stderr if done.returncode else done.stdout).strip()

@@ -14,11 +14,12 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.hashing import content_hash
 from ops.common.cluster import Cluster, dig, name_of
 from ops.common.terminal import choose
+from ops.moving.queue import Queue
 from ops.moving.running import Process, routes
 
 _IMAGE: Final = re.compile(r"([^/]+)/(.+)/([^/:@]+)-api(?::([^@]+))?(?:@.*)?")
 _PLAIN: Final = {each.name for each in ENVIRONMENT}
-_NOT_COPIED: Final = ("DB_MAX_OPEN_CONNS", "DB_MAX_IDLE_CONNS")  # more pods share them here
+_CONNECTIONS: Final = ("DB_MAX_OPEN_CONNS", "DB_MAX_IDLE_CONNS")
 # The old cluster has another network, and its panel did not read this URL when it ran.
 _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 
@@ -52,7 +53,7 @@ class TakeOver:
         source = {"commit": release, "build": content_hash(arguments)}
         digests = {name: each.digest() for name, each in services.items()}
         self.plain |= {"honeydue:release": release, "honeydue:images": source | digests}
-        self._other_workloads(old, [each.pod for each in services.values()])
+        self._other_workloads(old, [each.pod for each in (*services.values(), Queue(api).redis)])
 
     def _hosts(self, hosts: Mapping[str, tuple[str, str]], zone: str) -> dict[str, str]:
         if len(hosts) < 2:
@@ -83,10 +84,10 @@ class TakeOver:
         values: dict[str, str] = {}
         for service, process in services.items():
             for name, value in self._with_files(process).items():
-                unread = service == "admin" and name not in values and not name.startswith(PUBLIC)
-                if name in MADE_BY_THE_PROGRAM:
+                unread = service == "admin" and not name.startswith(PUBLIC)
+                if name in MADE_BY_THE_PROGRAM or (service == "admin" and name in values):
                     continue
-                if name in _NOT_COPIED:
+                if name in _CONNECTIONS and int(value) > int(str(usual[_CONNECTIONS[0]])):
                     self.left_out.append(f"{name}={value}: more pods share the database here")
                 elif unread or not name.isidentifier() or values.setdefault(name, value) != value:
                     self.left_out.append(f"{service}'s own value of {name}")

@@ -195,12 +195,14 @@ class Pod:
         runs = {"running": {"startedAt": now()}}
         container.becomes(runs)
         if not program:
-            return self._pretend(container, told, runs)
+            return self._pretend(container, trouble, runs)
         assert self._process  # of the program
         # Ready from when its probe passes for the first time.
         probe = container.spec.get("readinessProbe") or {}
         if "httpGet" in probe:
-            named = {each.get("name"): each["containerPort"] for each in container.spec["ports"]}
+            named = {
+                each.get("name"): each["containerPort"] for each in container.spec.get("ports", ())
+            }
             port, path = probe["httpGet"]["port"], probe["httpGet"]["path"]
             at = program.ports[named.get(port, port)]
             self._wait(probe.get("initialDelaySeconds", 0))
@@ -217,7 +219,7 @@ class Pod:
         match trouble.kind:
             case "crashes":
                 log.write_text(
-                    "panic: this commit crashes\n\ngoroutine 1 [running]:\nmain.main()\n\t/src/main.go:16\n"
+                    "panic: this commit crashes\n\ngoroutine 1 [running]:\nmain.main()\n"
                 )
                 self._wait(CRASH_SECONDS)
                 return 1
