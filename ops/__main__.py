@@ -24,6 +24,12 @@ atexit.register(gc.freeze)
 # start, or close them (grpc issues 19208 and 37642). It reads this when it is imported.
 os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
-from ops.cli import main  # noqa: E402
+try:
+    from ops.cli import main
+except ModuleNotFoundError as error:  # the one check that has to come before ops/cli.py
+    sys.exit(
+        f"error: this Python lacks the package {error.name}\n"
+        "  fix: make setup && source .venv/bin/activate"
+    )
 
 sys.exit(main(sys.argv[1:]))

@@ -1,18 +1,22 @@
-"""`python -m ops`: the operator's verbs. Each is a module of its own, with the same name."""
+"""`python -m ops`: the door to all verbs. Each verb is a module with its name."""
 
 from __future__ import annotations
 
 import signal
 import sys
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import wraps
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import Annotated, Any, Final, TypeVar
 
 import typer
 
-from honeydue.errors import OpsError
+from honeydue.errors import NoAnswerError, OpsError
+from ops.common import passphrase
+from ops.common.stack import Stack
 
 PROJECT: Final = Path(__file__).parents[1] / "pyproject.toml"
 VERBS: Final = {
@@ -51,10 +55,15 @@ def main(words: Sequence[str]) -> int:
         print(tomllib.loads(PROJECT.read_text())["project"]["version"])
         return 0
     if verb not in VERBS:
-        print(f"error: there is no verb {verb}\n    fix: python -m ops --help", file=sys.stderr)
+        print(f"error: there is no verb {verb}\n  fix: python -m ops --help", file=sys.stderr)
         return 2
+    return _run(verb, rest)
+
+
+def _run(verb: str, rest: list[str]) -> int:
     for number in (signal.SIGTERM, signal.SIGHUP):  # a closed terminal ends a verb in order, too
         signal.signal(number, signal.default_int_handler)
+    passphrase.find()
     try:
         found = command(verb)
         if hasattr(found, "commands") and not {*rest} & {*found.commands, "--help"}:
@@ -63,6 +72,9 @@ def main(words: Sequence[str]) -> int:
     except OpsError as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
+    except OSError as error:  # a full disk, for example
+        print(f"error: {error}\n  fix: correct that, then run the same again", file=sys.stderr)
+        return 4
     except SystemExit as end:
         return end.code if isinstance(end.code, int) else 1
     return 0
@@ -70,3 +82,68 @@ def main(words: Sequence[str]) -> int:
 
 def command(verb: str) -> Any:
     return typer.main.get_command(import_module(f"ops.{verb}").app)
+
+
+# What a verb needs before it begins
+
+
+def check(stack: Stack) -> None:
+    """The stack's file, Pulumi, its backend, the stack in it, and the passphrase."""
+    stack.config()
+    stack.config(secrets=True)
+
+
+def check_this_machine(stack: Stack) -> None:
+    """The same for a verb that still has something to say when the backend is silent."""
+    with suppress(NoAnswerError):
+        check(stack)
+
+
+# How the function of a verb becomes its command
+
+
+def _stack(name: str | Stack) -> Stack:
+    return name if isinstance(name, Stack) else Stack.open(name)
+
+
+Here = Annotated[
+    Stack,
+    typer.Option(
+        "--stack",
+        "-s",
+        metavar="STACK",
+        parser=_stack,
+        default_factory=lambda: Stack.open(),  # noqa: PLW0108 - tests replace it
+        show_default="PULUMI_STACK, the selected one, or prod",
+    ),
+]
+"""The stack on which a verb works."""
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the changes, and stop.")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+Verb = TypeVar("Verb", bound=Callable[..., Any])
+
+
+class Commands(typer.Typer):
+    def __init__(self, first: Callable[[Stack], None] | None = check) -> None:
+        super().__init__(
+            pretty_exceptions_enable=False,  # it would show local variables, and secrets in them
+            rich_markup_mode=None,
+            add_completion=False,
+        )
+        self._first = first
+
+    def add(self, verb: Verb) -> Verb:
+        """A verb returns its exit code, or False when the operator has said no."""
+
+        @wraps(verb)
+        def run(stack: Stack, **options: Any) -> None:
+            if self._first:
+                self._first(stack)
+            try:
+                result = verb(stack, **options)
+            except OpsError as error:
+                raise OpsError(error.what, stack.addressed(error.fix)) from None
+            raise typer.Exit(int(not result) if isinstance(result, bool) else int(result or 0))
+
+        self.command(verb.__name__.rstrip("_"))(run)
+        return verb

@@ -32,13 +32,14 @@ from honeydue.cloudflare.client import TOKENS, Cloudflare
 from honeydue.cloudflare.moving import side_of
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import RefusedError
+from ops.cli import Commands, Here
 from ops.common import passphrase, vendors
-from ops.common.command import Commands, Here
+from ops.common.commits import Checkout
+from ops.common.errors import PassphraseError
 from ops.common.settings import MOVE, RELEASE, value
 from ops.common.settings import SECRETS as SECRETS_SETTING
-from ops.common.stack import PassphraseError, Stack
+from ops.common.stack import Stack
 from ops.common.terminal import ask, choose
-from ops.deploy import short
 from ops.moving.running import old_cluster
 from ops.moving.take_over import TakeOver
 
@@ -66,7 +67,7 @@ _NOT_COPIED: Final = (
 )
 
 
-app = Commands()
+app = Commands(first=None)  # it makes the stack and the passphrase
 
 
 @app.add
@@ -78,7 +79,6 @@ def init(
     ] = "",
 ) -> None:
     """Set production up: some questions, then a preview. `--stack staging` sets a staging up."""
-    passphrase.find()
     known = _begin_beside_production(stack) if stack.name != stacks.PRODUCTION else {}
     if not known and "encryptionsalt:" not in stack.file.read_text():
         passphrase.for_a_new_stack()  # a second stack shares production's
@@ -106,7 +106,7 @@ def init(
     for variable in ENVIRONMENT:
         if _is_needed(variable, config):
             fill(f"honeydue:environment.{variable.name}", partial(plain, variable))
-    fill(RELEASE, partial(short, stack, "HEAD"))
+    fill(RELEASE, lambda: Checkout(stack).short("HEAD"))
     fill("honeydue:registry.token", partial(registry_token, config, "write"), hidden=True)
     fill("docker:registryAuth[0].password", partial(registry_token, config, "read"), hidden=True)
     for variable in SECRETS:

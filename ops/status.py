@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import typer
 
-from ops.common.command import Commands, Here
+from ops.cli import Commands, Here, check_this_machine
 from ops.common.health import read, screen
 
-app = Commands()
+app = Commands(first=check_this_machine)
 
 
 @app.add

@@ -16,7 +16,7 @@ import httpx
 import typer
 
 from honeydue.errors import OpsError
-from ops.common.command import Commands
+from ops.cli import Commands
 from ops.common.health import read, screen
 from ops.common.stack import Stack
 from ops.common.terminal import plain
@@ -32,23 +32,33 @@ SIGNALS: Final = {
 }
 
 
-app = Commands()
+app = Commands(first=None)  # whatever is wrong, Healthchecks has to hear it
 
 
 @app.add
 def watch(
     # Not the selected one: Pulumi may not answer, and then it matters most.
-    stack: Annotated[str, typer.Option("--stack", "-s", envvar="PULUMI_STACK")] = "prod",
+    stack: Annotated[
+        Stack,
+        typer.Option(
+            "--stack",
+            "-s",
+            envvar="PULUMI_STACK",
+            parser=Stack.open,
+            default_factory=lambda: "prod",
+        ),
+    ],
 ) -> None:
     """Report to Healthchecks whether production is well. For cron, every five minutes."""
     address = os.environ.get(PING_URL)
     if not address:
         fix = "copy the ping URL of your check: docs/book/10-what-can-go-wrong.md#who-wakes-you"
         raise OpsError(f"{PING_URL} is not set, so nobody can be told", fix)
-    status = read(Stack.open(stack))
+    status = read(stack)
     if status.verdict != "well":
         time.sleep(AGAIN)
-        status = read(Stack.open(stack))
+        stack.forget()
+        status = read(stack)
     # Log lines can name users, and leave production nowhere else.
     findings = [replace(each, log=()) for each in status.findings]
     _report(address, SIGNALS[status.verdict], plain(screen(replace(status, findings=findings))))

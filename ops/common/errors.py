@@ -1,19 +1,27 @@
-"""Errors of Pulumi's backend."""
+"""What Pulumi says when it fails, as errors with a fix."""
 
 from __future__ import annotations
 
-from honeydue.errors import OpsError
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
 
-LOST_STATE = "python -m ops rebuild"
+from pulumi.automation import errors
+from semver import VersionInfo
+
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.programs import install
+from ops.common import passphrase
+
+# Older ones do not know `replacement_trigger`, or could replace a server by mistake.
+OLDEST_CLI: Final = VersionInfo(3, 226, 0)
 
 
-class MissingStackError(OpsError):
+class PassphraseError(OpsError):
     def __init__(self, stack: str) -> None:
-        super().__init__(
-            f"there is no stack {stack} in this backend",
-            "choose one of `pulumi stack ls` by --stack, or make one: python -m ops init; if its "
-            f"state is lost: {LOST_STATE}",
-        )
+        how = "wrong" if passphrase.given() else "missing"
+        super().__init__(f"the passphrase of the stack {stack} is {how}", passphrase.fix())
 
 
 class LockedError(OpsError):
@@ -27,3 +35,60 @@ class LockedError(OpsError):
             "wait until it ends; if it was killed: python -m ops repair",
         )
         self.holders = [holder for holder, _ in holders]
+
+
+class UpdateError(OpsError):
+    """Pulumi began a preview or an update, and could not finish it. `errors`: its messages, each
+    with the URN of its resource or ""."""
+
+    def __init__(self, errors: list[tuple[str, str]]) -> None:
+        self.errors = errors
+        what, _, fix = errors[0][1].partition("\n  fix: ")
+        super().__init__(what, fix)
+
+
+@contextmanager
+def explained(stack: str) -> Iterator[None]:
+    try:
+        yield
+    except FileNotFoundError:
+        raise OpsError("the program `pulumi` is not on the PATH", install("pulumi")) from None
+    except errors.InvalidVersionError:
+        what = f"this Pulumi CLI is too old: {OLDEST_CLI} or newer is needed"
+        raise OpsError(what, install("pulumi")) from None
+    except errors.CommandError as error:
+        # The text holds the command's whole output, so only its errors are passed on.
+        raise explain(stack, str(error).partition("stderr: ")[2]) from None
+
+
+def explain(stack: str, stderr: str) -> OpsError:
+    if "currently locked by" in stderr or "Another update is currently in progress" in stderr:
+        return LockedError(stack, re.findall(r"created by (.+? \(pid \d+\)) at (\S+)", stderr))
+    if "passphrase" in stderr.lower():
+        return PassphraseError(stack)
+    for sign, what, fix in (
+        (
+            "no stack named",
+            f"the backend that you are logged in to has no stack {stack}",
+            "pulumi login, with the backend of its state\n"
+            "       For a new stack: python -m ops init. For a lost state: docs/rebuild.md",
+        ),
+        (
+            "load checkpoint: EOF",
+            f"a killed run left an empty file beside the state of the stack {stack}",
+            f"delete that {stack}.json.attrs in the backend's folder",
+        ),
+        ("PULUMI_ACCESS_TOKEN", "nobody is logged in to Pulumi's backend", "pulumi login"),
+    ):
+        if sign in stderr:
+            return OpsError(what, fix)
+    said = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no reason"
+    if re.search(r"dial tcp|timeout|EOF|unable to open (bucket|state)|\b50[0234]\b", stderr):
+        what = f"Pulumi's backend does not answer: {said}"
+        return NoAnswerError(what, "check your network, then: pulumi whoami --verbose")
+    return OpsError(f"Pulumi failed: {said}", f"try it by hand: pulumi stack --stack {stack}")
+
+
+def without_marks(message: str) -> str:
+    """Removes the engine's marks for colors, such as `<{%reset%}>`."""
+    return re.sub(r"<\{%.*?%\}>", "", message).strip()

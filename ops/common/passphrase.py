@@ -16,7 +16,6 @@ from honeydue.errors import OpsError
 VALUE: Final = "PULUMI_CONFIG_PASSPHRASE"
 FILE: Final = "PULUMI_CONFIG_PASSPHRASE_FILE"
 PLACE: Final = "~/.config/honeydue/passphrase"  # outside of the repository
-EXPORT: Final = f"export {FILE}={PLACE}"
 _LETTERS: Final = "abcdefghjkmnpqrstuvwxyz23456789"  # without those that look alike
 _MADE: Final = """\
 A new passphrase encrypts every secret, in the settings and in Pulumi's state. It is in
@@ -44,6 +43,14 @@ def find() -> None:
     file = Path(PLACE).expanduser()
     if VALUE not in os.environ and file.exists():
         os.environ.setdefault(FILE, str(file))
+
+
+def fix() -> str:
+    """For a passphrase that is missing or wrong."""
+    file = Path(PLACE).expanduser()
+    if VALUE in os.environ or os.environ.get(FILE, str(file)) != str(file):
+        return f"unset {VALUE} {FILE}"
+    return f"write it into {PLACE}: docs/book/07-configuration-and-secrets.md#the-passphrase"
 
 
 def for_a_new_stack() -> None:

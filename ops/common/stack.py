@@ -10,6 +10,8 @@ Everything that can go wrong is an `OpsError`.
 
 from __future__ import annotations
 
+import copy
+import difflib
 import json
 import os
 import re
@@ -22,8 +24,8 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import chdir, contextmanager, suppress
+from datetime import datetime
 from functools import cached_property
-from importlib import import_module
 from pathlib import Path
 from typing import Any, Final
 
@@ -32,44 +34,28 @@ from pulumi import Output, RunError, automation, log, runtime
 from pulumi.automation import errors, events
 from ruamel.yaml import YAML
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString
-from semver import VersionInfo
 
 from honeydue import stacks
 from honeydue.errors import OpsError
 from honeydue.problems import SettingsError
-from honeydue.programs import environment, install
+from honeydue.programs import environment
 from honeydue.settings import Settings, parse
-from ops.common import passphrase
-from ops.common.errors import LockedError, MissingStackError
+from ops.common.errors import (
+    OLDEST_CLI,
+    LockedError,
+    UpdateError,
+    explain,
+    explained,
+    without_marks,
+)
 from ops.common.programs import run
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
 DEFAULT: Final = "prod"
-# Older ones do not know `replacement_trigger`, or could replace a server by mistake.
-OLDEST_CLI: Final = VersionInfo(3, 226, 0)
 
 Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
 Update = automation.UpdateSummary  # version, kind, result, start_time, message, config
 OnEvent = Callable[[events.EngineEvent], None]
-
-
-class PassphraseError(OpsError):
-    def __init__(self, stack: str) -> None:
-        super().__init__(
-            f"the passphrase of the stack {stack} is missing or wrong",
-            f"unset {passphrase.VALUE}; {passphrase.EXPORT}\n  On a new machine, or after it was "
-            "changed, first write that file: "
-            "docs/book/07-configuration-and-secrets.md#the-passphrase",
-        )
-
-
-class UpdateError(OpsError):
-    """A preview or an update that Pulumi began and could not finish. `errors`: Pulumi's own error
-    messages, by the URN of their resource (or "")."""
-
-    def __init__(self, what: str, fix: str, errors: list[tuple[str, str]]) -> None:
-        super().__init__(what, fix)
-        self.errors = errors
 
 
 class _Command(automation.PulumiCommand):
@@ -97,10 +83,14 @@ class _Workspace(automation.LocalWorkspace):
 
 
 class Stack:
-    def __init__(self, name: str, folder: Path) -> None:
+    def __init__(self, name: str, folder: Path, *, named: bool = False) -> None:
         self.name = name
+        self.named = named
+        """The operator has typed its name."""
         self.folder = folder
         self.file = folder / f"Pulumi.{name}.yaml"
+        self.warnings: list[str] = []
+        """Those of quiet runs."""
         # Each costs a process of Pulumi that decrypts for a second, and the verbs ask these often.
         self._config: dict[str, Any] | None = None
         self._outputs: dict[str, Any] = {}
@@ -114,22 +104,31 @@ class Stack:
     @staticmethod
     def open(name: str | None = None, folder: Path | None = None) -> Stack:
         folder = folder or PROJECT
-        return Stack(name or os.environ.get("PULUMI_STACK") or _selected(folder), folder)
+        return Stack(
+            name or os.environ.get("PULUMI_STACK") or _selected(folder), folder, named=bool(name)
+        )
+
+    def addressed(self, fix: str) -> str:
+        """The fix, so that its commands work on this stack when they are pasted."""
+        commands = r"(?<!`)\b(?=python -m ops |pulumi (up|config|refresh)\b)"
+        return re.sub(commands, f"PULUMI_STACK={self.name} ", fix) if self.named else fix
+
+    def backend(self) -> str:
+        """Where Pulumi keeps the state."""
+        return str(json.loads(_pulumi(self.folder, "whoami", "--json").stdout)["url"])
+
+    @cached_property
+    def log(self) -> Path:
+        """The file with Pulumi's own text of quiet runs."""
+        return keep(f"{self.name}.log", "")
 
     @cached_property
     def _stack(self) -> automation.Stack:
         """Made when it is needed, since it asks Pulumi for its version."""
-        with _clear_errors(self.name):
+        with explained(self.name):
             command = _Command(version=OLDEST_CLI)
             workspace = _Workspace(work_dir=str(self.folder), pulumi_command=command)
             return automation.Stack.select(self.name, workspace)
-
-    def prepare(self) -> None:
-        """Takes a second off the first run of the program, when called while something else is
-        waited for: Pulumi's version, and the largest import. An error comes again in that run."""
-        with suppress(OpsError):
-            _ = self._stack
-        import_module("honeydue.providers")
 
     # What the stack would do, and what it does
 
@@ -142,7 +141,6 @@ class Stack:
                 steps.append(event.resource_pre_event.metadata)
 
         self._run(
-            "preview",
             self._stack.preview,
             collect,
             quiet=quiet,
@@ -162,7 +160,6 @@ class Stack:
         """Applies the program, or only `urns` of it, without asking. `message` stays in the
         history."""
         self._run(
-            "up",
             self._stack.up,
             on_event,
             quiet=quiet,
@@ -183,7 +180,7 @@ class Stack:
 
     def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
         """Reads what the vendors have into the state: of all resources, or of `urns` alone."""
-        self._run("refresh", self._stack.refresh, None, quiet=quiet, target=urns)
+        self._run(self._stack.refresh, None, quiet=quiet, target=urns)
 
     def planned(self) -> list[dict[str, Any]]:
         """The resources that `up` would create, as entries of the state, secrets encrypted."""
@@ -206,7 +203,7 @@ class Stack:
             plan = Path(folder) / "plan.json"
             preview = self._stack.preview
             options = {"json": True, "plan": str(plan), "config_file": str(self.file)}
-            shown = self._run("preview", preview, None, quiet=True, **options)
+            shown = self._run(preview, None, quiet=True, **options)
             return json.loads(shown.stdout)["steps"], json.loads(plan.read_text())["resourcePlans"]
 
     def reveal(self, secret: dict[str, str]) -> Any:
@@ -240,53 +237,47 @@ class Stack:
 
     def _run(
         self,
-        verb: str,
         run: Callable[..., Any],
         on_event: OnEvent | None,
         *,
         quiet: bool,
         **options: Any,
     ) -> Any:
-        """One run of the engine, its own output on the terminal."""
+        """One run of the engine. Its text goes to the terminal, or if it is `quiet` to the log."""
         failures: list[tuple[str, str]] = []
 
         def watch(event: events.EngineEvent) -> None:
             diagnostic = event.diagnostic_event
             if diagnostic and diagnostic.severity == "error":
-                failures.append((diagnostic.urn or "", _plain(diagnostic.message)))
+                failures.append((diagnostic.urn or "", without_marks(diagnostic.message)))
+            elif quiet and diagnostic and diagnostic.severity == "warning":
+                self.warnings.append(without_marks(diagnostic.message))
             if on_event:
                 on_event(event)
 
         def show(line: str) -> None:
-            if not quiet:
-                try:
+            with suppress(OSError):  # a full disk must not end the way back
+                if quiet:
+                    with self.log.open("a") as file:
+                        print(line, file=file)
+                else:
                     print(line, flush=True)
-                except OSError:  # a closed terminal must not end the way back
-                    for stream in (1, 2):
-                        os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
 
-        color = "always" if sys.stdout.isatty() and "NO_COLOR" not in os.environ else "never"
-        with _clear_errors(self.name), _pulumi_ends_first():
+        colored = not quiet and sys.stdout.isatty() and "NO_COLOR" not in os.environ
+        color = "always" if colored else "never"
+        with explained(self.name), _pulumi_ends_first():
             try:
                 return run(on_event=watch, on_output=show, on_error=show, color=color, **options)
             except errors.CommandError as error:
                 if isinstance(error, errors.ConcurrentUpdateError) or not failures:
                     raise
-                first = failures[0][1]
-                fix = re.search(r"^ +fix: (.+)", first, re.MULTILINE)  # of our own program
-                raise UpdateError(
-                    f"pulumi {verb} failed: {first.splitlines()[0]}",
-                    fix[1]
-                    if fix
-                    else f"see Pulumi's messages above, then run pulumi {verb} --stack {self.name}",
-                    failures,
-                ) from None
+                raise UpdateError(failures) from None
 
     # What the stack knows
 
     def history(self, limit: int, *, secrets: bool = False) -> list[Update]:
         """Past updates, newest first, each with the configuration that it ran with."""
-        with _clear_errors(self.name):
+        with explained(self.name):
             return self._stack.history(page_size=limit, show_secrets=secrets)
 
     def outputs(self) -> dict[str, Any]:
@@ -339,7 +330,7 @@ class Stack:
 
     def unlock(self) -> None:
         """`pulumi cancel`: removes the lock of a run that was killed."""
-        with _clear_errors(self.name):
+        with explained(self.name):
             self._stack.cancel()
 
     # Its settings, in Pulumi.<stack>.yaml
@@ -370,10 +361,10 @@ class Stack:
             with self.file.open() as file:
                 return (yaml.safe_load(file) or {}).get("config") or {}
         except FileNotFoundError:
-            raise OpsError(
-                f"the stack {self.name} has no settings: {self.file.name} is missing",
-                "choose one of `pulumi stack ls` by --stack",
-            ) from None
+            known = [file.stem.partition(".")[2] for file in self.folder.glob("Pulumi.*.yaml")]
+            close = difflib.get_close_matches(self.name, known or [DEFAULT], n=1, cutoff=0)[0]
+            what = f"there is no stack {self.name}: {self.file.name} is missing"
+            raise OpsError(what, f"run the same with --stack {close}") from None
         except yaml.YAMLError as error:
             why = " ".join(str(error).split())
             raise OpsError(f"{self.file.name} is not valid YAML", f"edit it: {why}") from None
@@ -410,10 +401,18 @@ class Stack:
         finally:
             new.unlink(missing_ok=True)
 
-    def use(self, file: Path) -> None:
-        """Another settings file from now on."""
-        self.file = file
-        self._config = None
+    @contextmanager
+    def draft(self) -> Iterator[Stack]:
+        """The same stack with a copy of its settings file. So a run that fails or is killed leaves
+        the operator's own file as it was."""
+        with tempfile.TemporaryDirectory(prefix="honeydue-settings-") as folder:
+            draft = copy.copy(self)
+            draft.file = Path(shutil.copy(self.file, folder))
+            yield draft
+
+    def forget(self) -> None:
+        """Reads settings and outputs again when they are needed: they may have changed."""
+        self._config, self._outputs = None, {}
 
     def _settings(self, *arguments: str, stdin: str | None = None) -> str:
         return self._cli("config", *arguments, "--config-file", str(self.file), stdin=stdin)
@@ -421,7 +420,7 @@ class Stack:
     def _cli(self, *arguments: str, stdin: str | None = None) -> str:
         done = _pulumi(self.folder, *arguments, "--stack", self.name, stdin=stdin)
         if done.returncode:
-            raise _error(self.name, done.stderr)
+            raise explain(self.name, done.stderr)
         return done.stdout
 
 
@@ -466,18 +465,28 @@ def variables(**values: str) -> Iterator[None]:
                 os.environ[name] = value
 
 
+def keep(name: str, text: str) -> Path:
+    """Writes a file that the operator may need later, outside of the repository."""
+    state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
+    file = Path(state) / "honeydue" / f"{datetime.now():%Y-%m-%dT%H-%M-%S}-{name}"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.touch(mode=0o600)
+    file.write_text(text)
+    return file
+
+
 def _selected(folder: Path) -> str:
     """The stack that `pulumi stack select` chose, or else production."""
     done = _pulumi(folder, "stack", "--show-name")
     if done.returncode and "no stack selected" not in done.stderr:
-        raise _error(DEFAULT, done.stderr)
+        raise explain(DEFAULT, done.stderr)
     return done.stdout.strip() or DEFAULT
 
 
 def _pulumi(
     folder: Path, *arguments: str, stdin: str | None = None
 ) -> subprocess.CompletedProcess[str]:
-    with _clear_errors(DEFAULT):
+    with explained(DEFAULT):
         return subprocess.run(
             ["pulumi", *arguments, "--non-interactive"],
             env=environment("pulumi"),
@@ -487,64 +496,6 @@ def _pulumi(
             text=True,
             check=False,
         )
-
-
-# Errors
-
-
-@contextmanager
-def _clear_errors(stack: str) -> Iterator[None]:
-    try:
-        yield
-    except FileNotFoundError:
-        raise OpsError(
-            "the program `pulumi` is not on the PATH",
-            f"{install('pulumi')}; the rehearsal's own comes by `eval` (README.md)",
-        ) from None
-    except errors.InvalidVersionError:
-        raise OpsError(
-            f"this Pulumi CLI is too old: {OLDEST_CLI} or newer is needed",
-            install("pulumi"),
-        ) from None
-    except errors.CommandError as error:
-        # The text holds the command's whole output; only what it said as an error is passed on.
-        raise _error(stack, str(error).partition("stderr: ")[2]) from None
-
-
-def _error(stack: str, stderr: str) -> OpsError:
-    """Pulumi's error message as an OpsError with a fix."""
-    if "currently locked by" in stderr or "Another update is currently in progress" in stderr:
-        return LockedError(stack, re.findall(r"created by (.+? \(pid \d+\)) at (\S+)", stderr))
-    if "passphrase" in stderr:
-        return PassphraseError(stack)
-    if "no stack named" in stderr:
-        return MissingStackError(stack)
-    for sign, what, fix in (
-        (
-            "load checkpoint: EOF",
-            f"a killed run left an empty file beside the state of the stack {stack}",
-            f"delete that {stack}.json.attrs in the backend's folder; ?metadata=skip at the end of "
-            "PULUMI_BACKEND_URL prevents it",
-        ),
-        (
-            "PULUMI_ACCESS_TOKEN",
-            "nobody is logged in to Pulumi's backend",
-            "pulumi login",
-        ),
-    ):
-        if sign in stderr:
-            return OpsError(what, fix)
-    lines = [line for line in _plain(stderr).splitlines() if line.strip()]
-    said = next((line for line in lines if line.startswith("error:")), (lines or ["no reason"])[-1])
-    return OpsError(
-        f"Pulumi failed: {said.removeprefix('error:').strip()}",
-        f"try it by hand: pulumi stack --stack {stack}",
-    )
-
-
-def _plain(message: str) -> str:
-    """Without the engine's color marks (`<{%reset%}>`)."""
-    return re.sub(r"<\{%.*?%\}>", "", message).strip()
 
 
 @contextmanager
@@ -560,6 +511,8 @@ def _pulumi_ends_first() -> Iterator[None]:
     def remember(_number: int, _frame: object) -> None:
         nonlocal interrupted
         interrupted = True
+        with suppress(OSError):
+            os.write(2, b"\nPulumi first finishes what it has begun.\n")
 
     before = {
         signal.SIGINT: signal.signal(signal.SIGINT, remember),

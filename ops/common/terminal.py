@@ -46,6 +46,20 @@ def plain(text: str) -> str:
     return _CODES.sub("", text)
 
 
+def harmless(text: str) -> str:
+    """Text of a pod or a server, without the characters that could draw on the terminal."""
+    return "".join(each if each.isprintable() else " " for each in plain(text))
+
+
+def say(text: str, color: str = "") -> None:
+    """Prints at once. A terminal that was closed is no error: a rollback has to go on."""
+    try:
+        print(paint(text, color) if color else text, flush=True)
+    except OSError:
+        for stream in (1, 2):
+            os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
+
+
 def duration(seconds: float) -> str:
     """`45 s`, `10 min`, `5 h`, `12 d`."""
     for size, unit in ((86400, "d"), (3600, "h"), (60, "min")):
@@ -108,3 +122,20 @@ def phase(what: str) -> Iterator[None]:
         print()
         raise
     print(f"{duration(time.monotonic() - began):>7}")
+
+
+class Clock:
+    """Prints lines with the minutes since its start."""
+
+    def __init__(self) -> None:
+        self.began = datetime.now(UTC)
+        self._said: set[str] = set()
+
+    def say_once(self, line: str, color: str = "") -> bool:
+        """Returns False when the line was printed before."""
+        if line in self._said:
+            return False
+        self._said.add(line)
+        minutes, seconds = divmod(round((datetime.now(UTC) - self.began).total_seconds()), 60)
+        say(f"{minutes:3}:{seconds:02}  {line}", color)
+        return True

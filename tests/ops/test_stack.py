@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import resource
 import subprocess
 from pathlib import Path
 
@@ -48,10 +49,23 @@ def test_a_file_in_another_form_is_right_afterwards(text: str, tmp_path: Path) -
     assert stack.config() == before | changed
 
 
+def test_a_full_disk_leaves_the_settings_whole(tmp_path: Path) -> None:
+    stack, text = Stack("prod", tmp_path), "config:\n  honeydue:release: aaaaaaa\n"
+    stack.file.write_text(text)
+    usual = resource.getrlimit(resource.RLIMIT_FSIZE)
+    resource.setrlimit(resource.RLIMIT_FSIZE, (len(text) + 5, usual[1]))
+    try:
+        with pytest.raises(OpsError, match="is as before"):
+            stack.set("honeydue:images", {"api": "sha256:0"})
+    finally:
+        resource.setrlimit(resource.RLIMIT_FSIZE, usual)
+    assert [each.read_text() for each in tmp_path.iterdir()] == [text]
+
+
 def test_an_error_names_what_fixes_it(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with pytest.raises(OpsError, match="there is no stack other"):
+    with pytest.raises(OpsError, match="has no stack other"):
         Stack.open("other").history(1)
     production.stack.set("honeydue:secrets.KEY", "value", secret=True)
     monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "wrong")

@@ -1,0 +1,89 @@
+"""The slips of a tired operator. Each gets its sentence, and changes nothing."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from tests.production.operator import STACK_FILE, Operator
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+SHELL: Final = f"""
+python={shlex.quote(sys.executable)}
+ops() {{ "$python" -m ops "$@"; }}
+with() {{ pulumi config set --plaintext --path "honeydue:$1" "$2"; }}
+"""
+NO_PASSPHRASE: Final = "unset PULUMI_CONFIG_PASSPHRASE"
+ELSEWHERE: Final = "export PULUMI_BACKEND_URL=file://$HOME"
+SECOND_STATE: Final = f"{ELSEWHERE}; pulumi stack init --no-select rehearsal"
+SLIPS: Final = {
+    # The door
+    '"$python" -S -m ops status': "source .venv/bin/activate",
+    "ops stauts": "there is no verb stauts",
+    "ops status --stack production": "run the same with --stack prod",
+    "ops repair --stack prd": "there is no stack prd",
+    "ops rebuild --stack prod": "has no stack prod",
+    "ops deploy --force": "No such option",
+    "PATH=/nowhere ops status": "`pulumi` is not on the PATH",
+    f"{NO_PASSPHRASE}; ops status": "passphrase of the stack rehearsal is missing",
+    f"{NO_PASSPHRASE}; mkdir -p ~/.config/honeydue; echo rehearsal > ~/.config/honeydue/passphrase;"
+    " ops releases": "succeeded",
+    "PULUMI_CONFIG_PASSPHRASE=old ops rollback": "unset PULUMI_CONFIG_PASSPHRASE",
+    "PULUMI_BACKEND_URL= ops releases": "pulumi login",
+    "PULUMI_BACKEND_URL=file:///nowhere ops deploy": "backend does not answer",
+    f"echo '<<<<<<< HEAD' >> {STACK_FILE}; ops status": "is not valid YAML",
+    # Another backend
+    f"{ELSEWHERE}; ops rebuild --yes": "the backend that you are logged in to has no stack",
+    f"{SECOND_STATE}; ops rebuild --yes": "Is this the right backend?",
+    f"{SECOND_STATE}; ops repair --yes": "this state has no keys",
+    f"{SECOND_STATE}; ops status": "pulumi login",
+    f"{SECOND_STATE}; ops deploy --yes": "has no cluster",
+    f"{SECOND_STATE}; pulumi up --yes": "this plan makes new keys",
+    "ops rebuild --new-keys --yes": "only when you type the stack's name",
+    # Settings
+    "with secrets.STRIPE_KEY in-clear-text; pulumi up --yes": "is not encrypted",
+    "with database.backups.secretKey in-clear-text; ops status": "do not commit",
+    "with environment.POSTGRES_PASSWORD in-clear-text; ops deploy": "belongs into honeydue:secrets",
+    "with environment.EMAIL_PROT 587; ops deploy": "is it EMAIL_PORT?",
+    "with environment.EMAIL_PORT 5877o; ops deploy": "must be a whole number",
+    "with environment.EMAIL_PORT 578; ops rollback --dry-run": "Nothing to do",
+    "with protekt false; ops rebuild": "write protect instead of protekt",
+    "with 'operator.apiCidrs[0]' 192.168.1.7/32; pulumi up --yes": "is not a public network",
+    "with 'cluster.nodes[3].name' honeydue-4; pulumi up --yes": "etcd needs a majority",
+    "with 'cluster.nodes[0].serverType' cx43; pulumi up --yes": "cannot become cx43",
+    "with kubeconfigs.colleague 1; pulumi preview | grep -q delete || echo all stay": "all stay",
+    "with dns.admin panel.honeydue.test; ops deploy --yes": "--yes does not cover",
+    # Verbs
+    "ops deploy 1234567": "has no commit 1234567",
+    "with app.path ../nowhere; ops deploy": "is no checkout of the application",
+    "with environment.EMAIL_PORT 2525; ops deploy": "there is no terminal to ask on",
+    "ops rollback 1234567": "no release 1234567 ever ran",
+    "ops nodes replace honeydue2": "take one of honeydue-1",
+    "ops database restore yesterday again": "there is no backup yesterday",
+    "ops move": "there is no old cluster",
+    "mkdir ~/.kube; echo https://old > ~/.kube/honeydue-rehearsal.yaml; make kubeconfig": (
+        "opens another cluster, and stays"
+    ),
+}
+
+
+@pytest.mark.parametrize("typed", SLIPS)
+def test_a_slip_gets_its_sentence(operator: Operator, typed: str, tmp_path: Path) -> None:
+    def production() -> object:
+        states = [each.read_text() for each in operator.home.glob("state/.pulumi/stacks/*/*.json")]
+        return operator.servers(), states, sorted(operator.checkout.glob("Pulumi*"))
+
+    file, before = operator.checkout / STACK_FILE, production()
+    settings = file.read_text()
+    said = operator.run("bash", "-c", SHELL + typed, HOME=str(tmp_path)).text
+    file.write_text(settings)
+    print(f"$ {typed}\n{said}")
+    assert SLIPS[typed] in said
+    assert "Traceback" not in said
+    assert "in-clear-text" not in said
+    assert production() == before
