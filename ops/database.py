@@ -15,9 +15,9 @@ from typing import Annotated, Final
 import typer
 
 from honeydue.errors import OpsError
+from ops.cli import Commands, Here, Yes
 from ops.common.backups import BACKUP, BOOK, snapshots
 from ops.common.cluster import Cluster, is_true
-from ops.common.command import Commands, Here, Yes
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed, table
 
@@ -79,8 +79,8 @@ def restore(
     )
     if not confirmed(f"Restore {chosen.id}, taken {ago(chosen.at)}, as {name}?", yes=yes):
         return False
-    print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server))
-    print(f"  python -m ops deploy {stack.config()['honeydue:release']}")
+    print(stack.addressed(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server)))
+    print(stack.addressed("  pulumi up"))
     return True
 
 

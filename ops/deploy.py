@@ -7,27 +7,20 @@ failure.
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
-from typing import Annotated, Final
+from functools import partial
+from typing import Annotated
 
 import typer
 
 from honeydue import build
 from honeydue.errors import OpsError
 from ops import database
-from ops.common.apply import Outcome, apply
-from ops.common.cluster import Cluster
-from ops.common.command import Commands, DryRun, Here, Yes
-from ops.common.history import running
-from ops.common.programs import run
+from ops.cli import Commands, DryRun, Here, Yes
+from ops.common.apply import Order, Outcome, apply
+from ops.common.commits import Checkout
+from ops.common.plan import Plan
 from ops.common.settings import RELEASE
-from ops.common.stack import Stack
 from ops.common.terminal import confirmed, paint
-
-_MIGRATION: Final = re.compile(r"migrat|schema|model|\.sql$", re.IGNORECASE | re.MULTILINE)
-"""In a file's name."""
-
 
 app = Commands()
 
@@ -48,30 +41,29 @@ def deploy(
     yes: Yes = False,
 ) -> Outcome:
     """Release a commit, with your settings. If it fails, the last good release comes back."""
-    new = short(stack, commit or "HEAD")
+    checkout = Checkout(stack)
+    new = checkout.short(commit or "HEAD")
     if not commit:
-        for warning in build.left_out(str(_checkout(stack))):
+        for warning in build.left_out(str(checkout.folder)):
             print(paint(warning, "yellow"))
-    return apply(
-        stack,
+    order = Order(
         f"deploy {new}",
         {RELEASE: new},
         yes=yes,
         dry_run=dry_run,
         roll_back=not no_rollback,
         canary=canary,
-        first=lambda: save_database(stack, new, yes=yes),
+        first=partial(save_database, yes=yes),
     )
+    return apply(stack, order)
 
 
-def save_database(stack: Stack, new: str, *, yes: bool) -> None:
+def save_database(plan: Plan, *, yes: bool) -> None:
     """Takes a backup before a release that may migrate the database: no rollback undoes that."""
-    if not (stack.config().get("honeydue:database") or {}).get("backups"):
+    stack = plan.draft
+    if not (plan.config.get("honeydue:database") or {}).get("backups"):
         return
-    with Cluster.open(stack) as cluster:
-        old = running(cluster) or new
-    done = run("git", "-C", str(_checkout(stack)), "diff", "--name-only", old, new)
-    if done.returncode == 0 and not _MIGRATION.search(done.stdout):
+    if plan.good and not Checkout(stack).may_migrate(plan.good.commit, plan.commit):
         return
     try:
         database.run(stack, "backup")
@@ -79,24 +71,3 @@ def save_database(stack: Stack, new: str, *, yes: bool) -> None:
         print(paint(f"the release may migrate the database. Its backup failed: {error}", "red"))
         if yes or not confirmed("Release it without a backup?", yes=False):
             raise OpsError("nothing was released", error.fix) from None
-
-
-def short(stack: Stack, commit: str) -> str:
-    """The commit's short name, as images are tagged with it."""
-    checkout = _checkout(stack)
-    names = ("--verify", "--short=7", f"{commit}^{{commit}}")
-    done = run("git", "-C", str(checkout), "rev-parse", *names)
-    if done.returncode == 0:
-        return str(done.stdout).strip()
-    if (checkout / ".git").exists():
-        raise OpsError(f"{checkout} has no commit {commit}", f"git -C {checkout} fetch")
-    if commit == "HEAD":
-        raise OpsError(
-            f"{checkout} is no checkout of the application (honeydue:app.path)",
-            "name a commit that the registry has: python -m ops deploy 237c6b8",
-        )
-    return commit[:7]  # without a checkout: the registry may have its images
-
-
-def _checkout(stack: Stack) -> Path:
-    return stack.folder / str((stack.config().get("honeydue:app") or {}).get("path", "missing"))

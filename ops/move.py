@@ -22,10 +22,10 @@ from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.errors import OpsError
 from honeydue.patience import Patience
 from honeydue.settings import Dns
+from ops.cli import Commands, Here, Yes
 from ops.common import urls
 from ops.common.apply import Outcome
 from ops.common.cluster import Cluster, is_true, name_of
-from ops.common.command import Commands, Here, Yes
 from ops.common.operation import alone, unlock
 from ops.common.settings import MOVE
 from ops.common.stack import Stack
@@ -59,10 +59,10 @@ def move(
             raise OpsError(what, "python -m ops move FILE, with /etc/rancher/k3s/k3s.yaml of it")
         source, target = (new, old) if back else (old, new)
         if not _agreed(source, target, cloudflare.records(), dns, yes=yes):
-            return Outcome(1, "unchanged")
+            return Outcome.UNCHANGED
         with alone(stack, "move") if new.identity else nullcontext():
             if not unlock(stack, yes=yes):
-                return Outcome(1, "unchanged")
+                return Outcome.UNCHANGED
             _send_users(stack, cloudflare, dns, target.name)
             _hand_over(stack, source, target)
             if not new.problems:
@@ -72,7 +72,7 @@ def move(
     print(f"Users and the worker are at the {target.name} cluster. Commit {stack.file.name}.")
     if not (source.queue and target.queue):
         raise OpsError("waiting tasks were not copied", "when both clusters answer, run this again")
-    return Outcome(5 if any(each.wrong for each in answers) else 0, "done")
+    return Outcome.FAILED if any(each.wrong for each in answers) else Outcome.DONE
 
 
 class Side:
@@ -135,8 +135,8 @@ def _unreachable(names: Sequence[tuple[Record, str]], to: str) -> Iterator[str]:
     """Asks by the parked names. A server that Cloudflare reaches answers them with 404."""
     hosts = {each["name"] for each, _ in names if side_of(each) == to and each["proxied"]}
     for answer in urls.check({host: f"https://{host}" for host in hosts}):
-        if not 0 < answer.status < 500:
-            yield f"{answer.url}: {answer.wrong}"
+        if answer.blocked or not 0 < answer.status < 500:
+            yield f"{answer.url}: {answer.blocked or answer.wrong}"
 
 
 def _send_users(stack: Stack, cloudflare: Cloudflare, dns: Dns, to: str) -> None:

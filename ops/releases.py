@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ops.common.command import Commands, Here
+from ops.cli import Commands, Here
 from ops.common.history import releases
 from ops.common.terminal import ago, paint, table
 
@@ -20,6 +20,6 @@ def show(stack: Here) -> None:
             paint(each.result, _COLORS.get(each.result, "red")),
             each.message,
         )
-        for each in releases(stack.history(30))
+        for each in releases(stack, secrets=True)
     ]
     print(table(("Release", "When", "Result", "Message of this `pulumi up`"), rows))

@@ -1,21 +1,31 @@
 """`python -m ops rollback [COMMIT]`: production runs an earlier release again, without a build.
 
-Its commit and its environment come back. Secrets stay: one that was changed since was changed for a
-reason. So does the database: nothing here undoes a migration.
+A release is a commit with its variables and secrets. Nothing here undoes a migration.
 """
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Annotated
 
 import typer
 
 from honeydue.errors import OpsError
-from ops.common.apply import Outcome, apply, to_release
+from ops.cli import Commands, DryRun, Here, Yes
+from ops.common.apply import Order, Outcome, apply
 from ops.common.cluster import Cluster
-from ops.common.command import Commands, DryRun, Here, Yes
-from ops.common.history import find, good_before, releases, running
-from ops.common.settings import RELEASE, without_the_database
+from ops.common.history import (
+    ROLL_BACK,
+    UNDO,
+    Release,
+    find,
+    good_before,
+    releases,
+    running,
+    way_back,
+)
+from ops.common.settings import RELEASE, Change, difference, is_login
+from ops.common.stack import keep
 
 app = Commands()
 
@@ -31,15 +41,29 @@ def rollback(
     dry_run: DryRun = False,
     yes: Yes = False,
 ) -> Outcome:
-    """Bring an earlier release back, with its variables. Secrets and the database stay."""
-    found = releases(stack.history(100))
+    """Go back to the last good release, whether the commit or a setting has changed since."""
+    history, mine = releases(stack, 100, secrets=True), stack.config(secrets=True)
     with Cluster.open(stack) as cluster:
-        runs = running(cluster) or str(stack.config().get(RELEASE))
-    target = find(found, to) if to else good_before(found, runs)
-    if target is None:
-        raise OpsError(
-            "there is nothing to roll back to: no release before this one was good",
-            "fix what is wrong, and deploy: python -m ops deploy",
-        )
-    change = without_the_database(to_release(found, target, stack.config()))
-    return apply(stack, f"roll back to {target.commit}", change, yes=yes, dry_run=dry_run)
+        commit = running(cluster) or str(mine[RELEASE])
+    target = find(history, to) if to else _target(history, {**mine, RELEASE: commit})
+    change = way_back(history, target, mine)
+    if target.commit != commit and (logins := [path for path in change if is_login(path)]):
+        print(f"These stay, because their old values may not work any more: {', '.join(logins)}")
+        change = {path: change[path] for path in change if path not in logins}
+    if not dry_run and difference(history[0].config, mine):
+        print(f"{stack.file.name} has edits that production does not have. They go back, too.")
+        print(f"Your version of the file: {keep(stack.file.name, stack.file.read_text())}")
+    return apply(stack, Order(ROLL_BACK + target.commit, change, yes=yes, dry_run=dry_run))
+
+
+def _target(history: Sequence[Release], now: Change) -> Release:
+    """`now`: the commit that runs, with the operator's settings."""
+    failed = [each for each in history[:1] if each.result != "succeeded"]
+    if failed and failed[0].message.startswith((UNDO, ROLL_BACK)):
+        return failed[0]  # the same rollback again
+    if failed and failed[0].commit == now[RELEASE]:
+        now = failed[0].config  # it has brought its settings, whatever the file says by now
+    if target := good_before(history, now):
+        return target
+    what = "there is nothing to roll back to: no release before this one was good"
+    raise OpsError(what, "python -m ops status")

@@ -5,26 +5,21 @@ Three old pods and the new one then share the requests. Traefik's access log has
 
 from __future__ import annotations
 
-import json
-import subprocess
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from threading import Event
 from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import GATEKEEPER, NAME
+from ops.common import traffic
 from ops.common.cluster import Cluster, dig, is_true
-from ops.common.stack import Stack
 from ops.common.terminal import table
 
 _DEPLOYMENT: Final = f"deployment/{GATEKEEPER}"
 _HASH: Final = ("metadata", "labels", "pod-template-hash")
 _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to the old release > "
-
-Requests = Sequence[tuple[float, bool]]
-"""Seconds, and whether it failed."""
 
 
 def accepted(cluster: Cluster, old: Collection[str], over: Event) -> bool:
@@ -48,9 +43,9 @@ def accepted(cluster: Cluster, old: Collection[str], over: Event) -> bool:
     return False
 
 
-def end_pause(stack: Stack) -> None:
+def end_pause(cluster: Cluster) -> None:
     """When nobody has answered, a paused rollout would stop the way back, too."""
-    with suppress(OpsError), Cluster.open(stack) as cluster:  # usually it is not paused
+    with suppress(OpsError):  # usually it is not paused
         cluster.kubectl("rollout", "resume", _DEPLOYMENT)
 
 
@@ -65,40 +60,20 @@ def _new_pods(cluster: Cluster, old: Collection[str]) -> list[object]:
 
 def compare(cluster: Cluster, old: Collection[str]) -> str:
     """The requests of the old and the new pods, as Traefik has logged them."""
+    found = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=10))
+    pods = _new_pods(cluster, ())
     sides = {
-        str(dig(pod, "status", "podIP")): "old" if dig(pod, *_HASH) in old else "new"
-        for pod in cluster.get("pods")["Pod"]
-        if dig(pod, "metadata", "labels", NAME) == GATEKEEPER
+        "old": [pod for pod in pods if dig(pod, *_HASH) in old],
+        "new": [pod for pod in pods if dig(pod, *_HASH) not in old],
     }
-    words = ("logs", "--namespace=kube-system", "--selector=app.kubernetes.io/name=traefik")
-    options = ("--tail=10000", "--since=10m", "--max-log-requests=20", "--ignore-errors")
-    with cluster.start(*words, *options, stdout=subprocess.PIPE, errors="replace") as child:
-        assert child.stdout is not None  # it is a pipe
-        found = read(child.stdout, sides)
-    return table(
-        ("Pods", "Requests", "Errors", "Half within", "95 % within"),
-        [_row(side, found.get(side, ())) for side in ("old", "new")],
-    )
+    rows = [_row(side, traffic.answered_by(sides[side], found)) for side in sides]
+    return table(("Pods", "Requests", "Errors", "Half within", "95 % within"), rows)
 
 
-def read(log: Iterable[str], sides: Mapping[str, str]) -> dict[str, Requests]:
-    """`sides`: the address of each pod → "old" or "new"."""
-    found: dict[str, list[tuple[float, bool]]] = defaultdict(list)
-    for line in log:
-        if line.startswith('{"') and '"ServiceAddr"' in line:
-            request = json.loads(line)
-            side = sides.get(request["ServiceAddr"].rpartition(":")[0])
-            if side:
-                failed = request["DownstreamStatus"] >= 500
-                found[side].append((request["Duration"] / 1e9, failed))
-    return {side: sorted(requests) for side, requests in found.items()}
-
-
-def _row(side: str, requests: Requests) -> tuple[str, ...]:
+def _row(side: str, requests: Sequence[traffic.Request]) -> tuple[str, ...]:
     if not requests:
         return side, "0", "-", "-", "-"
-    errors = sum(failed for _, failed in requests) / len(requests)
-    times = [
-        f"{requests[int(part * (len(requests) - 1))][0] * 1000:.0f} ms" for part in (0.5, 0.95)
-    ]
+    errors = sum(each.failed for each in requests) / len(requests)
+    seconds = sorted(each.seconds for each in requests)
+    times = [f"{seconds[int(part * (len(seconds) - 1))] * 1000:.0f} ms" for part in (0.5, 0.95)]
     return side, str(len(requests)), f"{errors:.1%}", *times

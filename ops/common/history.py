@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import GATEKEEPER, TAG_ANNOTATION
 from ops.common.cluster import Cluster, dig
-from ops.common.settings import IMAGES, RELEASE
-from ops.common.stack import Update
+from ops.common.settings import IMAGES, RELEASE, Change, difference
+from ops.common.stack import Stack
 
-_UNDONE: Final = re.compile(r"undo (?:deploy|roll back to) (\w+)")
+UNDO: Final = "undo "
+ROLL_BACK: Final = "roll back to "
+"""How the messages of an automatic rollback begin, and of `ops rollback`."""
 
 
 @dataclass(frozen=True)
@@ -27,31 +28,37 @@ class Release:
     result: str  # succeeded, failed, rolled back, in-progress
     message: str
     config: Mapping[str, Any] = field(repr=False)
+    left: datetime | None = None  # when it was rolled back
+
+    def is_like(self, config: Change) -> bool:
+        """True for the same commit with the same variables and secrets."""
+        return self.commit == str(config.get(RELEASE)) and not difference(self.config, config)
 
 
-def undo_message(title: str, why: str) -> str:
-    """The message of an automatic rollback, by which `releases` knows what it took back."""
-    return f"undo {title}: {why}"
-
-
-def releases(updates: Iterable[Update]) -> list[Release]:
-    """Newest first, as `updates` are."""
+def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Release]:
+    """The newest come first."""
     found: list[Release] = []
-    taken_back: set[str] = set()  # commits that a later update rolled back
-    for update in updates:
+    for update in reversed(stack.history(limit, secrets=secrets)):
         config = {key: _value(each.value) for key, each in update.config.items()}
-        commit = str(config.get(RELEASE) or "")
-        if update.kind != "update" or not commit:
-            continue
-        result = update.result
-        if commit in taken_back:
-            taken_back.remove(commit)
-            result = "rolled back"
-        if match := _UNDONE.match(update.message):
-            taken_back.add(match[1])
-        at = update.start_time.replace(tzinfo=UTC)
-        found.append(Release(commit, at, result, update.message.partition("\n")[0], config))
+        if update.kind == "update" and RELEASE in config:
+            at, message = update.start_time.replace(tzinfo=UTC), update.message.partition("\n")[0]
+            release = Release(str(config[RELEASE]), at, update.result, message, config)
+            if message.startswith(UNDO) and found:
+                found[0] = replace(found[0], result="rolled back", left=at)
+            elif message.startswith(ROLL_BACK) and release.result == "succeeded":
+                _mark_left(found, release)
+            found.insert(0, release)
     return found
+
+
+def _mark_left(earlier: list[Release], rollback: Release) -> None:
+    """Marks the releases between a rollback and its target. No later rollback returns to them."""
+    same_commit = [n for n, each in enumerate(earlier) if each.commit == rollback.commit]
+    same = [n for n in same_commit if earlier[n].is_like(rollback.config)]
+    for number in range((same or same_commit or [0])[0]):
+        earlier[number] = replace(earlier[number], result="rolled back", left=rollback.at)
+    if same_commit and not same:  # it has kept newer secrets, and takes its target's place
+        earlier[same_commit[0]] = replace(earlier[same_commit[0]], config=rollback.config)
 
 
 def _value(text: str) -> Any:
@@ -64,29 +71,28 @@ def last_good(found: Iterable[Release]) -> Release | None:
     return next((each for each in found if each.result == "succeeded"), None)
 
 
-def good_before(found: Sequence[Release], running: str) -> Release | None:
-    """The last good release before `running`. Skips those that a rollback has already left."""
-    left = any(each.commit == running for each in found)  # newer ones failed, and changed nothing
-    for each in found:
-        if each.commit == running:
-            left = each.message.startswith(("roll back to ", "undo "))
-        elif each.result == "succeeded" and not left:
-            return each
-    return None
+def good_before(found: Sequence[Release], config: Change) -> Release | None:
+    """The last good release that has another commit, or other settings."""
+    return last_good(each for each in found if not each.is_like(config))
 
 
 def find(found: Sequence[Release], wanted: str) -> Release:
     """By its commit, short or whole."""
-    for each in found:
+    for each in sorted(found, key=lambda each: each.result != "succeeded"):
         if len(wanted) >= 7 and each.commit.startswith(wanted[:7]):
             return each
     raise OpsError(f"no release {wanted} ever ran", "python -m ops releases lists them")
 
 
-def images_of(found: Iterable[Release], commit: str) -> Mapping[str, str] | None:
-    """The digests of a release. They are in the configuration of the update after it."""
-    named = (each.config.get(IMAGES) or {} for each in found)
-    return next((images for images in named if images.get("commit") == commit), None)
+def way_back(found: Sequence[Release], target: Release, now: Change) -> Change:
+    """The change of the configuration `now` that brings a release back."""
+    change = {RELEASE: target.commit, **difference(now, target.config)}
+    # The digests of a release are in the configuration of the update after it.
+    later = [each.config for each in reversed(found) if each.at > target.at]
+    for config in (*later, now, target.config):
+        if dig(config, IMAGES, "commit") == target.commit:
+            return change | {IMAGES: config[IMAGES]}
+    return change
 
 
 def running(cluster: Cluster) -> str | None:

@@ -9,21 +9,26 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
+from ops.common.terminal import harmless
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret
 _LOGIN: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
 
 
-def last_lines(cluster: Cluster, pod: str, count: int = 3) -> tuple[str, ...]:
-    """Of its container before the last restart, or else of the present one."""
+def last_words(cluster: Cluster, pod: str, mask: Mask) -> tuple[str, ...]:
+    """Three lines of the container before its last restart, or else of the present one."""
     for which in (["--previous"], []):
         try:
-            said = cluster.kubectl("logs", pod, f"--tail={count}", *which)
+            said = cluster.kubectl("logs", pod, "--tail=100", *which)
         except OpsError:
             continue  # it never ran, or its node does not answer
-        if said.strip():
-            return tuple(line[:300] for line in said.splitlines())
+        if lines := [line for line in said.splitlines() if line.strip()]:
+            # Go writes the reason of a crash before a long stack trace.
+            panics = [
+                n for n, line in enumerate(lines) if line.startswith(("panic:", "fatal error:"))
+            ]
+            return tuple(mask(line)[:300] for line in lines[(panics or [-3])[0] :][:3])
     return ()
 
 
@@ -40,6 +45,6 @@ def masking(cluster: Cluster) -> Mask:
 
     def mask(text: str) -> str:
         text = known.sub("[secret]", text) if values else text
-        return _LOGIN.sub(r"\1:[secret]", text)
+        return harmless(_LOGIN.sub(r"\1:[secret]", text))
 
     return mask

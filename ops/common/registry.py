@@ -47,7 +47,7 @@ def prune(stack: Stack, cluster: Cluster) -> None:
         tags = {name: _releases(login, name) for name in names}
         if len(set().union(*tags.values())) < KEPT + 10:  # a bucket's history is slow to read
             return
-        newest = list(dict.fromkeys(each.commit for each in releases(stack.history(200))))[:KEPT]
+        newest = list(dict.fromkeys(each.commit for each in releases(stack, 200)))[:KEPT]
         if len(newest) < KEPT:  # nobody knows what the others are
             return
         objects = json.dumps(cluster.get("pods", "deployments", "replicasets"))

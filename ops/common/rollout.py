@@ -1,110 +1,101 @@
-"""Reports problems of new pods while `pulumi up` still waits for them.
-
-Pulumi itself only says how many pods are ready. Kubernetes' events say why a pod is not.
-"""
+"""Prints a line for each new pod that gets ready or ill, while `pulumi up` waits for them."""
 
 from __future__ import annotations
 
-import threading
 import time
-from collections.abc import Iterable
-from contextlib import suppress
-from types import TracebackType
-from typing import Final, Self
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from threading import Event, Thread
+from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
 from honeydue.errors import OpsError
-from ops.common import canary, diagnosis
-from ops.common.cluster import Cluster, Object, dig
+from ops.common import canary
+from ops.common.cluster import Cluster, Object, dig, is_true, name_of
+from ops.common.diagnosis import KINDS, Finding, diagnose
+from ops.common.logs import last_words, masking
 from ops.common.stack import Stack
-from ops.common.terminal import paint
+from ops.common.terminal import Clock, say
 
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
-_EVERY: Final = 5.0  # seconds
+_EVERY: Final = 3.0  # seconds
 _SURE: Final = 30.0  # seconds for which a new pod must have failed for good
 
 
 class Rollout:
-    """`begun`: the Deployments that Pulumi has begun to change. `failed`: why it was ended early,
-    which happens only with `end_early` or `canary`."""
-
-    def __init__(self, stack: Stack, *, end_early: bool = False, canary: bool = False) -> None:
+    def __init__(self, stack: Stack, cluster: Cluster, clock: Clock, *, end_early: bool) -> None:
         self.begun: set[str] = set()
+        """The Deployments that Pulumi has begun to change."""
         self.failed = ""
-        self._stack = stack
+        """Why `up` was ended early."""
+        self._stack, self._cluster, self._clock = stack, cluster, clock
         self._end_early = end_early
-        self._canary = canary
-        self._since: dict[str, float] = {}  # service → when a new pod of it had failed for good
-        self._first = threading.Event()  # a Deployment is changed
-        self._over = threading.Event()
-        self._thread = threading.Thread(target=self._watch, daemon=True)
+        self._old = {name_of(pod): _revision(pod) for pod in cluster.get("pods")["Pod"]}
+        self._failing_since: dict[str, float] = {}
+        self._over = Event()
 
     def note(self, event: EngineEvent) -> None:
         step = event.resource_pre_event.metadata if event.resource_pre_event else None
-        if step and step.type == DEPLOYMENT and step.op.value != "same":
-            self.begun.add(step.urn.rpartition("::")[2])
-            self._first.set()
+        if step and step.op.value != "same":
+            if step.type == DEPLOYMENT:
+                self.begun.add(step.urn.rpartition("::")[2])
+            elif step.urn.endswith("Command::release"):
+                self._clock.say_once("the images are built, unless the registry has them")
 
-    def __enter__(self) -> Self:
-        self._thread.start()
-        return self
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        self._over.set()
-        self._first.set()
-        self._thread.join()
+    @contextmanager
+    def watched(self, *, with_canary: bool = False) -> Iterator[None]:
+        watcher = Thread(target=self._watch, daemon=True)
+        watcher.start()
+        if with_canary:  # its question may never be answered, so nobody waits for it
+            Thread(target=self._ask, daemon=True).start()
+        try:
+            yield
+        finally:
+            self._over.set()
+            watcher.join()
+            if with_canary:
+                canary.end_pause(self._cluster)
 
     def _watch(self) -> None:
-        old = self._templates() if self._end_early else None
-        self._first.wait()
-        said: set[str] = set()
-        # An API server that restarts ends nothing: Pulumi waits for it too.
-        with suppress(OpsError), Cluster.open(self._stack) as cluster:
-            if self._canary and old:
-                threading.Thread(target=self._ask, args=(old,), daemon=True).start()
-            while not self._over.wait(_EVERY):
-                with suppress(OpsError):
-                    objects = cluster.get(*diagnosis.KINDS)
-                    for each in diagnosis.diagnose(objects):
-                        line = f"  {each.about}: {each.symptom}: {each.cause}"
-                        if line not in said:
-                            said.add(line)
-                            print(paint(line, "yellow"))
-                    if old is not None and not self.failed:
-                        objects["Pod"] = [e for e in objects["Pod"] if _template(e) not in old]
-                        self._end(diagnosis.diagnose(objects))
+        while not self._over.wait(_EVERY):
+            if self.begun and not self.failed:
+                with suppress(OpsError):  # an API server may restart, and Pulumi waits for it too
+                    self._look()
 
-    def _templates(self) -> set[str] | None:
-        """The revisions of the old pods. This rollout did not cause their problems."""
-        with suppress(OpsError), Cluster.open(self._stack) as cluster:
-            return {_template(pod) for pod in cluster.get("pods")["Pod"]}
-        return None
-
-    def _ask(self, old: set[str]) -> None:
-        """Lets the operator compare the first new pod with the old ones."""
-        with suppress(OpsError), Cluster.open(self._stack) as cluster:
-            if not canary.accepted(cluster, old, self._over):
-                self.failed = "you have sent the first new pod back"
-                self._stack.interrupt()
-
-    def _end(self, findings: Iterable[diagnosis.Finding]) -> None:
-        """Ends `pulumi up` when a new pod will never be ready."""
-        for each in findings:
-            if each.permanent:
-                since = self._since.setdefault(each.about, time.monotonic())
+    def _look(self) -> None:
+        objects = self._cluster.get(*KINDS)
+        new = [pod for pod in objects["Pod"] if _revision(pod) and name_of(pod) not in self._old]
+        for pod in new:
+            if is_true(pod, "Ready"):
+                self._clock.say_once(f"{name_of(pod)} is ready")
+        # This rollout has not caused the problems of an old revision.
+        ours = [pod for pod in new if _revision(pod) not in self._old.values()]
+        for problem in diagnose({**objects, "Pod": ours}):
+            self._show(problem)
+            if problem.permanent and self._end_early:
+                since = self._failing_since.setdefault(problem.about, time.monotonic())
                 if time.monotonic() - since >= _SURE:
-                    self.failed = f"{each.about}: {each.symptom}: {each.cause}"
-                    print(paint("  Waiting does not help, so this ends the rollout.", "yellow"))
-                    self._stack.interrupt()
-                    return
+                    self._end(f"{problem.about}: {problem.symptom}")
+
+    def _show(self, problem: Finding) -> None:
+        who = (problem.pods or [problem.about])[0]
+        if self._clock.say_once(f"{who}: {problem.symptom}: {problem.cause}", "yellow"):
+            mask = masking(self._cluster)
+            for line in filter(None, last_words(self._cluster, who, mask) or [mask(problem.said)]):
+                say(f"        | {line}")
+
+    def _ask(self) -> None:
+        with suppress(OpsError):
+            if not canary.accepted(self._cluster, self._old.values(), self._over):
+                self._end("you have sent the first new pod back")
+
+    def _end(self, why: str) -> None:
+        if not self.failed:  # at a second interrupt, Pulumi would not write down its state
+            self.failed = why
+            self._stack.interrupt()
 
 
-def _template(pod: Object) -> str:
-    """Which revision of its Deployment it belongs to."""
-    return str(dig(pod, "metadata", "labels", "pod-template-hash"))
+def _revision(pod: Object) -> str:
+    """Empty for a pod that belongs to no Deployment."""
+    return str(dig(pod, "metadata", "labels", "pod-template-hash") or "")

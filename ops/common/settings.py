@@ -3,18 +3,15 @@
 from __future__ import annotations
 
 import json
-import os
 import re
-import tempfile
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 from typing import Any, Final
 
 from ops.common.cluster import Cluster, dig, name_of
 from ops.common.diagnosis import moment
-from ops.common.stack import Stack
+from ops.common.stack import Stack, keep
+from ops.common.terminal import say
 
 RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"
@@ -28,21 +25,6 @@ Change = Mapping[str, Any]
 """`honeydue:environment.EMAIL_PORT` → its new value; None removes it."""
 
 
-@contextmanager
-def draft(stack: Stack) -> Iterator[None]:
-    """Inside, the stack reads and writes a copy of its settings file. So a run that fails or is
-    killed leaves the operator's own file as it was."""
-    own = stack.file
-    with tempfile.TemporaryDirectory(prefix="honeydue-settings-") as folder:  # its mode is 0700
-        copy = Path(folder) / own.name
-        copy.write_bytes(own.read_bytes())
-        stack.use(copy)
-        try:
-            yield
-        finally:
-            stack.use(own)
-
-
 def write(stack: Stack, change: Change) -> None:
     """Only values that differ: each one may cost a second."""
     now = stack.config(secrets=any(path.startswith(SECRETS) for path in change))
@@ -54,28 +36,27 @@ def write(stack: Stack, change: Change) -> None:
             stack.set(path, new, secret=path.startswith(SECRETS))
 
 
-def difference(old: Mapping[str, Any], new: Mapping[str, Any], *settings: str) -> Change:
-    """What turns the configuration `old` into `new`, for these settings."""
+def difference(old: Change, new: Change) -> Change:
+    """The change that turns the variables and secrets of `old` into those of `new`."""
     change: dict[str, Any] = {}
-    for setting in settings:
+    for setting in (ENVIRONMENT, SECRETS):
         before, after = (config.get(setting) or {} for config in (old, new))
+        # After a change of the passphrase, Pulumi's history has an error text for the secrets.
         if isinstance(before, dict) and isinstance(after, dict):
-            keys = [key for key in before | after if before.get(key) != after.get(key)]
+            keys = [key for key in before | after if str(before.get(key)) != str(after.get(key))]
             change |= {f"{setting}.{key}": after.get(key) for key in keys}
-        elif before != after:
-            change[setting] = after or None
     return change
 
 
-def without_the_database(change: Change) -> Change:
-    """An earlier release must not send users back to a database that was replaced since."""
-    kept = {f"{ENVIRONMENT}.{name}" for name in _DATABASE}
-    return {path: value for path, value in change.items() if path not in kept}
+def is_login(path: str) -> bool:
+    """True for secrets and the database's address. Their old values may not work any more."""
+    return path.startswith(SECRETS) or path.rpartition(".")[2] in _DATABASE
 
 
 def take_back(stack: Stack, tried: Change, back: Change) -> None:
-    """After a rollback, the settings that production does not have leave the operator's file, too:
-    the next `pulumi up` would bring them again. A newer edit stays."""
+    """After a rollback, removes the failed release's settings from Pulumi.<stack>.yaml. Otherwise
+    the next `pulumi up` would deploy them again. Later edits are kept."""
+    stack.forget()
     mine = stack.config(secrets=True)
     change = {
         path: back[path]
@@ -84,9 +65,8 @@ def take_back(stack: Stack, tried: Change, back: Change) -> None:
     }
     names = [path for path in change if path not in (RELEASE, IMAGES)]
     if names:
-        print(f"\n{stack.file.name} had settings that production does not have. Taken back:")
-        print(*(f"    {name.removeprefix('honeydue:')}" for name in sorted(names)), sep="\n")
-        print(f"Your version of the file: {keep(stack.file.name, stack.file.read_text())}")
+        say(f"Taken back in {stack.file.name}: {', '.join(sorted(names))}")
+        say(f"Your version of the file: {keep(stack.file.name, stack.file.read_text())}")
     write(stack, change)
 
 
@@ -96,16 +76,6 @@ def value(config: Change, path: str) -> Any:
     for part in re.findall(r"[^.\[\]]+", path):
         found = dig(found, int(part) if isinstance(found, list) else part)
     return found
-
-
-def keep(name: str, text: str) -> Path:
-    """A copy of something that the operator may need again."""
-    state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
-    file = Path(state) / "honeydue" / f"{datetime.now():%Y-%m-%dT%H-%M-%S}-{name}"
-    file.parent.mkdir(parents=True, exist_ok=True)
-    file.touch(mode=0o600)
-    file.write_text(text)
-    return file
 
 
 def prune(cluster: Cluster) -> None:

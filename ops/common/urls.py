@@ -1,4 +1,4 @@
-"""The final URLs, asked as a user asks them: DNS, Cloudflare, Traefik, the pod.
+"""The public URLs, asked as a user asks them: DNS, Cloudflare, Traefik, the pod.
 
 In a rehearsal nobody's DNS knows the names. HONEYDUE_EDGE="127.0.0.1:8443,<CA file>" says where to
 connect instead and who signed the certificate, as `curl --connect-to --cacert` does.
@@ -7,46 +7,52 @@ connect instead and who signed the certificate, as `curl --connect-to --cacert` 
 from __future__ import annotations
 
 import os
+import ssl
 import time
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
-from urllib.parse import urlsplit
 
+import httpx
+
+from honeydue.https import HEADERS, stopped_by_cloudflare
 from honeydue.kubernetes.catalogue import WORKLOADS
-from ops.common.programs import run
 from ops.common.terminal import aligned, paint
 
 PATIENCE: Final = 30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
 _PAUSE: Final = 3.0
 _HEALTH: Final[Mapping[str, str]] = {each.name: each.health for each in WORKLOADS if each.health}
 
-_LOGS: Final = "kubectl -n honeydue logs deploy/{service}"
-_TRAEFIK: Final = "kubectl -n kube-system get pods -o wide"
-_ERRORS: Final[Mapping[int, tuple[str, str]]] = {
-    404: ("no Ingress has this name, or the path has changed", "pulumi refresh && pulumi up"),
-    502: ("Traefik gets no answer from the pod", _LOGS),
-    503: ("no pod is ready, or its database or Redis does not answer", _LOGS),
+_ERRORS: Final[Mapping[int, str]] = {
+    404: "no Ingress has this name, or the path has changed",
+    502: "Traefik gets no answer from the pod",
+    503: "no pod is ready, or the pod says that it is not",
     # Cloudflare's own (developers.cloudflare.com/support/troubleshooting)
-    521: ("the nodes refuse Cloudflare's connection: does Traefik run?", _TRAEFIK),
-    522: ("Cloudflare reaches no node: they are down, or the firewall blocks it", _TRAEFIK),
-    523: ("Cloudflare has no route to the addresses in DNS", "pulumi refresh && pulumi up"),
-    525: ("Cloudflare and Traefik do not agree on TLS", "pulumi refresh && pulumi up"),
-    526: ("Cloudflare does not accept the nodes' certificate", "pulumi refresh && pulumi up"),
+    520: "Cloudflare gets an empty answer from the nodes",
+    521: "the nodes refuse Cloudflare's connection",
+    522: "Cloudflare reaches no node",
+    523: "Cloudflare has no route to the addresses in DNS",
+    525: "Cloudflare and Traefik do not agree on TLS",
+    526: "Cloudflare does not accept the nodes' certificate",
+    530: "Cloudflare has no DNS record for this host",
 }
 
 
 @dataclass(frozen=True)
 class Answer:
-    """`status`: 0 without an answer, which no release can cause. `wrong`: "" when all is well."""
-
     name: str
     url: str
-    status: int
+    status: int  # 0 without an answer
     seconds: float
     wrong: str = ""
-    fix: str = ""
+    blocked: str = ""
+    """Why Cloudflare has stopped this request. That says nothing about production."""
+
+    @property
+    def by_application(self) -> bool:
+        """False for an error on the way. 524 is Cloudflare's word for a pod that hangs."""
+        return 0 < self.status < 520 or self.status == 524
 
 
 def check(urls: Mapping[str, str], *, patience: float = 0) -> list[Answer]:
@@ -64,29 +70,38 @@ def check(urls: Mapping[str, str], *, patience: float = 0) -> list[Answer]:
 
 def _ask(name: str, base: str) -> Answer:
     url = base.rstrip("/") + _HEALTH.get(name, "/")
-    # By IPv4: by that address Cloudflare Access knows this machine (honeydue:operator.apiCidrs).
-    options = ["--silent", "--show-error", "--location", "--max-time", "10", "--ipv4"]
-    shown = "%{http_code} %{time_total} %{url_effective}"
-    options += [*_edge(), "--output", "/dev/null", "--write-out", shown]
-    done = run("curl", *options, url)
-    code, time_total, final = done.stdout.split()
-    status, seconds = int(code), float(time_total)
-    if done.returncode:
-        said = done.stderr.strip().removeprefix("curl: ")
-        return Answer(name, url, 0, seconds, said, "check this machine's network, and DNS")
-    if (urlsplit(final).hostname or "").endswith(".cloudflareaccess.com"):
-        fix = "add this machine's address to honeydue:operator.apiCidrs, then: pulumi up"
-        return Answer(name, url, status, seconds, "Cloudflare Access asks for a login", fix)
-    if 200 <= status < 300:
-        return Answer(name, url, status, seconds)
-    wrong, fix = _ERRORS.get(status, ("the application answers with an error", _LOGS))
-    service = name if name in _HEALTH else "api"  # it serves the landing page too
-    return Answer(name, url, status, seconds, f"{status}: {wrong}", fix.format(service=service))
+    began = time.monotonic()
+    client = httpx.Client(
+        transport=_Transport(), headers=HEADERS, timeout=10, follow_redirects=True
+    )
+    try:
+        with client:
+            response = client.get(url)
+    except httpx.HTTPError as error:
+        return Answer(name, url, 0, time.monotonic() - began, str(error) or "no answer")
+    answer = Answer(name, url, response.status_code, time.monotonic() - began)
+    if blocked := stopped_by_cloudflare(response):
+        return replace(answer, blocked=blocked)
+    if response.is_success:
+        return answer
+    wrong = _ERRORS.get(answer.status, "the application answers with an error")
+    return replace(answer, wrong=f"{answer.status}: {wrong}")
 
 
-def _edge() -> list[str]:
-    address, _, authority = os.environ.get("HONEYDUE_EDGE", "").partition(",")
-    return ["--connect-to", f"::{address}", "--cacert", authority] if address else []
+class _Transport(httpx.HTTPTransport):
+    """Asks by IPv4, because Cloudflare Access knows this machine by that address."""
+
+    def __init__(self) -> None:
+        self._edge, _, authority = os.environ.get("HONEYDUE_EDGE", "").partition(",")
+        trust = ssl.create_default_context(cafile=authority) if authority else True
+        super().__init__(verify=trust, local_address="0.0.0.0")
+
+    def handle_request(self, request: httpx.Request) -> httpx.Response:
+        if self._edge:
+            url = request.url.copy_with(netloc=self._edge.encode())
+            options = {**request.extensions, "sni_hostname": request.url.host}
+            request = httpx.Request("GET", url, headers=request.headers, extensions=options)
+        return super().handle_request(request)
 
 
 def as_table(answers: Iterable[Answer]) -> str:

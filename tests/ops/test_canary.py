@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import json
 
-from ops.common import canary
+from ops.common import canary, traffic
 
 
-def test_errors_and_times_are_counted_for_each_side() -> None:
-    def request(pod: str, status: int) -> str:
+def test_a_pod_has_only_its_own_errors_and_times() -> None:
+    def request(pod: str, status: int, minute: int) -> str:
         about = {"DownstreamStatus": status, "Duration": 1_000_000, "ServiceAddr": f"{pod}:8000"}
-        return json.dumps({"ClientAddr": "", **about})
+        return json.dumps({"StartUTC": f"2026-12-01T03:0{minute}:00.123456789Z", **about})
 
-    log = ["another line", request("admin", 500), request("new", 500), *[request("old", 200)] * 9]
-    found = canary.read(log, {"old": "old", "new": "new"})
-    assert (len(found["old"]), found["new"]) == (9, [(0.001, True)])
-    assert canary._row("new", found["new"]) == ("new", "1", "100.0%", "1 ms", "1 ms")
+    log = ["another line", request("old", 200, 2), request("new", 200, 0), request("new", 500, 2)]
+    pod = {"metadata": {"creationTimestamp": "2026-12-01T03:01:00Z"}, "status": {"podIP": "new"}}
+    found = traffic.answered_by([pod], traffic.read("\n".join(log)))
+    assert canary._row("new", found) == ("new", "1", "100.0%", "1 ms", "1 ms")

@@ -7,14 +7,14 @@ import re
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
-from ops.common import apply, urls
-from ops.common.errors import LockedError
-from ops.common.stack import OnEvent, Stack, UpdateError
+from ops.common import plan, urls
+from ops.common.errors import LockedError, UpdateError
+from ops.common.settings import difference
+from ops.common.stack import Stack
 from ops.deploy import deploy
 from ops.rollback import rollback
 from tests.ops.production import Production
@@ -25,8 +25,8 @@ _UP = Stack.up
 def during(monkeypatch: pytest.MonkeyPatch, verb: str, happens: Callable[[], object]) -> None:
     """Something happens at the end of each `pulumi up` whose message begins so."""
 
-    def up(stack: Stack, *, message: str, on_event: OnEvent) -> None:
-        _UP(stack, message=message, on_event=on_event)
+    def up(stack: Stack, *, message: str, **options: Any) -> None:
+        _UP(stack, message=message, **options)
         if message.startswith(verb):
             happens()
 
@@ -39,13 +39,13 @@ def test_a_release_without_progress_is_rolled_back_and_the_settings_too(
     def fail() -> None:
         """What Kubernetes' plugin says after ten minutes."""
         urn = "urn:pulumi:test::honeydue::kubernetes:apps/v1:Deployment::api"
-        raise UpdateError("", "", [(urn, "progress deadline exceeded")])
+        raise UpdateError([(urn, "progress deadline exceeded")])
 
     during(monkeypatch, "deploy", fail)
     outcome = deploy(production.stack, "bbbbbbb", yes=True)
-    assert (outcome.code, outcome.reason) == (3, "progress deadline exceeded")
+    assert outcome == 3
     assert production.running == production.release == "aaaaaaa"
-    assert "production runs aaaaaaa" in capsys.readouterr().out
+    assert re.search("(?s)deadline exceeded.*runs aaaaaaa again.$", capsys.readouterr().out)
 
 
 def test_a_change_that_is_in_no_commit_is_named_before_anything_else(
@@ -59,12 +59,12 @@ def test_a_change_that_is_in_no_commit_is_named_before_anything_else(
     production.stack.set("honeydue:app.path", "app")
     Path(app, "new.go").touch()
     deploy(production.stack, yes=True)
-    assert re.search(r"in no commit: new.go.*deploy \w+: done", capsys.readouterr().out, re.DOTALL)
+    assert re.search(r"in no commit: new.go.*Production runs", capsys.readouterr().out, re.DOTALL)
 
 
 def test_without_rollback_the_bad_release_stays(production: Production) -> None:
     production.unhealthy = {"bbbbbbb"}
-    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True).code == 4
+    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
     assert production.running == production.release == "bbbbbbb"
 
 
@@ -73,7 +73,7 @@ def test_a_url_that_failed_before_is_not_the_release_s_fault_and_nobody_says_don
 ) -> None:
     production.unhealthy = {"aaaaaaa", "bbbbbbb"}
     outcome = deploy(production.stack, "bbbbbbb", yes=True)
-    assert (outcome.code, outcome.result) == (5, "still failing")
+    assert outcome == 5
     assert production.running == production.release == "bbbbbbb"
     assert "users get an error, as before" in capsys.readouterr().out
 
@@ -84,13 +84,13 @@ def test_a_url_that_failed_once_before_is_not_forgiven(
     monkeypatch.setattr(urls, "PATIENCE", 3)
     monkeypatch.setattr(urls, "_PAUSE", 0)
     production.hiccups, production.unhealthy = 1, {"bbbbbbb"}
-    assert deploy(production.stack, "bbbbbbb", yes=True).code == 3
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 3
     assert production.running == "aaaaaaa"
 
 
 def test_a_deploy_brings_the_settings_too_and_remembers_the_images(production: Production) -> None:
     production.edit(port="2525")
-    assert deploy(production.stack, "aaaaaaa", yes=True).code == 0
+    assert deploy(production.stack, "aaaaaaa", yes=True) == 0
     assert production.port == "2525"
     assert production.stack.config()["honeydue:images"] == {
         "commit": "aaaaaaa",
@@ -109,7 +109,7 @@ def test_settings_that_fail_leave_the_file_too_and_are_named(
     production.edit(port="2525")
     answers = iter((production.unhealthy.add, production.unhealthy.discard))
     during(monkeypatch, "", lambda: next(answers)("bbbbbbb"))  # bad, and good after the rollback
-    assert deploy(production.stack, "bbbbbbb", yes=True).code == 3
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 3
     assert production.stack.config(secrets=True) == before
     assert production.port == "587"
     said = capsys.readouterr().out
@@ -126,7 +126,7 @@ def test_an_edit_during_a_rollout_stays_and_is_not_deployed(
 ) -> None:
     during(monkeypatch, "deploy", lambda: production.edit(port="2525"))
     production.unhealthy = set() if good else {"bbbbbbb"}
-    assert deploy(production.stack, "bbbbbbb", yes=True).code == (0 if good else 3)
+    assert deploy(production.stack, "bbbbbbb", yes=True) == (0 if good else 3)
     assert production.running == production.release == ("bbbbbbb" if good else "aaaaaaa")
     assert production.port == "587"
     assert 'EMAIL_PORT: "2525"' in production.settings
@@ -140,8 +140,7 @@ def test_who_finds_the_stack_locked_after_the_preview_leaves_no_release_in_the_s
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Stack, "up", _locked)
-    with pytest.raises(LockedError):
-        deploy(production.stack, "bbbbbbb", yes=True)
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 1
     assert production.running == production.release == "aaaaaaa"
 
 
@@ -151,8 +150,8 @@ def test_a_rollback_that_finds_the_stack_locked_says_that_it_failed(
     production.unhealthy = {"bbbbbbb"}
     during(monkeypatch, "deploy", lambda: monkeypatch.setattr(Stack, "up", _locked))
     outcome = deploy(production.stack, "bbbbbbb", yes=True)
-    assert (outcome.code, production.running) == (4, "bbbbbbb")
-    assert "When its cause is fixed: python -m ops rollback aaaaaaa" in capsys.readouterr().out
+    assert (outcome, production.running) == (4, "bbbbbbb")
+    assert "Production may still run bbbbbbb" in capsys.readouterr().out
 
 
 def test_settings_that_cannot_be_written_are_said_and_the_same_verb_writes_them_later(
@@ -161,10 +160,10 @@ def test_settings_that_cannot_be_written_are_said_and_the_same_verb_writes_them_
     file = production.stack.file
     text = file.read_text()
     during(monkeypatch, "deploy", lambda: file.write_text("half an edit: {"))
-    assert deploy(production.stack, "bbbbbbb", yes=True).code == 4
-    assert "deploy bbbbbbb: done, but Pulumi.test.yaml was not written" in capsys.readouterr().out
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 4
+    assert "Pulumi.test.yaml was not written" in capsys.readouterr().out
     file.write_text(text)
-    assert deploy(production.stack, "bbbbbbb", yes=True).result == "nothing to do"
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 0
     assert production.running == production.release == "bbbbbbb"
 
 
@@ -172,9 +171,9 @@ def test_settings_that_cannot_be_written_are_said_and_the_same_verb_writes_them_
 def test_who_says_no_finds_everything_as_it_was(
     production: Production, dry_run: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(apply, "confirmed", lambda *_, **__: False)
+    monkeypatch.setattr(plan, "confirmed", lambda *_, **__: False)
     before = production.stack.config()
-    assert deploy(production.stack, "bbbbbbb", dry_run=dry_run).code == (0 if dry_run else 1)
+    assert deploy(production.stack, "bbbbbbb", dry_run=dry_run) == (0 if dry_run else 1)
     assert production.stack.config() == before
     assert production.running == "aaaaaaa"
 
@@ -184,12 +183,11 @@ def test_a_rollback_goes_to_the_last_good_release_that_nobody_left(production: P
         deploy(production.stack, commit, yes=True)
     # It fails before any service changes, so it needs no rollback.
     outcome = deploy(production.stack, "nobuild", yes=True)
-    assert (outcome.code, outcome.result) == (1, "unchanged")
-    assert "the build failed" in outcome.reason
+    assert outcome == 1
     assert production.running == production.release == "ccccccc"
-    assert rollback(production.stack, yes=True).code == 0
+    assert rollback(production.stack, yes=True) == 0
     assert production.running == production.release == "bbbbbbb"
-    assert rollback(production.stack, yes=True).code == 0  # not to ccccccc, which was left
+    assert rollback(production.stack, yes=True) == 0  # not to ccccccc, which was left
     assert production.running == "aaaaaaa"
 
 
@@ -203,7 +201,7 @@ def test_after_an_interrupted_release_a_rollback_goes_to_the_one_before(
     with pytest.raises(KeyboardInterrupt):
         deploy(production.stack, "bbbbbbb", yes=True)
     assert (production.running, production.release) == ("bbbbbbb", "aaaaaaa")
-    assert rollback(production.stack, yes=True).code == 0
+    assert rollback(production.stack, yes=True) == 0
     assert production.running == production.release == "aaaaaaa"
 
 
@@ -215,7 +213,7 @@ def test_a_rollback_brings_the_environment_of_its_release_but_not_its_database(
     production.stack.set("honeydue:environment.POSTGRES_DB", "restored")
     production.edit(port="2525")
     deploy(production.stack, "ccccccc", yes=True)
-    assert rollback(production.stack, yes=True).code == 0
+    assert rollback(production.stack, yes=True) == 0
     assert production.running == "bbbbbbb"
     environment = production.stack.config()["honeydue:environment"]
     assert environment == {"EMAIL_PORT": "587", "POSTGRES_DB": "restored"}
@@ -225,18 +223,52 @@ def test_a_rollback_brings_the_environment_of_its_release_but_not_its_database(
 
 def test_a_rollback_also_takes_an_older_bad_release_out_of_the_file(production: Production) -> None:
     production.unhealthy = {"bbbbbbb", "ccccccc"}
-    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True).code == 4
-    assert deploy(production.stack, "bbbbbbb", yes=True).code == 5, "nothing to do is not well"
+    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 5, "nothing to do is not well"
     production.unhealthy = {"ccccccc"}
-    assert deploy(production.stack, "aaaaaaa", yes=True).code == 0
+    assert deploy(production.stack, "aaaaaaa", yes=True) == 0
     production.stack.set("honeydue:release", "bbbbbbb")
-    assert deploy(production.stack, "ccccccc", yes=True).code == 3
+    assert deploy(production.stack, "ccccccc", yes=True) == 3
     assert production.running == production.release == "aaaaaaa"
 
 
 def test_secrets_that_the_history_cannot_decrypt_stay_as_they_are() -> None:
     """After a change of the passphrase."""
     config = {"honeydue:secrets": "ERROR_UNABLE_TO_DECRYPT"}
-    target: Any = SimpleNamespace(commit="aaaaaaa", config=config)
     now = {"honeydue:secrets": {"POSTGRES_PASSWORD": "the-password"}}
-    assert apply.to_release([], target, now, secrets=True) == {"honeydue:release": "aaaaaaa"}
+    assert difference(now, config) == {}
+
+
+def test_a_rollback_after_a_typo_takes_back_the_setting_and_not_the_code(
+    production: Production, capsys: pytest.CaptureFixture[str]
+) -> None:
+    deploy(production.stack, "bbbbbbb", yes=True)
+    production.edit(port="578")
+    production.stack.up(message="")
+    assert rollback(production.stack, yes=True) == 0
+    assert (production.running, production.port) == ("bbbbbbb", "587")
+    assert rollback(production.stack, yes=True) == 0
+    assert (production.running, production.port) == ("aaaaaaa", "587")
+    deploy(production.stack, "bbbbbbb", dry_run=True)
+    assert "it was rolled back at" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("times", [1, pytest.param(20, marks=pytest.mark.long)])
+def test_a_release_that_came_during_the_question_is_the_one_to_go_back_to(
+    production: Production, monkeypatch: pytest.MonkeyPatch, times: int
+) -> None:
+    production.unhealthy, waiting, questions = {"bbbbbbb"}, list[str](), []
+
+    def confirmed(question: str, **_: bool) -> bool:
+        questions.append(question)
+        if waiting:
+            with production.stack.draft() as other_clone:
+                assert deploy(other_clone, waiting.pop()) == 0
+        return True
+
+    monkeypatch.setattr(plan, "confirmed", confirmed)
+    for number in range(times):
+        waiting.append(f"ccccc{number:02}")
+        assert deploy(production.stack, "bbbbbbb") == 3
+        assert production.running == production.release == f"ccccc{number:02}"
+    assert questions.count("deploy bbbbbbb?") == 2 * times

@@ -43,7 +43,7 @@ def test_an_operation_whose_process_has_ended_stops_nobody(
     os.waitpid(process, 0)
     monkeypatch.setattr("socket.gethostname", lambda: "laptop")
     begun(production, process=process)
-    assert deploy(production.stack, "bbbbbbb", yes=True).code == 0
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 0
     with Cluster.open(production.stack) as cluster:
         assert current(cluster) is None
 

@@ -65,7 +65,7 @@ def stack(*commits: str) -> Any:
     ]
     return SimpleNamespace(
         config=lambda **_: config,
-        history=lambda limit: updates[:limit],
+        history=lambda limit, **_: updates[:limit],
         cluster="honeydue",
     )
 

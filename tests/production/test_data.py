@@ -29,10 +29,10 @@ def test_deleted_data_comes_back_beside_the_living_database(operator: Operator) 
     refused = operator.run(*restore)
     assert "already exists" in refused.err
     assert "fix: choose another name" in refused.err
-    assert deploy[:3] == ["python", "-m", "ops"]
+    assert deploy == ["pulumi", "up"]
     operator.must(*change)
-    operator.must(*OPS, *deploy[3:], "--yes")
+    operator.up()
     assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "honeydue_2"
     operator.must(*change[:-1], NAME)
-    operator.must(*OPS, *deploy[3:], "--yes")
+    operator.up()
     assert operator.changes() == {}

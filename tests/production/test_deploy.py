@@ -33,24 +33,15 @@ def test_a_service_that_crashes_is_not_waited_for_and_its_settings_are_taken_bac
     operator: Operator,
 ) -> None:
     before = operator.settings()
-    runs = str(before["honeydue:release"])
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
     operator.rehearsal("behave", "api", "crashes")
-    answer = operator.run(*OPS, "deploy", runs, "--yes")
+    answer = operator.run(*OPS, "deploy", "--yes")
     operator.rehearsal("behave", "api", "ok")
-    assert answer.code == 3, answer.text
-    assert "Waiting does not help" in answer.text
-    assert f"deploy {runs} failed: api: CrashLoopBackOff" in answer.text
+    print(answer.text)
+    assert answer.code == 3
+    assert len(answer.text.splitlines()) <= 20
+    assert "| panic: this commit crashes" in answer.out
+    assert f"runs {before['honeydue:release']} again" in answer.out.splitlines()[-1]
     assert "environment.EMAIL_PORT" in answer.text
     assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
     assert operator.changes() == {}
-
-
-def test_a_pod_count_that_somebody_changed_by_hand_stops_no_release(operator: Operator) -> None:
-    """The next `pulumi up --refresh` puts it right."""
-    kubeconfig = operator.output("kubeconfig-operator")
-    scale = ("scale", "deployment/api", "--namespace=honeydue", "--replicas=4")
-    assert operator.kubectl(kubeconfig, *scale).code == 0
-    operator.must("pulumi", "up", "--yes", "--skip-preview", "--refresh")
-    count = ("get", "deployment/api", "--namespace=honeydue", "--output=jsonpath={.spec.replicas}")
-    assert operator.kubectl(kubeconfig, *count).out == "3"

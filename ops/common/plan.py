@@ -1,0 +1,106 @@
+"""What a release would change, in words, and the question whether it should."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Final
+
+from honeydue.errors import OpsError
+from ops.common.commits import Checkout
+from ops.common.history import Release, last_good, releases
+from ops.common.settings import RELEASE, SECRETS, Change, difference
+from ops.common.stack import Stack, Step
+from ops.common.terminal import confirmed, say
+
+_NEVER_LOST: Final = ("hcloud:", "cloudflare:", "tls:", "random:")
+"""Servers, addresses, records and keys: no release replaces them."""
+_OF_A_RELEASE: Final = ("Command::release", "::configuration-")
+"""In the URNs of the steps that follow from a new commit, variable or secret."""
+
+
+@dataclass(frozen=True)
+class Plan:
+    draft: Stack
+    config: Change  # of the draft, with secrets in clear
+    steps: Sequence[Step]
+    history: Sequence[Release]
+
+    @staticmethod
+    def of(draft: Stack) -> Plan:
+        with ThreadPoolExecutor() as pool:
+            history = pool.submit(releases, draft, secrets=True)
+            config = pool.submit(draft.config, secrets=True)
+            steps = draft.preview(quiet=True)
+        changes = [s for s in steps if s.op.value in ("create", "update", "replace", "delete")]
+        return Plan(draft, config.result(), changes, history.result())
+
+    @property
+    def commit(self) -> str:
+        return str(self.config[RELEASE])
+
+    @property
+    def good(self) -> Release | None:
+        """The release that comes back after a failure."""
+        return last_good(self.history)
+
+    def is_current(self) -> bool:
+        """False when somebody has run `pulumi up` since the preview."""
+        return all(each.at in [old.at for old in self.history] for each in releases(self.draft, 5))
+
+    def show(self) -> None:
+        for warning in dict.fromkeys(self.draft.warnings):
+            say(warning, "yellow")
+        for name, text in self._lines():
+            say(f"  {name:<8} {text}")
+        for step in self._losses():
+            say(f"DANGER: {_kind(step)} {_name(step)} would be deleted or replaced", "red")
+
+    def agreed(self, question: str, *, yes: bool) -> bool:
+        if yes and self._losses():
+            what = "--yes does not cover the lines marked DANGER"
+            raise OpsError(what, "read those lines, then run the same without --yes")
+        return confirmed(question, yes=yes)
+
+    def _lines(self) -> Iterator[tuple[str, str]]:
+        good = self.good
+        if good and good.commit != self.commit:
+            yield (
+                "commit",
+                f"{self.commit}, {Checkout(self.draft).compare(good.commit, self.commit)}",
+            )
+            if left := next(
+                (each.left for each in self.history if each.commit == self.commit), None
+            ):
+                yield "careful", f"it was rolled back at {left.astimezone():%H:%M on %d %b}"
+        else:
+            yield "commit", f"{self.commit}, the last good one" if good else self.commit
+        for path, value in difference(good.config if good else {}, self.config).items():
+            name, new = path.partition(".")[2], "not set" if value is None else value
+            yield ("secret", name) if path.startswith(SECRETS) else ("setting", f"{name} → {new}")
+        others = [
+            step for step in self.steps if not any(each in step.urn for each in _OF_A_RELEASE)
+        ]
+        for operation in sorted({step.op.value for step in others}):
+            kinds = Counter(_kind(step) for step in others if step.op.value == operation)
+            yield operation, ", ".join(f"{count} {kind}" for kind, count in kinds.items())
+        yield "details", str(self.draft.log)
+
+    def _losses(self) -> list[Step]:
+        return [
+            step
+            for step in self.steps
+            if step.op.value in ("delete", "replace")
+            and step.type.startswith(_NEVER_LOST)
+            and "Kubeconfigs$" not in step.urn  # a person's key, which the settings renew
+        ]
+
+
+def _kind(step: Step) -> str:
+    return step.type.rpartition(":")[2]
+
+
+def _name(step: Step) -> str:
+    return step.urn.rpartition("::")[2]

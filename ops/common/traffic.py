@@ -1,0 +1,54 @@
+"""The requests of users, from Traefik's access log on each node."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+
+from honeydue.kubernetes.catalogue import NAME
+from ops.common.cluster import Cluster, Object, dig, is_true, name_of
+
+
+@dataclass(frozen=True)
+class Request:
+    at: datetime
+    address: str  # of the pod that has answered; "" when there was none
+    seconds: float
+    failed: bool
+
+
+def requests(cluster: Cluster, since: datetime) -> list[Request]:
+    """At most the last 10,000 of each node that answers."""
+    seconds = round((datetime.now(UTC) - since).total_seconds()) + 1
+    pods = cluster.find("pods", "--namespace=kube-system", f"--selector={NAME}=traefik")
+    found: list[Request] = []
+    for pod in dig(pods, "items") or ():
+        if is_true(pod, "Ready"):
+            path = f"/api/v1/namespaces/kube-system/pods/{name_of(pod)}/log"
+            found += read(cluster.raw(f"{path}?tailLines=10000&sinceSeconds={seconds}"))
+    return [each for each in found if each.at >= since]
+
+
+def read(log: str) -> Iterator[Request]:
+    for line in log.splitlines():
+        with suppress(ValueError, LookupError, TypeError):  # Traefik's other lines
+            entry = json.loads(line)
+            yield Request(
+                at=datetime.fromisoformat(entry["StartUTC"]),
+                address=entry.get("ServiceAddr", "").rpartition(":")[0],
+                seconds=entry["Duration"] / 1e9,
+                failed=entry["DownstreamStatus"] >= 500,
+            )
+
+
+def answered_by(pods: Iterable[Object], found: Iterable[Request]) -> list[Request]:
+    """Leaves out what an earlier pod has answered at the same address."""
+    born = {dig(pod, "status", "podIP"): dig(pod, "metadata", "creationTimestamp") for pod in pods}
+    return [
+        each
+        for each in found
+        if each.address in born and each.at >= datetime.fromisoformat(born[each.address])
+    ]
