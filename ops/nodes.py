@@ -28,10 +28,12 @@ from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Nod
 from honeydue.k3s.upgrade import refusal, unsupported
 from honeydue.patience import Patience
 from honeydue.versions import K3S_VERSION, NODE_IMAGE
+from ops.cli import Commands, Here, Yes
 from ops.common.cluster import Cluster as Kubectl
 from ops.common.cluster import kubeconfig
-from ops.common.command import Commands, Here, Yes
+from ops.common.losses import Losses
 from ops.common.maintenance import PLAN, begin, refuse_second, unfinished
+from ops.common.operation import alone, end_killed
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed, paint, phase, table
 from ops.common.vendors import Vendors
@@ -124,7 +126,11 @@ def run(
     yes: bool,
 ) -> bool:
     """`choose` says what is done to which node."""
-    with maintaining(stack) as at:
+    if (losses := Losses.of(stack)).lost:
+        raise OpsError(str(losses), "python -m ops status")
+    if not end_killed(stack):
+        return False
+    with alone(stack, f"nodes {verb}"), maintaining(stack) as at:
         plan = unfinished(at.kubectl)
         refuse_second(plan, verb)
         nodes = at.cluster.nodes()
@@ -189,7 +195,7 @@ class Maintenance:
 
     def rebuild(self, name: str, boot: str) -> None:
         if not self._ordered("rebuild", name):
-            with phase("what would a new node be?"):
+            with phase("preparing the new system"):
                 user_data = self._stack.planned_outputs("honeydue:hetzner:Servers")["userData"]
                 if name not in user_data:  # its line was deleted meanwhile: `pulumi up` removes it
                     return
@@ -261,7 +267,7 @@ class Maintenance:
     def _server(self, name: str) -> Thing:
         server = self._hetzner.named("servers", name)
         if server is None:
-            raise OpsError(f"Hetzner has no server {name}", f"python -m ops rebuild; then {AGAIN}")
+            raise OpsError(f"Hetzner has no server {name}", "python -m ops status")
         return server
 
     def _ordered(self, work: str, name: str) -> bool:

@@ -8,13 +8,12 @@ from __future__ import annotations
 from contextlib import suppress
 
 from honeydue.errors import OpsError
-from ops.common.cluster import Cluster
-from ops.common.command import Commands, Here, Yes
-from ops.common.maintenance import refuse_second, unfinished
+from ops.cli import Commands, Here, Yes
+from ops.common.losses import Losses
+from ops.common.maintenance import refuse_during_maintenance
 from ops.common.operation import end_killed, unlock
 from ops.common.rollout import DEPLOYMENT
 from ops.common.settings import unfinished_move
-from ops.common.stack import Stack
 from ops.common.state import complete_state
 from ops.common.terminal import confirmed
 
@@ -24,7 +23,9 @@ app = Commands()
 @app.add
 def repair(stack: Here, *, yes: Yes = False) -> bool:
     """Complete what a killed or failed command has left: its lock, Pulumi's state, the rest."""
-    _refuse_during_maintenance(stack)
+    refuse_during_maintenance(stack)
+    if (losses := Losses.of(stack)).cluster_lost:
+        raise OpsError(f"this is more than a killed command: {losses}", "python -m ops status")
     if not unlock(stack, yes=yes) or not end_killed(stack, yes=yes):
         return False
     complete_state(stack)
@@ -40,12 +41,3 @@ def repair(stack: Here, *, yes: Yes = False) -> bool:
     if fix := unfinished_move(stack):
         raise OpsError("Pulumi's part is repaired, but the worker has not followed the users", fix)
     return True
-
-
-def _refuse_during_maintenance(stack: Stack) -> None:
-    """`ops nodes` renames the DNS records of a node before it switches it off. A repair would name
-    them back, and send users there."""
-    plan = None
-    with suppress(OpsError), Cluster.open(stack) as cluster:  # there may be none that answers
-        plan = unfinished(cluster)
-    refuse_second(plan)

@@ -17,9 +17,8 @@ import pytest
 
 from honeydue import build, https
 from honeydue.errors import OpsError
-from ops import deploy
-from ops.common import urls
 from ops.common.cluster import Cluster
+from ops.common.commits import Checkout
 from ops.common.stack import Stack
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.container import SCRIPT
@@ -83,9 +82,8 @@ def test_a_command_that_a_message_names_can_be_pasted() -> None:
 
 
 CALLS: Final[dict[str, Callable[[Path], object]]] = {
-    "curl": lambda _: urls.check({"api": "https://api.honeydue.test"}),
     "docker": lambda _: build.buildx("version"),
-    "git": lambda file: deploy.short(Stack("test", file.parent), "HEAD"),
+    "git": lambda file: Checkout(Stack("test", file.parent)).short("HEAD"),
     "kubectl": lambda file: Cluster(json.dumps(KUBECONFIG), file).health("honeydue-1"),
     "pulumi": lambda file: Stack.open(None, file.parent),
     "trivy": lambda _: build.scan("image"),

@@ -30,8 +30,8 @@ async def check(
     if there and new_keys:
         raise NodeError(
             f"this plan makes new keys for the cluster on {', '.join(there)}, and would lose the "
-            f"way into it: the state of the stack {settings.stack} is lost, or damaged\n"
-            f"  fix: python -m ops rebuild --stack {settings.stack}"
+            "way into it: this is another backend, or the state is lost",
+            f"python -m ops status --stack {settings.stack}",
         )
     if wrong := [*changed(settings, project)]:
         raise NodeError("\n\n".join(wrong))

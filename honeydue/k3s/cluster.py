@@ -291,10 +291,7 @@ class Cluster:
         if answer.ok:
             return answer
         why = f"HTTP {answer.status}" if answer.status else answer.text
-        raise NoAnswerError(
-            f"the cluster does not answer ({why})\n  fix: compare this machine's public address "
-            "with honeydue:operator.apiCidrs; are the servers on? https://console.hetzner.cloud"
-        )
+        raise NoAnswerError(f"the cluster does not answer ({why})", "python -m ops status")
 
     def _list(self, path: str) -> list[Any]:
         return list(self._must("GET", path).json["items"])

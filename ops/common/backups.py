@@ -6,9 +6,10 @@ import json
 import os
 import re
 import subprocess
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from typing import Final
+from typing import Any, Final
 
 from honeydue.errors import OpsError
 from honeydue.programs import environment, install
@@ -59,10 +60,10 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
     return found
 
 
-def check(stack: Stack) -> tuple[str, list[Finding]]:
+def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
     """For `status`: a line about the backups, and what is wrong. It asks the bucket: whoever has
     taken over the cluster has its key, and may have deleted there."""
-    jobs = [each for each in stack.export()["resources"] if "::database-backup" in each["urn"]]
+    jobs = [each for each in resources if "::database-backup" in each["urn"]]
     if not jobs:
         return "", []
     now, since = datetime.now(UTC), datetime.fromisoformat(jobs[0]["created"])

@@ -19,7 +19,7 @@ from typing import Any, Final
 
 import yaml
 
-from honeydue.errors import OpsError
+from honeydue.errors import NoAnswerError, OpsError
 from honeydue.programs import environment, install
 from ops.common.stack import Stack
 
@@ -35,9 +35,7 @@ _SILENT: Final = re.compile(
 def kubeconfig(stack: Stack) -> str:
     found = stack.outputs().get("adminKubeconfig")
     if not found:
-        raise OpsError(
-            f"the stack {stack.name} has no cluster yet", f"pulumi up --stack {stack.name}"
-        )
+        raise OpsError(f"the state of {stack.name} has no cluster", "python -m ops status")
     return str(found)
 
 
@@ -110,11 +108,7 @@ class Cluster:
             if not _SILENT.search(done.stderr):
                 raise OpsError(f"kubectl {arguments[0]}: {said[0]}", "python -m ops status")
             silent.append(f"{node}: {said[0]}")
-        raise OpsError(
-            "no API server answers\n    " + "\n    ".join(silent),
-            "compare this machine's public address with honeydue:operator.apiCidrs; "
-            "are the servers on? https://console.hetzner.cloud",
-        )
+        raise NoAnswerError(f"no API server answers ({silent[0]})", "python -m ops status")
 
     def raw(self, path: str, node: str = "") -> str:
         """The answer of an API server: that of `node` if it is a manager. "" without an answer."""

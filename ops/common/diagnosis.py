@@ -38,6 +38,7 @@ class Finding:
     fix: str
     grave: bool = True
     permanent: bool = False
+    unknown: bool = False  # the check itself got no answer
     pods: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
 
@@ -57,8 +58,9 @@ class Rule(NamedTuple):
 
 
 BUILD_AGAIN: Final = "pulumi up --replace '**Command::release'"
-_ROLL_BACK: Final = "python -m ops rollback"
+ROLL_BACK: Final = "python -m ops rollback"
 _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
+LOGS: Final = f"{_KUBECTL} logs -l {NAME}={{service}} --prefix --tail=100"
 
 _PULL: Final = (
     Rule("no space left", "the node's disk is full", "python -m ops nodes replace {node}"),
@@ -85,13 +87,13 @@ _START: Final = (
     Rule(
         r"(?i)(secret|configmap) \"[^\"]+\" not found|couldn't find key|non-existent",
         "a Secret or ConfigMap of the pod is missing in the cluster",
-        "pulumi refresh && pulumi up",
+        "pulumi up --refresh",
         permanent=True,
     ),
     Rule(
         r"root|executable file not found|no such file|permission denied|exec format error",
         "the image cannot be started: its user must be a number, its command must exist",
-        _ROLL_BACK,
+        ROLL_BACK,
         permanent=True,
     ),
 )
@@ -108,13 +110,6 @@ _CREATE: Final = (
         "honeydue-images-",
         "the cluster runs only images of our registry, by digest",
         "release with python -m ops deploy",
-    ),
-)
-_READY: Final = (
-    Rule(
-        "statuscode: 50[0234]",
-        "it runs, but does not reach its database or Redis",
-        f"{_KUBECTL} logs deploy/{{service}}",
     ),
 )
 
@@ -197,12 +192,12 @@ class _Pod:
                 return self._crashed(status)
             if age < _USUAL_START:
                 return None
-            cause = "it takes longer than usual, and may be migrating the database"
-            return self._finding("starting", "", cause, "wait", grave=False)
+            cause = "it takes more than a minute"
+            return self._finding("starting", "", cause, LOGS, grave=False)
         if age < _SETTLING:
             return None
         said = self._event("Unhealthy", "Readiness probe")
-        return self._by(_READY, "not ready", said, "it runs, but does not answer as it should")
+        return self._finding("not ready", said, "it runs, but fails its health check", ROLL_BACK)
 
     def _crashed(self, status: Object) -> Finding:
         ended = dig(status, "state", "terminated") or dig(status, "lastState", "terminated") or {}
@@ -211,18 +206,14 @@ class _Pod:
         count = status.get("restartCount", 0)
         said = f"exit code {ended.get('exitCode')} after {lived}, restarts: {count}"
         if "startup probe" in self._event("Killing"):
-            cause = "it did not answer in time: the database, Redis, or a long migration"
-            fix = (
-                "for a long migration: "
-                "pulumi config set --path honeydue:app.bootMinutes 60 && python -m ops deploy"
-            )
-            return self._finding("startup probe failed", said, cause, fix)
+            cause = "it did not start in time, and its last lines say what it waited for"
+            return self._finding("startup probe failed", said, cause, ROLL_BACK)
         symptom = "CrashLoopBackOff"
         cause = "it crashes, and its last lines say why"
         if ended.get("reason") == "OOMKilled":
             symptom = "OOMKilled"
             cause = "it needs more than its memory_mib in honeydue/kubernetes/catalogue.py"
-        return self._finding(symptom, said, cause, _ROLL_BACK, permanent=count >= _CRASHES - 1)
+        return self._finding(symptom, said, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
 
     def _by(self, rules: Sequence[Rule], symptom: str, said: str, otherwise: str) -> Finding:
         """By the first rule that matches."""
@@ -245,7 +236,7 @@ class _Pod:
         fix = fix.format(node=dig(self.pod, "spec", "nodeName"), service=service)
         if namespace not in (None, NAMESPACE):  # K3s's own: no release of ours changes them
             fix = f"kubectl -n {namespace} describe pod {name}"
-        return Finding(service, symptom, short(said), cause, fix, grave, permanent, (name,))
+        return Finding(service, symptom, short(said), cause, fix, grave, permanent, pods=(name,))
 
     def _event(self, reason: str, containing: str = "") -> str:
         """The newest message; "" when there is none."""
@@ -262,7 +253,7 @@ def _replicaset(replicaset: Object) -> Finding | None:
     if failure.get("status") != "True":
         return None
     said = failure.get("message", "")
-    otherwise = Rule("", "Kubernetes refuses its pods", _ROLL_BACK)
+    otherwise = Rule("", "Kubernetes refuses its pods", ROLL_BACK)
     rule = next(rule for rule in (*_CREATE, otherwise) if re.search(rule.pattern, said))
     service = dig(replicaset, "metadata", "labels", NAME) or name_of(replicaset)
     return Finding(service, "FailedCreate", short(said), rule.cause, rule.fix)

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
 from honeydue.errors import OpsError
 from ops.common.cluster import Cluster as Kubectl
+from ops.common.stack import Stack
 from ops.common.terminal import ago
 
 PLAN: Final = ("node-maintenance", "--namespace=kube-system")
@@ -39,6 +41,15 @@ def refuse_second(plan: Plan | None, verb: str = "") -> None:
             f"`nodes {plan.verb}`, begun {ago(plan.began)}, has not ended",
             f"finish it first: python -m ops nodes {plan.verb}",
         )
+
+
+def refuse_during_maintenance(stack: Stack) -> None:
+    """`ops nodes` renames the DNS records of a node before it switches it off. A repair would name
+    them back, and send users there."""
+    plan = None
+    with suppress(OpsError), Kubectl.open(stack) as kubectl:  # there may be none that answers
+        plan = unfinished(kubectl)
+    refuse_second(plan)
 
 
 def begin(kubectl: Kubectl, verb: str, steps: Mapping[str, str]) -> Plan:

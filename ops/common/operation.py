@@ -51,13 +51,7 @@ class Operation:
         """Whether its process has ended. Another machine's process may always be alive."""
         if self.machine != socket.gethostname():
             return False
-        try:
-            os.kill(self.process, 0)
-        except ProcessLookupError:
-            return True
-        except PermissionError:
-            pass
-        return False
+        return not _is_alive(str(self.process))
 
 
 def current(cluster: Cluster) -> Operation | None:
@@ -80,7 +74,9 @@ def alone(stack: Stack, title: str) -> Iterator[None]:
             yield
         finally:
             with suppress(OpsError):
-                end(cluster)
+                # Somebody may have taken this command for killed, and begun another one.
+                if (now := current(cluster)) and now.process == os.getpid():
+                    end(cluster)
 
 
 def _begin(cluster: Cluster, title: str) -> None:
@@ -103,14 +99,15 @@ def _begin(cluster: Cluster, title: str) -> None:
     cluster.kubectl("create", "configmap", NAME, f"--from-literal=by={json.dumps(by)}")
 
 
-def end_killed(stack: Stack, *, yes: bool) -> bool:
-    """Ends an operation whose machine is gone. False: it is not to be ended."""
+def end_killed(stack: Stack, *, yes: bool = False) -> bool:
+    """Ends a killed operation. Returns False when it still runs."""
     other = Operation.of(stack)
     if other is None:
         return True
     if not other.killed:
         print(f"Another command changes production: {other}")
-        if not confirmed("Was it killed, or is its machine gone?", yes=yes):
+        runs_here = other.machine == socket.gethostname()
+        if runs_here or not confirmed("Was it killed, or is its machine gone?", yes=yes):
             return False
     with Cluster.open(stack) as cluster:
         end(cluster)
@@ -122,7 +119,7 @@ def end(cluster: Cluster) -> None:
 
 
 def unlock(stack: Stack, *, yes: bool) -> bool:
-    """Removes the lock that a killed run of Pulumi has left. False: that run is not to be ended."""
+    """Removes the lock of a killed `pulumi`. Returns False when the operator says that it runs."""
     locked = stack.locked()
     if not locked:
         return True

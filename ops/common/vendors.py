@@ -42,7 +42,6 @@ class Vendors:
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
         self._zone = settings["honeydue:dns"]["zoneId"]
-        self._cluster = str(settings["honeydue:cluster"]["name"])
         self._hcloud_token = settings["honeydue:hcloudToken"]
         self.cloudflare = Cloudflare(settings["honeydue:cloudflareToken"], self._zone)
 
@@ -61,12 +60,6 @@ class Vendors:
             "cloudflare:index/zeroTrustAccessApplication:ZeroTrustAccessApplication": self._panel,
         }.get(type_)
         return find(inputs) if find else None
-
-    def servers(self, stack: str) -> list[str]:
-        """The names of this stack's servers, whether or not they are switched on."""
-        ours = f"cluster={self._cluster},stack={stack}"
-        with hetzner(self._hcloud_token) as client:
-            return sorted(each["name"] for each in client.all("servers", label_selector=ours))
 
     def _named(self, kind: str, inputs: Inputs) -> Found | None:
         with hetzner(self._hcloud_token) as client:

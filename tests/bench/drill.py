@@ -34,7 +34,7 @@ passphrase. Then `python -m ops rebuild` ran, and `python -m ops database restor
 |---|---|
 {phases}
 
-{objects} objects of the cluster are back, the final URLs answer, and users have their data.
+{objects} objects of the cluster are back, the public URLs answer, and users have their data.
 
 Hetzner, Cloudflare, how nodes start, and the containers were
 [stand-ins](architecture.md#what-is-real).
@@ -60,13 +60,13 @@ def drill(home: Home) -> int:
         ops(clone, "database", "backup")
         lose_everything(home, server)
         began = time.monotonic()
+        subprocess.run(["pulumi", "stack", "init", STACK], cwd=clone, check=True)
         said = ops(clone, "rebuild", "--yes")
         phases = [(at, phase[1]) for at, line in said if (phase := PHASE.fullmatch(line))]
         phases.append((time.monotonic(), "the database, from last night's backup"))
         said = ops(clone, "database", "restore", "latest", "restored", "--yes")
-        change, deploy = (line for _, line in said[-2:])
-        subprocess.run(shlex.split(change), cwd=clone, check=True)
-        ops(clone, *shlex.split(deploy)[3:], "--yes")
+        subprocess.run(shlex.split(said[-2][1]), cwd=clone, check=True)
+        ops(clone, "deploy", release(home), "--yes")
         phases.append((time.monotonic(), "users have their data again"))
     put_back(server)
     if missing := before - objects():

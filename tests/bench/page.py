@@ -31,7 +31,7 @@ more each of them takes.
 
 {built}, on both sides.
 `ops deploy` also shows a preview, looks whether the other two services have changed, and asks
-the final URLs. Both wait as long for the pods, and the rest is mostly processor time: the
+the public URLs. Both wait as long for the pods, and the rest is mostly processor time: the
 faster the machine, the smaller the ratio.
 
 ## More nodes

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from ops.common import registry, stack, urls
+from ops.common.losses import Losses
 from rehearsal.home import Home
 from rehearsal.tools import pulumi
 from tests.ops.production import Production, environment
@@ -48,6 +49,7 @@ def production(
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(urls, "PATIENCE", 0)
     monkeypatch.setattr(registry, "prune", lambda *_: None)  # there is none
+    monkeypatch.setattr(Losses, "of", lambda _: Losses(["honeydue-1"]))
     state, port = deployed
     shutil.copytree(state, tmp_path / "state", dirs_exist_ok=True)
     found = Production(tmp_path)

@@ -157,7 +157,7 @@ class Production:
 
     @contextmanager
     def serving(self, port: int = 0) -> Iterator[int]:
-        """Answers at the final URL, on this port or on any free one."""
+        """Answers at the public URL, on this port or on any free one."""
 
         def answer(environ: Any, start: Any) -> Any:
             self.hiccups -= 1

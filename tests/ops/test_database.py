@@ -55,8 +55,7 @@ class Bucket:
         """Title → fix, when the job was made so many days ago."""
         created = (datetime.now(UTC) - timedelta(days=days)).isoformat()
         jobs = [{"urn": "urn:pulumi:prod::honeydue::CronJob::database-backup", "created": created}]
-        self.stack.export = lambda: {"resources": jobs}
-        _, found = backups.check(self.stack)
+        _, found = backups.check(self.stack, jobs)
         return {each.title: each.fix for each in found}
 
 

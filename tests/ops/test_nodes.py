@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -17,6 +17,7 @@ from honeydue.errors import OpsError
 from honeydue.versions import K3S_VERSION
 from ops import nodes
 from ops.common.cluster import Cluster
+from ops.common.losses import Losses
 from ops.common.maintenance import begin, unfinished
 from ops.common.stack import Stack
 from ops.nodes import Maintenance, replace, restart, upgrade
@@ -110,6 +111,9 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         monkeypatch.setattr(Cluster, "open", kubectl)
+        monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
+        monkeypatch.setattr(nodes, "alone", lambda *_: nullcontext())
+        monkeypatch.setattr(nodes, "end_killed", lambda _: True)
         monkeypatch.setattr(nodes, "kubeconfig", lambda _: "")
         monkeypatch.setattr(nodes, "connect", lambda _: found.world)
         monkeypatch.setattr(nodes, "Patience", found.world.patience)

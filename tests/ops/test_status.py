@@ -9,10 +9,14 @@ import pytest
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import TAG_ANNOTATION
-from ops.common import health, urls
+from ops.common import checks, health
+from ops.common.losses import Losses
 from tests.clouds.hetzner_cloud import BASE, TOKEN, running
 from tests.ops.production import Production
 from tests.ops.test_diagnosis import crash
+from tests.ops.test_operation import begun
+
+ASK_HETZNER = Losses.of
 
 
 def node(name: str, ready: str = "True") -> dict[str, Any]:
@@ -35,25 +39,30 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
     secret = {"kind": "Secret", "metadata": {"name": "x"}, "data": {"POSTGRES_PASSWORD": value}}
     pod = crash(2, 1) | {"spec": {"nodeName": "honeydue-2"}}
     production.objects(node("honeydue-1", "False"), api(0), pod, secret)
-    (production.folder / "log").write_text("panic: postgres://app:hunter2hunter2@db refused")
+    (production.folder / "log").write_text("panic: postgres://app:hunter2hunter2@db\x1b[2K\x9b")
     production.unhealthy = {"aaaaaaa"}
     found = health.read(production.stack)
     said = health.screen(found)
     assert found.verdict == "not well"
-    for problem in ("honeydue-1: not Ready", "etcd", "503", "panic"):
+    for problem in ("honeydue-1: not Ready", "503", "panic"):
         assert problem in said
+    assert said.replace("\n", "").isprintable(), "a log line draws on the terminal"
+    assert re.findall("fix +(.*)", said) == [
+        "PULUMI_STACK=test python -m ops nodes replace honeydue-1"
+    ]
     assert "hunter2" not in said
 
 
-def test_a_node_that_is_taken_away_on_purpose_is_no_alarm_for_an_hour(
+def test_a_node_that_is_taken_away_on_purpose_is_no_alarm_while_the_verb_runs(
     production: Production,
 ) -> None:
     production.objects(node("honeydue-1", "False"), api(2))
-    for minutes, verdict in ((5, "well"), (300, "not well")):
-        production.maintain("upgrade", minutes=minutes)
-        found = health.read(production.stack)
-        assert found.verdict == verdict
-        assert "python -m ops nodes upgrade" in health.screen(found)
+    production.maintain("upgrade", 5, **{"honeydue-1": "rebuild 1"})
+    found = health.read(production.stack)
+    assert found.verdict == "not well"
+    assert "python -m ops nodes upgrade" in health.screen(found)
+    begun(production, title="nodes upgrade")
+    assert health.read(production.stack).verdict == "well"
 
 
 def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Production) -> None:
@@ -81,10 +90,10 @@ def test_a_service_that_somebody_has_scaled_is_named_with_the_way_back(
 def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    def silent(_: health.Seen) -> list[health.Line]:
+    def silent(*_: object) -> list[checks.Line]:
         raise OpsError("the bucket does not answer", "look at its vendor's page")
 
-    monkeypatch.setitem(health.OF_THE_CLUSTER, "the backups", silent)
+    monkeypatch.setitem(checks.OF_THE_CLUSTER, "the backups", silent)
     production.objects(node("honeydue-1"), api(3))
     found = health.read(production.stack)
     assert found.verdict == "unknown"
@@ -97,6 +106,7 @@ def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
 def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_shown(
     production: Production, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr(Losses, "of", ASK_HETZNER)
     refused = "The connection to the server 203.0.113.7:6443 was refused - did you specify the …"
     kubectl = production.folder / "bin" / "kubectl"
     kubectl.write_text(f"#!/bin/sh\necho '{refused}' >&2\nexit 1\n")
@@ -108,23 +118,11 @@ def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_s
         others = {"cluster": "honeydue-staging", "stack": "staging"}
         hetzner.ask("POST", "/servers", {"name": "honeydue-staging-1", "labels": others, **BASE})
         said = health.screen(health.read(production.stack))
-        assert "Hetzner has none of its servers" in said
+        assert "Hetzner has no server honeydue-1" in said
         assert "python -m ops rebuild" in said
         ours = {"cluster": "honeydue-test", "stack": "test"}
         hetzner.ask("POST", "/servers", {"name": "honeydue-1", "labels": ours, **BASE})
         said = health.screen(health.read(production.stack))
     assert "no API server answers" in said
-    assert "apiCidrs" in said
+    assert "new address" in said
     assert "200" in said
-
-
-def test_a_login_of_cloudflares_is_not_taken_for_the_admin_panel(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    login = "https://me.cloudflareaccess.com/cdn-cgi/access/login/x?kid=1"
-    (tmp_path / "curl").write_text(f"#!/bin/sh\nprintf '200 0.1 {login}'\n")
-    (tmp_path / "curl").chmod(0o755)
-    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    (answer,) = urls.check({"admin": "https://admin.honeydue.test"})
-    assert "asks for a login" in answer.wrong
-    assert "apiCidrs" in answer.fix

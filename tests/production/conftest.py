@@ -42,6 +42,5 @@ def _put_back(operator: Operator, request: pytest.FixtureRequest) -> Iterator[No
     yield
     if request.session.testsfailed > failed:
         file.write_text(before)
-        operator.rehearsal("behave", "api", "ok")
         operator.run("pulumi", "cancel", "--yes")
         operator.run(*OPS, "rebuild", "--yes")

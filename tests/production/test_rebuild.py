@@ -8,7 +8,7 @@ from tests.production.operator import NODES, OPS, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
-REBUILD = (*OPS, "rebuild", "--yes")
+REBUILD = (*OPS, "rebuild", "--yes", "--stack", "rehearsal")
 STEPS = (
     "Comparing Pulumi's state",
     "Added to the state",
@@ -16,7 +16,7 @@ STEPS = (
     "new servers",
     "the cluster's objects",
     "the services",
-    "the final URLs",
+    "the public URLs",
 )
 """The steps that `rebuild` prints, without "the cluster answers": after a kill, Pulumi may still
 reach that, and then the next run does not print it."""
@@ -28,6 +28,12 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
     operator.must("pulumi", "stack", "init", "rehearsal")
     refused = operator.run("pulumi", "up", "--yes")
     assert "this plan makes new keys for the cluster on honeydue-1" in refused.text
+
+    state = operator.must("pulumi", "stack", "export")
+    refused = operator.run(*OPS, "rebuild", "--yes")
+    assert str(operator.home / "state") in refused.out
+    assert "type the stack's name" in refused.err
+    assert operator.must("pulumi", "stack", "export") == state
 
     for step in STEPS:
         operator.kill_at(step, *REBUILD)

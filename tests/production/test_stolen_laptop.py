@@ -45,7 +45,7 @@ def follow(operator: Operator, line: str, home: Path) -> None:
     if line == "pulumi up":
         words += ["--yes", "--skip-preview"]
     if line.startswith("python -m ops"):
-        words = [*OPS, *words[3:], "--yes"]
+        words = [*OPS, *words[3:], "--yes", "--stack=rehearsal"]
     if "|" in line:
         words = ["sh", "-c", line]
     if words[0] == "make":  # it would set up the virtualenv, when the list of packages is newer
@@ -93,7 +93,7 @@ def test_new_keys_shut_out_who_has_read_the_state_although_the_verb_was_killed_t
 ) -> None:
     (thief,) = yaml.safe_load(operator.output("adminKubeconfig"))["users"]
     before = operator.servers()
-    new_keys = (*OPS, "rebuild", "--new-keys", "--yes")
+    new_keys = (*OPS, "rebuild", "--new-keys", "--yes", "--stack=rehearsal")
     # No server is deleted when Hetzner has no other.
     address = f"http://127.0.0.1:{serve.place(Home(operator.home)).hcloud}/_rehearsal/sold-out"
     about = {"server_type": "cx33", "location": "nbg1"}

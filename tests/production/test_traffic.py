@@ -1,4 +1,4 @@
-"""The final URLs of a whole rehearsed production, asked as its users do. The pods are pretended."""
+"""The public URLs of a rehearsed production, asked as its users do. The pods are pretended."""
 
 from __future__ import annotations
 

@@ -1,0 +1,264 @@
+"""The checks of `status`. No other verb gives advice about production's health.
+
+To add one, write a function that yields findings, and name it in a table at the end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Final, NamedTuple
+
+from honeydue import problems, settings
+from honeydue.build import SERVICES
+from honeydue.errors import OpsError
+from honeydue.k3s.upgrade import unsupported
+from honeydue.kubernetes.catalogue import NAME
+from ops.common import backups, certificates, registry, traffic, usage
+from ops.common.cluster import Cluster, dig, name_of
+from ops.common.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
+from ops.common.history import good_before, last_good
+from ops.common.logs import last_words, masking
+from ops.common.rollout import DEPLOYMENT
+from ops.common.settings import MOVE, unfinished_move
+from ops.common.terminal import ago
+from ops.common.world import World
+
+REBUILD: Final = "python -m ops rebuild"
+REFRESH: Final = "pulumi up --refresh"
+
+
+class Fact(NamedTuple):
+    """A line of the overview: `database   saved 5 h ago`."""
+
+    name: str
+    text: str
+
+
+Line = Fact | Finding
+
+
+def no_answer(whom: str, error: OpsError, *, grave: bool = True) -> Finding:
+    return Finding(whom, "no answer", "", error.what, error.fix, grave=grave, unknown=True)
+
+
+# Without the cluster
+
+
+def _silent(world: World) -> Iterator[Line]:
+    for whom, error in world.silent.items():
+        if whom != "the cluster":
+            yield no_answer(whom, error, grave=whom != "Hetzner")
+
+
+def _servers(world: World) -> Iterator[Line]:
+    losses, silence = world.losses, world.silent.get("the cluster")
+    if losses and losses.keys_missing and losses.servers:
+        cause = f"{losses}. It is in {world.stack.backend()}"
+        fix = "pulumi login, with the backend of the right state. If it is lost: docs/rebuild.md"
+        yield Finding("Pulumi's state", "empty", "", cause, fix)
+    elif losses and (gone := [*losses.lost, *losses.off]):
+        yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), REBUILD)
+    elif silence and not world.stack.outputs():
+        yield Finding("the cluster", "missing", "", "no `pulumi up` has completed it", REBUILD)
+    elif silence:
+        cause = "its servers run; this machine may have a new address" if losses else ""
+        fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
+        yield Finding("the cluster", "no answer", silence.what, cause, fix, unknown=True)
+
+
+def _updates(world: World) -> Iterator[Line]:
+    last = world.history[0] if world.history else None
+    if last:
+        yield Fact(
+            "last update", f"{last.result} {ago(last.at)}: {last.message}".removesuffix(": ")
+        )
+    if world.operation and not world.operation.killed:
+        yield Fact("under way", str(world.operation))
+    elif dig(world.state, "pending_operations") or (last and last.result == "failed"):
+        cause = "it has done only a part of its work"
+        yield Finding("`pulumi up`", "unfinished", "", cause, "python -m ops repair", grave=False)
+
+
+def _move(world: World) -> Iterator[Line]:
+    if move := world.stack.config().get(MOVE):
+        yield Fact("move", f"users: {move['users']} cluster, worker: {move['worker']}")
+    if fix := unfinished_move(world.stack):
+        cause = "it still runs, or it was killed. Mails and push messages wait until it ends"
+        yield Finding("`move`", "unfinished", "", cause, fix)
+
+
+def _secrets(world: World) -> Iterator[Line]:
+    for error in settings.wrongly_encrypted(world.stack.config()):
+        found = problems.explain(error, problems.fields(settings.Settings), world.stack.name)
+        yield Finding(found.setting, "do not commit", "", f"it {found.cause}", found.fix, False)
+
+
+def _database(world: World) -> Iterator[Line]:
+    saved, findings = backups.check(world.stack, dig(world.state, "resources") or ())
+    if saved:
+        yield Fact("database", saved)
+    yield from findings
+
+
+def broken_urls(world: World) -> Iterator[Finding]:
+    for each in world.answers:
+        if each.blocked:
+            yield Finding(each.url, "not checked", "", each.blocked, "", grave=False)
+        elif each.wrong and not each.status:
+            cause = "Cloudflare is down, or this machine has no network"
+            yield Finding(each.url, "no answer", each.wrong, cause, "open it on your phone")
+        elif each.wrong:
+            service = "admin" if each.name == "admin" else "api"  # it has the landing page too
+            by_pod = each.by_application and each.status != 404
+            fix = _for_a_broken(service, world) if by_pod else REFRESH
+            yield Finding(each.url, "fails", "", each.wrong, fix)
+
+
+def _for_a_broken(service: str, world: World) -> str:
+    suspect = service in SERVICES and _is_the_release_new(world)
+    return ROLL_BACK if suspect else LOGS.format(service=service)
+
+
+def _is_the_release_new(world: World) -> bool:
+    """True for one that is unfinished, or came in the last day and is no rollback itself."""
+    history = world.history
+    if not last_good(history):
+        return False
+    if dig(world.state, "pending_operations") or history[0].result != "succeeded":
+        return True
+    before = good_before(history, history[0].config)
+    since = history[: history.index(before)] if before else []
+    if not since or any(each.left for each in since):
+        return False
+    return datetime.now(UTC) - since[-1].at < timedelta(days=1)
+
+
+# With the cluster
+
+
+def _nodes(world: World, _: Cluster) -> Iterator[Line]:
+    plan, losses = world.maintenance, world.losses
+    if plan and not at_work(world):
+        cause = f"it began {ago(plan.began)}, and has not ended"
+        yield Finding(
+            f"`nodes {plan.verb}`", "unfinished", "", cause, f"python -m ops nodes {plan.verb}"
+        )
+    for node in world.nodes:
+        if node.name in (plan.steps if plan else ()):
+            continue
+        if node.problem and not losses:
+            cause = "Hetzner does not say whether its server exists"
+            yield Finding(node.name, node.problem, node.said, cause, "")
+        elif node.problem and losses and node.name not in (*losses.lost, *losses.off):
+            cause = "its server runs, but K3s does not work there"
+            fix = f"python -m ops nodes replace {node.name}"
+            yield Finding(node.name, node.problem, node.said, cause, fix)
+        elif node.cordoned:
+            fix = f"kubectl uncordon {node.name}"
+            yield Finding(node.name, "cordoned", "", "no pod starts there", fix, grave=False)
+
+
+def at_work(world: World) -> bool:
+    """True while `ops nodes` takes nodes away on purpose: for an hour at most."""
+    operation = world.operation
+    if not world.maintenance or not operation or operation.killed:
+        return False
+    return datetime.now(UTC) - operation.since < timedelta(hours=1)
+
+
+def _pods(world: World, cluster: Cluster) -> Iterator[Line]:
+    findings = diagnose(world.objects)
+    mask = masking(cluster) if findings else str
+    for each in findings:
+        yield replace(
+            each,
+            said=mask(each.said),
+            log=last_words(cluster, each.pods[0], mask) if each.grave and each.pods else (),
+            fix=_for_a_broken(each.about, world) if each.fix == ROLL_BACK else each.fix,
+            grave=each.grave and not at_work(world),
+        )
+
+
+def _errors_of_users(world: World, cluster: Cluster) -> Iterator[Line]:
+    """An application can be broken behind its health check."""
+    found = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
+    living = [pod for pod in world.objects["Pod"] if "deletionTimestamp" not in pod["metadata"]]
+    for service in ("api", "admin"):
+        pods = [pod for pod in living if dig(pod, "metadata", "labels", NAME) == service]
+        requests = traffic.answered_by(pods, found)
+        failed = sum(each.failed for each in requests)
+        if failed >= max(5, len(requests) / 20):
+            cause = f"{failed} of {len(requests)} requests failed in the last five minutes"
+            yield Finding(service, "users get errors", "", cause, _for_a_broken(service, world))
+
+
+def _changed_by_hand(world: World, _: Cluster) -> Iterator[Line]:
+    """A plain `pulumi up` leaves it: Pulumi compares the settings with its state alone."""
+    planned = [
+        each["inputs"] for each in dig(world.state, "resources") if each["type"] == DEPLOYMENT
+    ]
+    wanted = {name_of(each): dig(each, "spec", "replicas") for each in planned}
+    there = {name_of(each): dig(each, "spec", "replicas") for each in world.objects["Deployment"]}
+    if unfinished_move(world.stack):
+        wanted.pop("worker", None)
+    elif move := world.stack.config().get(MOVE):  # the settings may be ahead of the state
+        wanted["worker"] = int(move["worker"] == "new")
+    for name, replicas in wanted.items():
+        if (pods := there.get(name, 0)) != replicas:
+            cause = f"it is set to {pods} pods, and it should have {replicas}"
+            symptom = "scaled by hand" if name in there else "deleted"
+            yield Finding(name, symptom, "", cause, REFRESH, grave=not pods)
+
+
+def _missing_images(_: World, cluster: Cluster) -> Iterator[Line]:
+    try:
+        images = registry.missing(cluster)
+    except OpsError as error:
+        yield no_answer("the registry", error, grave=False)
+        return
+    for image in images:
+        name = image.rpartition("/")[2].partition("@")[0]
+        cause = "the registry has lost this image, so no new node can run it"
+        yield Finding(name, "image is gone", "", cause, BUILD_AGAIN, grave=False)
+
+
+def _old_k3s(world: World, _: Cluster) -> Iterator[Line]:
+    running = {dig(each, "status", "nodeInfo", "kubeletVersion") for each in world.objects["Node"]}
+    if why := unsupported(running - {None}):
+        cause, fix = why.split(". ", 1)
+        yield Finding("K3s", "old", "", cause, fix, grave=False)
+
+
+def _old_traefik(world: World, _: Cluster) -> Iterator[Line]:
+    """Its DaemonSet replaces no pod by itself (honeydue/kubernetes/traefik_values.py)."""
+    for each in world.objects["DaemonSet"]:
+        status = each.get("status") or {}
+        old = status.get("desiredNumberScheduled", 0) - status.get("updatedNumberScheduled", 0)
+        if name_of(each) == "traefik" and old > 0:
+            cause = f"{old} nodes get the new ones while Cloudflare sends users to the others"
+            fix = "python -m ops nodes upgrade"
+            yield Finding("Traefik", "old settings", "", cause, fix, grave=False)
+
+
+# In the order in which their fixes are tried: a lost server explains a pod that does not start.
+OF_THE_STACK: Final[Mapping[str, Callable[[World], Iterable[Line]]]] = {
+    "the vendors": _silent,
+    "the servers": _servers,
+    "Pulumi's history": _updates,
+    "the move": _move,
+    "the settings": _secrets,
+    "the database's backups": _database,
+}
+OF_THE_CLUSTER: Final[Mapping[str, Callable[[World, Cluster], Iterable[Line]]]] = {
+    "nodes": _nodes,
+    "services": _changed_by_hand,
+    "pods": _pods,
+    "requests": _errors_of_users,
+    "disks and memory": lambda _, cluster: usage.check(cluster),
+    "certificates": lambda _, cluster: certificates.check(cluster),
+    "images": _missing_images,
+    "K3s": _old_k3s,
+    "Traefik": _old_traefik,
+}

@@ -1,0 +1,65 @@
+"""Which servers are lost. `status`, `rebuild`, `repair` and `nodes` all ask here."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from honeydue.errors import OpsError
+from honeydue.hetzner.client import Hetzner
+from ops.common.cluster import Cluster
+from ops.common.stack import Stack
+
+KEYS: Final = ("tls:", "random:")
+"""How the types of the cluster's keys begin."""
+
+
+@dataclass(frozen=True)
+class Losses:
+    servers: Sequence[str] = ()
+    """This stack's servers that Hetzner has."""
+    lost: Sequence[str] = ()
+    off: Sequence[str] = ()
+    majority_lost: bool = False
+    """etcd cannot go on with the managers that are left."""
+    keys_missing: bool = False
+    """Pulumi's state has no keys of a cluster: it is new, lost, or another one."""
+
+    @staticmethod
+    def of(stack: Stack) -> Losses:
+        """Raises OpsError when Hetzner does not tell."""
+        hetzner = Hetzner(stack.config(secrets=True).get("honeydue:hcloudToken", ""), tries=2)
+        project = {each["name"]: each for each in hetzner.all("servers")}
+        labels = {"cluster": stack.cluster, "stack": stack.name}.items()
+        servers = sorted(name for name in project if labels <= project[name]["labels"].items())
+        if not stack.outputs():
+            keys = any(each["type"].startswith(KEYS) for each in stack.export()["resources"])
+            return Losses(servers, keys_missing=not keys)
+        with Cluster.open(stack) as cluster:
+            managers, nodes = cluster.servers.keys(), [*cluster.servers, *cluster.workers]
+            lost = [name for name in nodes if name not in project]
+            if alive := [name for name in lost if name in managers and not cluster.health(name)]:
+                raise OpsError(
+                    f"{alive[0]} answers, but Hetzner shows no server with that name: it was "
+                    "renamed, or the token is for another project",
+                    "give it its name again, or: pulumi config set --secret honeydue:hcloudToken",
+                )
+        off = [name for name in servers if name in nodes and project[name]["status"] == "off"]
+        return Losses(servers, lost, off, majority_lost=2 * len(managers - lost) <= len(managers))
+
+    @property
+    def cluster_lost(self) -> bool:
+        return self.majority_lost or bool(self.keys_missing and self.servers)
+
+    def __str__(self) -> str:
+        if self.keys_missing:
+            return (
+                f"Hetzner has {', '.join(self.servers) or 'no server'}, and this state has no keys"
+            )
+        parts = [f"{name} is switched off" for name in self.off]
+        if self.lost:
+            parts.append(f"Hetzner has no server {', '.join(self.lost)} any more")
+        if self.majority_lost and self.servers:
+            parts.append("the cluster cannot go on without a majority of its managers")
+        return "; ".join(parts) or "no server is lost"
