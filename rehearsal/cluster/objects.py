@@ -24,7 +24,7 @@ Object = dict[str, Any]
 def node(config: AgentConfig, *, worker: bool) -> Object:
     """As kubelet and K3s's cloud controller register a server with embedded etcd, or an agent.
 
-    K3s v1.34 gives no `node-role.kubernetes.io/master` any more (k3s-io/k3s issue 11117), and its
+    K3s gives no `node-role.kubernetes.io/master` any more (k3s-io/k3s issue 11117), and its
     cloud controller knows neither region nor zone.
     """
     labels = {

@@ -68,6 +68,7 @@ KUBELET: Final = {
     "enforceNodeAllocatable": [],
     "protectKernelDefaults": True,
     "failSwapOn": False,
+    "failCgroupV1": False,
     "evictionHard": {},  # this machine's disk may be as full as it is
     "clusterDNS": ["10.43.0.10"],
     "resolvConf": "",

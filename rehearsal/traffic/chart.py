@@ -20,9 +20,9 @@ from rehearsal.cluster.clients import Api, Refused
 
 Object = dict[str, Any]
 
-VERSION: Final = "40.1.4+up40.1.0"
+VERSION: Final = "40.1.7+up40.1.0"
 IMAGE: Final = "rancher/mirrored-library-traefik"
-TAG: Final = "3.7.8"
+TAG: Final = "3.7.15"
 NAMESPACE: Final = "kube-system"
 DAEMON_SET: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/traefik"
 PORTS: Final = {"metrics": 9100, "traefik": 8080, "web": 8000, "websecure": 8443}
