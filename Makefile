@@ -26,7 +26,7 @@ $(STAMP): requirements-rehearsal.lock
 	@$(BIN)/pip install --quiet --disable-pip-version-check --require-hashes -r requirements-rehearsal.lock
 	@touch $@
 
-update: $(STAMP) ## newer packages, images, K3s, Pulumi for the runner and actions, with their checksums; shows what changes
+update: $(STAMP) ## newer packages, images, Pulumi for the runner and actions, with their checksums; shows what changes
 	@$(BIN)/python .ci/update.py
 
 ifdef ALL

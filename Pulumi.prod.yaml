@@ -15,6 +15,7 @@ config:
       - { name: honeydue-1 }
       - { name: honeydue-2 }
       - { name: honeydue-3 }
+  honeydue:k3s: CHANGE_ME # version and checksum; `python -m ops nodes upgrade` writes a newer one
 
   honeydue:dns:
     zoneId: CHANGE_ME # on the overview of your domain at Cloudflare

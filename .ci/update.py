@@ -1,4 +1,4 @@
-"""`make update`: newer packages, images, actions, a newer K3s, and a newer Pulumi for the runner.
+"""`make update`: newer packages, images, actions, and a newer Pulumi for the runner.
 
 Each is written down with its checksum, and what changes is printed. A new major version is your
 own decision: change it where it is written, then run this again.
@@ -6,9 +6,11 @@ own decision: change it where it is written, then run this again.
 
 from __future__ import annotations
 
+import difflib
 import re
 import subprocess
 import sys
+import tempfile
 from collections.abc import Generator, Iterable
 from pathlib import Path
 from typing import Final
@@ -61,23 +63,6 @@ def pinned(file: Path) -> dict[str, str]:
 def name(package: str) -> str:
     """As the lock files write it."""
     return re.sub(r"[-_.]+", "-", package).lower()
-
-
-def update_k3s() -> None:
-    """The newest release of the same minor version, and its published checksum."""
-    text = VERSIONS.read_text()
-    old, checksum = re.findall(r'(?m)^K3S_\w+: Final = "(.+)"', text)
-    minor = old.rpartition(".")[0]
-    # K3s's own installer asks this address, too. It leads to the newest release.
-    channel = httpx.get(f"https://update.k3s.io/v1-release/channels/{minor}")
-    release = channel.headers.get("location", "").replace("/tag/", "/download/")
-    sums = httpx.get(f"{release}/sha256sum-amd64.txt", follow_redirects=True)
-    published = re.findall(r"(?m)^(\w{64})  k3s$", sums.text)
-    if len(published) != 1:
-        sys.exit(f"error: {channel.url} leads to no checksum of K3s\n  fix: run this again later")
-    new = release.rpartition("/")[2].replace("%2B", "+")
-    VERSIONS.write_text(text.replace(old, new).replace(checksum, published[0]))
-    show("K3s (bring it by `python -m ops nodes upgrade`)", old, new)
 
 
 class Anonymous(httpx.Auth):
@@ -167,13 +152,37 @@ def show(what: str, old: str, new: str) -> None:
         print(f"{what}: {old} -> {new}")
 
 
-if __name__ == "__main__":
+def undo(before: dict[Path, str]) -> str:
+    """The command that takes back what this run has written, and no edit of yours."""
+    lines: list[str] = []
+    for file, text in before.items():
+        path, now = file.relative_to(ROOT), file.read_text()
+        lines += difflib.unified_diff(
+            now.splitlines(True), text.splitlines(True), f"a/{path}", f"b/{path}"
+        )
+        if now != text:
+            print(f"wrote {path}")
+    if not lines:
+        return ""
+    with tempfile.NamedTemporaryFile("w", prefix="undo-", suffix=".diff", delete=False) as patch:
+        patch.writelines(lines)
+    return f"git apply {patch.name}"
+
+
+def main() -> None:
+    files = [*REQUIREMENTS, *LOCKS, VERSIONS, PULUMI, *(ROOT / ".gitea").rglob("*.yaml")]
+    before = {file: file.read_text() for file in files}
     try:
         update_packages()
-        update_k3s()
         update_images()
         update_pulumi()
         update_actions()
     except (subprocess.CalledProcessError, httpx.HTTPError) as error:
         sys.exit(f"error: {error}\n  fix: check the network, then run this again")
-    print("To try it: make test. To take it back: git checkout .gitea honeydue requirements*")
+    finally:
+        if command := undo(before):
+            print(f"To try it: make test. To take it back: {command}")
+
+
+if __name__ == "__main__":
+    main()

@@ -16,7 +16,9 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import urlsplit
 
+import pulumi
 import yaml
+from pulumi.runtime import config as pulumi_config
 from pydantic import (
     AfterValidator,
     BaseModel,
@@ -31,11 +33,12 @@ from pydantic import (
 )
 from pydantic.alias_generators import to_camel
 
-from honeydue import application, checks, networks, stacks
+from honeydue import application, checks, networks, stacks, versions
 from honeydue.application import Error, Place
 from honeydue.build import INHERITED
 from honeydue.checks import Check, matching, one_of
 from honeydue.k3s.kubeconfig import PERSON
+from honeydue.k3s.upgrade import VERSION
 from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads
 from honeydue.kubernetes.hashing import content_hash
 from honeydue.problems import SettingsError, explain, fields, is_secret, refuse
@@ -92,6 +95,7 @@ ServerType = Annotated[
     str, _text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")
 ]
 Digest = Annotated[str, _text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
+K3sRelease = Annotated[str, _text(VERSION + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")]
 ZoneId = Annotated[str, _text(r"[0-9a-f]{32}", "32 hexadecimal digits")]
 Commit = Annotated[
     str,
@@ -347,6 +351,8 @@ class Settings(_Section):
     inherited: SecretStr = SecretStr("")
     operator: Operator
     cluster: Cluster
+    # What new nodes install. `init` and `nodes upgrade` write it.
+    k3s: K3sRelease = Field(default=versions.K3S, alias="k3s")
     dns: Dns
     database: Database
     registry_auth: tuple[RegistryAuth] = Field(alias="docker:registryAuth")
@@ -476,9 +482,6 @@ def _unfit(
 
 def load() -> Settings:
     """Reads the running stack's configuration; raises pulumi.RunError with every error at once."""
-    # Here, because the operator's commands use `parse` without the SDK, which is slow to import.
-    import pulumi  # noqa: PLC0415
-    from pulumi.runtime import config as pulumi_config  # noqa: PLC0415
 
     stack = pulumi.get_stack()
     # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.

@@ -5,11 +5,9 @@ from __future__ import annotations
 from datetime import date
 from typing import Final
 
-# What nodes install. `make update` writes the newest release of this minor version, with the
-# checksum that K3s publishes for amd64. To take the next minor version, write v1.35.0+k3s1, then:
-# make update; python -m ops nodes upgrade
-K3S_VERSION: Final = "v1.34.10+k3s1"
-K3S_SHA256: Final = "e63a3511b2603fd1436a1ea8d228348a3b47334b45024801d41a8c0e2d22e8c4"
+# Each stack has its own K3s, in honeydue:k3s. This one is taken where K3s's servers do not answer.
+K3S: Final = "v1.36.6+k3s1@sha256:66ceb8e67edfa547195135d74783bfadc2ecc04a91059e90ae5f70a3dbc98c15"
+K3S_NEWEST_ON: Final = date(2026, 12, 22)
 
 # The minor versions that this program was tried with, and until when Kubernetes fixes each
 # (kubernetes.io/releases). Their Traefik gets the same arguments from our values in all of them.
@@ -21,9 +19,9 @@ SUPPORTED_UNTIL: Final = {
 
 NODE_IMAGE: Final = "ubuntu-24.04"
 
-# The chart that K3s v1.34.10+k3s1 carries (k3s-io/k3s pull request 14427): chart 40.1.0 of
+# The chart that this K3s carries: chart 40.1.0 of
 # traefik/traefik-helm-chart. The rehearsal knows which values production uses of it.
-TRAEFIK_CHART: Final = "40.1.4+up40.1.0"  # Traefik v3.7.8
+TRAEFIK_CHART: Final = "40.1.7+up40.1.0"  # Traefik v3.7.15
 
 # uid 999, gid 1000 (the image's own `redis` user). The digest is the multi-platform index. Docker
 # publishes its images at Amazon, too, with the same digests, and Docker Hub itself refuses some of

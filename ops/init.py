@@ -33,10 +33,10 @@ from honeydue.cloudflare.moving import side_of
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import RefusedError
 from ops.cli import Commands, Here
-from ops.common import passphrase, vendors
+from ops.common import k3s, passphrase, vendors
 from ops.common.commits import Checkout
 from ops.common.errors import PassphraseError
-from ops.common.settings import MOVE, RELEASE, value
+from ops.common.settings import K3S, MOVE, RELEASE, value
 from ops.common.settings import SECRETS as SECRETS_SETTING
 from ops.common.stack import Stack
 from ops.common.terminal import ask, choose
@@ -57,7 +57,7 @@ PERMISSIONS: Final = {
 # A second stack takes these settings from production.
 _COPIED: Final = (
     *("honeydue:operator", "honeydue:dns", "honeydue:release", "honeydue:app"),
-    *("honeydue:environment", "honeydue:registry", "docker:registryAuth"),
+    *("honeydue:environment", "honeydue:registry", "docker:registryAuth", K3S),
 )
 # Variables that lead to production's data. A second stack has its own.
 _NOT_COPIED: Final = (
@@ -100,6 +100,8 @@ def init(
     fill("honeydue:dns.zoneId", partial(zone_id, stack))
     left_out = take_over(stack, running) if running else []
     config = stack.config(secrets=True)
+    if not stack.outputs():
+        fill(K3S, lambda: str(k3s.newest("stable")))
     fill("honeydue:operator.apiCidrs[0]", own_address)
     fill("honeydue:operator.sshPublicKey", partial(ssh_key, stack))
     fill("honeydue:app.path", partial(checkout, stack.folder))

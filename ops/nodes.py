@@ -1,6 +1,6 @@
 """`python -m ops nodes`: what each node runs, and its maintenance, unnoticed by users.
 
-    upgrade         K3s, Ubuntu and Traefik, on every node that is behind
+    upgrade [v1.37] K3s, Ubuntu and Traefik, on every node that is behind
     restart [NAME]  reboots all nodes, or one; K3s then renews its certificates
     replace NAME    sets a node up anew, on the same server with the same addresses
 
@@ -17,23 +17,27 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from typing import Annotated, Any, Final
 
+import typer
 from pulumi import RunError
 
-from honeydue.errors import NoAnswerError, NodeError, OpsError
+from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.hetzner.joining import BOOT_SECONDS
 from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node, connect
-from honeydue.k3s.upgrade import refusal, unsupported
+from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, check_step, minor, numbers
 from honeydue.patience import Patience
-from honeydue.versions import K3S_VERSION, NODE_IMAGE
+from honeydue.versions import NODE_IMAGE
+from ops import rebuild
 from ops.cli import Commands, Here, Yes
+from ops.common import k3s
 from ops.common.cluster import Cluster as Kubectl
 from ops.common.cluster import kubeconfig
 from ops.common.losses import Losses
-from ops.common.maintenance import PLAN, begin, refuse_second, unfinished
+from ops.common.maintenance import PLAN, Plan, begin, refuse_second, unfinished
 from ops.common.operation import alone, end_killed
+from ops.common.settings import K3S
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed, paint, phase, table
 from ops.common.vendors import Vendors
@@ -73,24 +77,34 @@ def list_(stack: Here) -> None:
     print(table(("Node", "State", "K3s", "Kernel", "Behind"), rows))
     if behind:
         print("To bring them up to date: python -m ops nodes upgrade")
-    elif old := unsupported([node.k3s for node in nodes.values() if node.k3s]):
-        print(paint(old, "yellow"))
 
 
 @app.add
-def upgrade(stack: Here, *, yes: Yes = False) -> bool:
+def upgrade(
+    stack: Here,
+    version: Annotated[
+        str, typer.Argument(help="Of K3s, such as v1.37.", show_default="the minor one that runs")
+    ] = "",
+    *,
+    yes: Yes = False,
+) -> bool:
     """Bring K3s, Ubuntu and Traefik up to date, one node after the other."""
+    if version and not re.fullmatch(rf"v1\.\d+|{VERSION}", version):
+        raise OpsError(f"{version} is no version of K3s", "write it as v1.37, or as v1.37.2+k3s1")
 
     def choose(at: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
-        if why := refusal(nodes.values()):
-            raise NodeError(why)
+        running = [node.k3s for node in nodes.values() if node.k3s]
+        channel = version or f"v1.{max(map(minor, running))}"
+        check_step(running, channel)
+        at.k3s = k3s.newest(channel, at.k3s)
+        print(f"K3s {min(running, key=numbers)} runs. The newest of {channel}: {at.k3s.version}")
         return {name: work for name, (work, _) in at.behind(nodes).items()}
 
     return run(stack, "upgrade", choose, yes=yes)
 
 
 @app.add
-def restart(stack: Here, name: str | None = None, *, yes: Yes = False) -> bool:
+def restart(stack: Here, name: Annotated[str, typer.Argument()] = "", *, yes: Yes = False) -> bool:
     """Reboot all nodes, or one: a new kernel, and renewed certificates."""
 
     def choose(_: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
@@ -136,27 +150,43 @@ def run(
         nodes = at.cluster.nodes()
         if plan:
             print(f"This goes on with what was begun {ago(plan.began)}.")
-            steps = plan.steps
+            steps, at.k3s = plan.steps, K3s.read(plan.k3s or str(at.k3s))
         else:
             steps = {name: f"{work} {nodes[name].boot}" for name, work in choose(at, nodes).items()}
-        if not steps:
-            print("Every node is up to date.")
-            return True
         # Kubernetes supports no worker that is newer than a manager.
-        order = sorted(steps, key=lambda name: (name in nodes and not nodes[name].manager, name))
-        rows = [(name, *WORK[steps[name].split()[0]]) for name in order]
-        print(table(("One by one", "is", "in about"), rows))
-        if not confirmed("Begin?", yes=yes):
+        order = sorted(steps, key=lambda name: (name not in at.kubectl.servers, name))
+        rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
+        if rebuilt:
+            k3s.verify(at.k3s)
+        if not _agreed(order, steps, yes=yes):
             return False
-        at.began = (plan or begin(at.kubectl, verb, steps)).began
-        for name in order:
-            print(paint(f"\n{name}", "bold"))
-            work, _, boot = steps[name].partition(" ")
-            at.do(work, name, boot)
-            cross_off = json.dumps({"data": {name: None}})
-            at.kubectl.kubectl("patch", "configmap", *PLAN, "--type=merge", f"--patch={cross_off}")
-        at.kubectl.kubectl("delete", "configmap", *PLAN)
+        if verb == "upgrade":
+            stack.set(K3S, str(at.k3s))
+        if len(at.kubectl.servers) == 1 and rebuilt & at.kubectl.servers.keys():
+            print("The only manager has all of the cluster's data, so the cluster is made anew.")
+            return rebuild.run(stack, anew=True, yes=yes)
+        _carry_out(at, plan or begin(at.kubectl, verb, steps, str(at.k3s)), order)
     return True
+
+
+def _agreed(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:
+    if not order:
+        print("Every node is up to date.")
+        return True
+    rows = [(name, *WORK[steps[name].split()[0]]) for name in order]
+    print(table(("One by one", "is", "in about"), rows))
+    return confirmed("Begin?", yes=yes)
+
+
+def _carry_out(at: Maintenance, plan: Plan, order: list[str]) -> None:
+    at.began = plan.began
+    for name in order:
+        print(paint(f"\n{name}", "bold"))
+        work, _, boot = plan.steps[name].partition(" ")
+        at.do(work, name, boot)
+        cross_off = json.dumps({"data": {name: None}})
+        at.kubectl.kubectl("patch", "configmap", *PLAN, "--type=merge", f"--patch={cross_off}")
+    at.kubectl.kubectl("delete", "configmap", *PLAN)
 
 
 # One node
@@ -179,6 +209,7 @@ class Maintenance:
         self.kubectl, self.cluster = kubectl, connect(kubeconfig(stack))
         self.began = datetime.now(UTC)
         self._stack, self._settings = stack, stack.config(secrets=True)
+        self.k3s = K3s.read(self._settings.get(K3S) or str(CARRIED))
         self._hetzner = Hetzner(self._settings["honeydue:hcloudToken"])
 
     def do(self, work: str, name: str, boot: str) -> None:
@@ -200,6 +231,10 @@ class Maintenance:
                 if name not in user_data:  # its line was deleted meanwhile: `pulumi up` removes it
                     return
                 new = self._stack.reveal(user_data[name])
+            if self.k3s.sha256 not in new:
+                raise OpsError(
+                    f"{K3S} has changed meanwhile", f"pulumi config set {K3S} {self.k3s}"
+                )
             self._leave(name, for_good=True)
             with phase("it leaves etcd, and Hetzner rebuilds it"):
                 server = self._server(name)
@@ -292,8 +327,8 @@ class Maintenance:
         for name, node in nodes.items():
             image = (servers.get(name, {}).get("image") or {}).get("name", NODE_IMAGE)
             newest = newest_kernel(self._log(name)) or node.kernel
-            if node.k3s != K3S_VERSION:
-                found[name] = "rebuild", f"K3s {K3S_VERSION}"
+            if numbers(node.k3s) < numbers(self.k3s.version):
+                found[name] = "rebuild", f"K3s {self.k3s.version}"
             elif image != NODE_IMAGE:
                 found[name] = "rebuild", NODE_IMAGE
             elif newest != node.kernel:

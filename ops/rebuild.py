@@ -19,11 +19,12 @@ from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.plan import sold_out
 from honeydue.k3s.cluster import connect
+from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
 from honeydue.release import build_environment, wanted
 from honeydue.settings import Settings
 from ops.cli import Commands, Here, Yes
-from ops.common import urls
+from ops.common import k3s, urls
 from ops.common.cluster import kubeconfig
 from ops.common.errors import UpdateError
 from ops.common.losses import KEYS, Losses
@@ -64,14 +65,20 @@ def rebuild(
     yes: Yes = False,
 ) -> bool:
     """Bring production back after a disaster: keep what lives, create the rest."""
+    return run(stack, new_keys=new_keys, yes=yes)
+
+
+def run(stack: Stack, *, anew: bool = False, new_keys: bool = False, yes: bool) -> bool:
+    """`anew`: replaces the cluster even when it is well."""
     settings, losses = stack.settings(), Losses.of(stack)
     hetzner = Hetzner(settings.hcloud_token.get_secret_value())
     # Without outputs, a killed run has made the new keys already.
     new_keys = losses.keys_missing or (new_keys and bool(stack.outputs()))
-    anew = new_keys or losses.majority_lost
+    anew = anew or new_keys or losses.majority_lost
     doomed = losses.servers if anew else []
     if doomed:
         _check_stock(settings, hetzner)
+        k3s.verify(K3s.read(settings.k3s))
     elif not (losses.lost or losses.off):
         refuse_during_maintenance(stack)
     _show(stack, settings, losses, doomed)
@@ -81,11 +88,11 @@ def rebuild(
     if Losses.of(stack) != losses:
         raise OpsError("the servers have changed since the question", "run the same again")
     if anew:
-        give_up_cluster(stack, hetzner, doomed, new_keys=new_keys)
+        _give_up_cluster(stack, hetzner, doomed, new_keys=new_keys)
     else:
         _switch_on(stack, hetzner, losses.off)
         complete_state(stack)
-    bring_back(stack)
+    _bring_back(stack)
     return True
 
 
@@ -138,7 +145,7 @@ def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
         Patience(_PATIENCE).until(lambda: connect(kubeconfig(stack)).missing(names))
 
 
-def give_up_cluster(
+def _give_up_cluster(
     stack: Stack, hetzner: Hetzner, servers: Sequence[str], *, new_keys: bool
 ) -> None:
     """Deletes the servers. Addresses, network and DNS records stay."""
@@ -183,7 +190,7 @@ def _find_images(stack: Stack) -> None:
     write(stack, {IMAGES: {"commit": settings.release, "build": settings.build, **digests}})
 
 
-def bring_back(stack: Stack) -> None:
+def _bring_back(stack: Stack) -> None:
     """Runs `pulumi up`, and waits until users are served."""
     clock = Clock()
 

@@ -136,6 +136,7 @@ def addresses(home: Home) -> dict[str, str]:
         "HONEYDUE_ORIGIN_PULL_CA": str(home.edge_ca),
         "DOCKER_HOST": f"tcp://{at.images}",
         "HONEYDUE_REGISTRY": f"http://{f'127.0.0.1:{at.registry}' if at.registry else at.images}",
+        "HONEYDUE_K3S": f"http://127.0.0.1:{at.hcloud}/_rehearsal",
         "HONEYDUE_S3": f"http://{at.s3}",
     }
     if plugins := read(home).get("plugins"):

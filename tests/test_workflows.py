@@ -17,7 +17,6 @@ import httpx
 import pytest
 import yaml
 
-from honeydue.versions import K3S_VERSION
 from rehearsal.tools import cache
 from rehearsal.tools.go import Program
 from tests.runner import Runner
@@ -71,26 +70,6 @@ def test_an_action_of_somebody_else_is_one_commit_that_nobody_can_change() -> No
     for file in (ROOT / ".gitea").rglob("*.yaml"):
         for action in re.findall(r"uses: (?!\./)(.*)", file.read_text()):
             assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40} # v[\d.]+", action), file.name
-
-
-def test_make_update_takes_the_newest_k3s_of_the_minor_version_with_its_own_checksum(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for name in (".ci/update.py", "honeydue/versions.py"):
-        (tmp_path / name).parent.mkdir()
-        (tmp_path / name).write_text((ROOT / name).read_text())
-    minor, releases = K3S_VERSION.rpartition(".")[0], "https://github.com/k3s-io/k3s/releases"
-    to = {"location": f"{releases}/tag/{minor}.99%2Bk3s1"}
-    address = f"{releases}/download/{minor}.99%2Bk3s1/sha256sum-amd64.txt"
-    sums = f"{'cd' * 32}  k3s-airgap-images-amd64.tar\n{'ab' * 32}  k3s\n"
-    pages = {
-        f"https://update.k3s.io/v1-release/channels/{minor}": httpx.Response(302, headers=to),
-        address: httpx.Response(200, text=sums),
-    }
-    monkeypatch.setattr("httpx.get", lambda url, **_: pages[url])
-    runpy.run_path(str(tmp_path / ".ci/update.py"))["update_k3s"]()
-    written = runpy.run_path(str(tmp_path / "honeydue/versions.py"))
-    assert (written["K3S_VERSION"], written["K3S_SHA256"]) == (f"{minor}.99+k3s1", "ab" * 32)
 
 
 def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
@@ -163,3 +142,7 @@ def test_make_update_takes_the_newest_release_of_the_same_major_version(
     )
     update["update_pulumi"]()
     assert (tmp_path / ".gitea/actions/setup/pulumi.sha256").read_text() == "".join(lines)
+
+    before = {tmp_path / name: text for name, text in files.items()}  # none of it is committed
+    subprocess.run(update["undo"](before).split(), cwd=tmp_path, check=True)
+    assert {file: file.read_text() for file in before} == before

@@ -20,6 +20,7 @@ from honeydue.hetzner.network import Network, NetworkArgs
 from honeydue.hetzner.servers import Servers, ServersArgs
 from honeydue.k3s.access import Access
 from honeydue.k3s.pki import Pki
+from honeydue.k3s.upgrade import K3s, check_step
 from honeydue.settings import Settings
 
 
@@ -67,6 +68,7 @@ class Nodes(pulumi.ComponentResource):
             ServersArgs(
                 cluster=settings.cluster,
                 labels=settings.labels,
+                k3s=K3s.read(settings.k3s),
                 network=network,
                 firewall_id=firewall.id,
                 addresses=args.addresses,
@@ -96,6 +98,7 @@ class Nodes(pulumi.ComponentResource):
 async def _is_founded(settings: Settings, project: pulumi.Output[Any], access: Access) -> bool:
     """Not by `apply`: what the answer was made of would count as an input of each server."""
     nodes = await access.nodes.future() or {}  # unknown in the first preview
+    check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(settings.k3s).version)
     return await joining.begin(
         settings, await project.future(), await access.cluster.future(), nodes
     )

@@ -13,6 +13,7 @@ import pulumi
 from honeydue.errors import NoAnswerError, NodeError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.k3s.pki import Pki
+from honeydue.k3s.upgrade import ended
 from honeydue.settings import Settings
 
 CORES, MEMORY = 4, 8  # vCPU and GB (x86) of a manager
@@ -33,6 +34,8 @@ async def check(
             "way into it: this is another backend, or the state is lost",
             f"python -m ops status --stack {settings.stack}",
         )
+    if not there and (old := ended(settings.k3s)):
+        pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && python -m ops init")
     if wrong := [*changed(settings, project)]:
         raise NodeError("\n\n".join(wrong))
     new = {

@@ -13,6 +13,7 @@ from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.network import Network
 from honeydue.k3s import cloud_init
 from honeydue.k3s.pki import Pki, node_password
+from honeydue.k3s.upgrade import K3s
 from honeydue.registry import Login
 from honeydue.settings import Cluster, Node
 
@@ -20,6 +21,7 @@ from honeydue.settings import Cluster, Node
 @dataclass(frozen=True, kw_only=True)
 class ServersArgs:
     cluster: Cluster
+    k3s: K3s
     labels: dict[str, str]
     network: Network
     firewall_id: pulumi.Input[int]
@@ -161,6 +163,7 @@ def _boot(
     private = {other.name: cluster.private_ip(other) for other in cluster.managers}
     return cloud_init.NodeBoot(
         name=node.name,
+        k3s=args.k3s,
         worker=node.role == "worker",
         founder=node == cluster.founder and not cluster_exists,
         private_ip=cluster.private_ip(node),

@@ -8,9 +8,8 @@ from typing import Any
 
 import pulumi
 
-from honeydue.errors import NoAnswerError, NodeError
+from honeydue.errors import NoAnswerError
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.k3s import upgrade
 from honeydue.k3s.cluster import Cluster, Node, trust
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.k3s.pki import Pki
@@ -90,7 +89,5 @@ async def _look(cluster: Cluster) -> Mapping[str, Node]:
 
 def _healthy(servers: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
     """The manager that is asked from now on: with a dead one, `up` could change nothing."""
-    if why := upgrade.refusal(nodes.values()):
-        raise NodeError(why)
     healthy = [name for name in servers if name in nodes and not nodes[name].problem]
     return [*healthy, *servers][0]

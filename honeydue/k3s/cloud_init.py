@@ -21,8 +21,8 @@ from typing import Any, Final
 import yaml
 
 from honeydue import networks
+from honeydue.k3s.upgrade import K3s
 from honeydue.registry import Login
-from honeydue.versions import K3S_SHA256, K3S_VERSION
 
 LIMIT: Final = 32 * 1024
 """Bytes of user_data that Hetzner takes."""
@@ -48,6 +48,7 @@ class NodeBoot:
     """
 
     name: str
+    k3s: K3s
     worker: bool = False
     founder: bool  # of a new cluster; a first node that is replaced joins like the others
     private_ip: IPv4Address
@@ -145,8 +146,8 @@ def node_env(node: NodeBoot) -> str:
         "FOUNDER": "true" if node.founder else "false",
         "PRIVATE_IP": str(node.private_ip),
         "PEERS": " ".join(str(peer) for peer in node.peers),
-        "K3S_VERSION": K3S_VERSION,
-        "K3S_SHA256": K3S_SHA256,
+        "K3S_VERSION": node.k3s.version,
+        "K3S_SHA256": node.k3s.sha256,
         "NETWORK_SECONDS": str(NETWORK_SECONDS),
     }
     return "".join(f"{key}={shlex.quote(value)}\n" for key, value in values.items())
@@ -168,7 +169,6 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
         "resolv-conf": RESOLV_CONF,
         "protect-kernel-defaults": True,
         "kubelet-arg": [
-            "streaming-connection-idle-timeout=5m",
             # For K3s, etcd, Ubuntu, and what evictions keep free: 2560 MiB on a manager. Otherwise
             # the pods of a full node starve its control plane. A test counts with it.
             f"kube-reserved={k3s}",

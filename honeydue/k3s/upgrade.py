@@ -1,58 +1,75 @@
-"""Which K3s may follow the one that runs: the same minor version, or the next one."""
+"""Releases of K3s: which one may follow another, and how long each gets security fixes."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
-from datetime import UTC, datetime
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import date, timedelta
+from typing import Final
 
-from honeydue.k3s.cluster import Node
-from honeydue.versions import K3S_VERSION, SUPPORTED_UNTIL
+from honeydue import versions
+from honeydue.errors import NodeError
 
-
-def refusal(running: Iterable[Node], wanted: str = K3S_VERSION) -> str | None:
-    """Why no node may get the K3s `wanted` while these run; None: it may.
-
-    Kubernetes supports one minor version at a time, and an older etcd cannot read a newer one's
-    data. All nodes count: the next minor version waits until each of them has the one before.
-    """
-    versions = sorted((_minor(node.k3s), node.name, node.k3s) for node in running if node.k3s)
-    if not versions:
-        return None
-    (oldest, slowest, its), (newest, fastest, theirs) = versions[0], versions[-1]
-    if _minor(wanted) < newest:
-        allowed, why = newest, f"older than {theirs}, which {fastest} runs"
-    elif _minor(wanted) > oldest + 1:
-        allowed, why = oldest + 1, f"too far from {its}, which {slowest} runs"
-    else:
-        return None
-    return (
-        f"K3s {wanted} is {why}: a cluster takes one minor version at a time, and none back\n"
-        f"  fix: {_how_to_take(allowed)}"
-    )
+VERSION: Final = r"v1\.\d+\.\d+\+k3s\d+"
 
 
-def unsupported(running: Collection[str]) -> str | None:
-    """Since when nobody fixes the oldest K3s that runs, and how to take the next minor version;
-    None: it is supported, or newer than this program."""
-    minor = min(map(_minor, running), default=0)
-    ends = SUPPORTED_UNTIL.get(f"v1.{minor}")
-    if ends is None or datetime.now(UTC).date() <= ends:
-        return None
-    how = _how_to_take(minor + 1)
-    return f"K3s v1.{minor} gets no more security fixes since {ends}. For the next one, {how}"
+@dataclass(frozen=True)
+class K3s:
+    """A release, with the checksum of its binary for amd64."""
+
+    version: str
+    sha256: str
+
+    @staticmethod
+    def read(setting: str) -> K3s:
+        version, _, sha256 = setting.partition("@sha256:")
+        return K3s(version, sha256)
+
+    def __str__(self) -> str:
+        return f"{self.version}@sha256:{self.sha256}"
 
 
-def _how_to_take(minor: int) -> str:
-    return (
-        f'write K3S_VERSION = "v1.{minor}.0+k3s1" in honeydue/versions.py, then: '
-        "make update; python -m ops nodes upgrade"
-    )
+CARRIED: Final = K3s.read(versions.K3S)
 
 
-def _minor(version: str) -> int:
+def numbers(version: str) -> list[int]:
+    """For comparing versions."""
+    return [int(each) for each in re.findall(r"\d+", version)]
+
+
+def minor(version: str) -> int:
     """`v1.34.6+k3s1` → 34."""
-    found = re.match(r"v1\.(\d+)\b", version)
-    if found is None:
-        raise ValueError(f"{version!r} is no version of K3s")
-    return int(found[1])
+    return numbers(version)[1]
+
+
+def check_step(running: Collection[str], wanted: str) -> None:
+    """Raises NodeError unless a node may get `wanted` while these versions run.
+
+    Kubernetes supports one minor version at a time, and an older etcd cannot read newer data.
+    """
+    if not running:
+        return
+    oldest, newest = min(running, key=numbers), max(running, key=numbers)
+    if minor(wanted) < minor(newest):
+        allowed, why = minor(newest), f"older than {newest}"
+    elif minor(wanted) > minor(oldest) + 1:
+        allowed, why = minor(oldest) + 1, f"too far from {oldest}"
+    else:
+        return
+    raise NodeError(
+        f"K3s {wanted} is {why}, which runs: a cluster takes one minor version at a time",
+        f"python -m ops nodes upgrade v1.{allowed}",
+    )
+
+
+def ended(version: str, today: date | None = None) -> str:
+    """Says since when this version gets no fixes; "" while it does. Beyond our table, a minor
+    version ends every four months."""
+    nearest = min(versions.SUPPORTED_UNTIL, key=lambda each: abs(minor(each) - minor(version)))
+    distance = minor(version) - minor(nearest)
+    end = versions.SUPPORTED_UNTIL[nearest] + distance * timedelta(days=122)
+    if (today or date.today()) <= end:
+        return ""
+    since = f"about {end:%B %Y}" if distance else end
+    return f"K3s v1.{minor(version)} gets no more security fixes since {since}"

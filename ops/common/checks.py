@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 from honeydue import problems, settings
 from honeydue.build import SERVICES
 from honeydue.errors import OpsError
-from honeydue.k3s.upgrade import unsupported
+from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.catalogue import NAME
 from ops.common import backups, certificates, registry, traffic, usage
 from ops.common.cluster import Cluster, dig, name_of
@@ -226,8 +226,9 @@ def _missing_images(_: World, cluster: Cluster) -> Iterator[Line]:
 
 def _old_k3s(world: World, _: Cluster) -> Iterator[Line]:
     running = {dig(each, "status", "nodeInfo", "kubeletVersion") for each in world.objects["Node"]}
-    if why := unsupported(running - {None}):
-        cause, fix = why.split(". ", 1)
+    oldest = min(running - {None}, key=numbers, default="")
+    if oldest and (cause := ended(oldest)):
+        fix = f"python -m ops nodes upgrade v1.{minor(oldest) + 1}"
         yield Finding("K3s", "old", "", cause, fix, grave=False)
 
 

@@ -23,6 +23,7 @@ class Plan:
     verb: str
     began: datetime
     steps: Mapping[str, str]
+    k3s: str = ""  # of an upgrade: honeydue:k3s, so that another machine goes on with the same one
 
 
 def unfinished(kubectl: Kubectl) -> Plan | None:
@@ -31,7 +32,7 @@ def unfinished(kubectl: Kubectl) -> Plan | None:
         return None
     steps = dict(found["data"])
     began = datetime.fromisoformat(found["metadata"]["creationTimestamp"])
-    return Plan(steps.pop("verb"), began, steps)
+    return Plan(steps.pop("verb"), began, steps, k3s=steps.pop("k3s", ""))
 
 
 def refuse_second(plan: Plan | None, verb: str = "") -> None:
@@ -52,9 +53,10 @@ def refuse_during_maintenance(stack: Stack) -> None:
     refuse_second(plan)
 
 
-def begin(kubectl: Kubectl, verb: str, steps: Mapping[str, str]) -> Plan:
+def begin(kubectl: Kubectl, verb: str, steps: Mapping[str, str], k3s: str = "") -> Plan:
     """Fails when another operator was faster."""
-    data = [f"--from-literal={key}={value}" for key, value in {"verb": verb, **steps}.items()]
+    entries = {"verb": verb, "k3s": k3s, **steps}
+    data = [f"--from-literal={key}={value}" for key, value in entries.items()]
     kubectl.kubectl("create", "configmap", *PLAN, *data)
     plan = unfinished(kubectl)
     assert plan  # just made

@@ -17,6 +17,7 @@ RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"
 ENVIRONMENT: Final = "honeydue:environment"
 SECRETS: Final = "honeydue:secrets"
+K3S: Final = "honeydue:k3s"
 MOVE: Final = "honeydue:move"
 _DATABASE: Final = ("DB_HOST", "DB_PORT", "DB_SSLMODE", "POSTGRES_DB", "POSTGRES_USER")
 _HASHED: Final = re.compile(r"honeydue-(config-\w+|secrets)-[0-9a-f]+")

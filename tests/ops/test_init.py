@@ -75,6 +75,7 @@ def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
 def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A fresh clone, on a laptop with an ssh key and the application's checkout."""
     own = {"HOME": str(tmp_path), passphrase.FILE: str(tmp_path / "own/passphrase")}
+    own["HONEYDUE_K3S"] = "http://127.0.0.1:1"  # nobody answers
     for name, value in (environment(tmp_path, programs) | own).items():
         monkeypatch.setenv(name, value)
     monkeypatch.delenv(passphrase.VALUE)
@@ -107,6 +108,7 @@ def test_from_nothing_to_a_preview_with_every_setting_and_a_strong_passphrase(
     assert written[1].stat().st_mode & 0o777 == 0o600
     assert not passphrase.is_weak()
     said = capsys.readouterr().out
+    assert "days ago" in said, "the age of the K3s that the program carries"
     for secret in (HCLOUD, CLOUDFLARE, *TOKENS, before[1].strip()):
         assert secret not in said
 

@@ -14,13 +14,14 @@ from typing import Any, cast
 import pytest
 
 from honeydue.errors import OpsError
-from honeydue.versions import K3S_VERSION
+from honeydue.k3s.upgrade import CARRIED
 from ops import nodes
 from ops.common.cluster import Cluster
 from ops.common.losses import Losses
 from ops.common.maintenance import begin, unfinished
 from ops.common.stack import Stack
 from ops.nodes import Maintenance, replace, restart, upgrade
+from rehearsal.clouds.k3s import RELEASES
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
 from tests.program.world import HEALTHY, SILENT, World, node, pod
 
@@ -41,6 +42,7 @@ class Kubectl:
     def __init__(self, events: list[str]) -> None:
         self.plan: dict[str, Any] | None = None
         self.events = events
+        self.servers = dict.fromkeys(NODES)
 
     def find(self, *_: str) -> Any:
         return self.plan
@@ -81,12 +83,15 @@ class Lab:
             hetzner.ask("POST", "/servers", {"name": name, **BASE})
         hetzner.datacenter.reboot.side_effect = lambda machine: self.start("reboots", machine.name)
         hetzner.datacenter.rebuild.side_effect = lambda machine: self.start("is new", machine.name)
-        settings = {"honeydue:hcloudToken": TOKEN}
+        settings = {"honeydue:hcloudToken": TOKEN, "honeydue:k3s": str(CARRIED)}
         self.stack = cast(
             Stack,
             SimpleNamespace(
                 config=lambda **_: settings,
-                planned_outputs=lambda _: {"userData": dict.fromkeys(NODES, "#cloud-config")},
+                planned_outputs=lambda _: {
+                    "userData": dict.fromkeys(NODES, settings["honeydue:k3s"])
+                },
+                set=settings.__setitem__,
                 reveal=lambda text: text,
             ),
         )
@@ -110,6 +115,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
             found.events.append(f"{name} {'has' if there else 'loses'} its users")
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
+        monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))
         monkeypatch.setattr(Cluster, "open", kubectl)
         monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
         monkeypatch.setattr(nodes, "alone", lambda *_: nullcontext())
@@ -181,11 +187,36 @@ def test_an_upgrade_rebuilds_for_k3s_and_ubuntu_and_reboots_for_a_kernel(
     lab.world.listed["honeydue-1"]["status"]["nodeInfo"]["kubeletVersion"] = "v1.33.1+k3s1"
     with nodes.maintaining(lab.stack) as at:
         assert at.behind(lab.world.nodes()) == {
-            "honeydue-1": ("rebuild", f"K3s {K3S_VERSION}"),
+            "honeydue-1": ("rebuild", f"K3s {CARRIED.version}"),
             "honeydue-2": ("reboot", "kernel 6.8.0-90"),
         }
         monkeypatch.setattr(nodes, "NODE_IMAGE", "ubuntu-26.04")
         assert at.behind(lab.world.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
+
+
+def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setitem(RELEASES, "v1.37.2+k3s1", "ab" * 32)
+    assert upgrade(lab.stack, yes=True)
+    assert lab.events == []
+    assert upgrade(lab.stack, "v1.37", yes=True)
+    assert lab.stack.config()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'ab' * 32}"
+    assert lab.events == [event for name in NODES for event in one(name, "is new")]
+    assert "not tried" in capsys.readouterr().out
+
+
+def test_no_node_is_emptied_for_a_k3s_that_it_could_not_install(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setitem(RELEASES, "v1.36.7+k3s1", "")
+    for version, said in (("v1.38", "too far"), ("v1.37", "no release"), ("", "no checksum")):
+        with pytest.raises(OpsError, match=said):
+            upgrade(lab.stack, version, yes=True)
+    lab.stack.set("honeydue:k3s", f"v1.36.5+k3s1@sha256:{CARRIED.sha256}")
+    with pytest.raises(OpsError, match=RELEASES["v1.36.5+k3s1"]):
+        replace(lab.stack, "honeydue-1", yes=True)
+    assert lab.events == []
 
 
 def test_a_plan_leaves_out_a_node_whose_line_was_deleted_meanwhile(lab: Lab) -> None:

@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
 from typing import Any
 
 import pytest
 
 from rehearsal import serve
+from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
 from tests.production.operator import NODES, OPS, Operator
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
-K3S = "v1.35.8+k3s1"
+OLD = "v1.34.10+k3s1"
 
 
 def lines(operator: Operator, *names: str, worker: str = "") -> None:
@@ -61,39 +60,37 @@ def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
 def test_k3s_is_upgraded_node_by_node_and_on_a_worker_after_a_failure_and_a_kill(
     operator: Operator, user: User
 ) -> None:
-    """With it comes another Traefik, which must take the same settings. It is the last one here,
-    because there is no way back."""
+    operator.rehearsal("lose", "servers")
+    operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
+    operator.must(*OPS, "rebuild", "--yes")
+    assert "nodes upgrade v1.35" in operator.must(*OPS, "status")
     before, upgrade = operator.servers(), (*OPS, "nodes", "upgrade", "--yes")
     with user.asking_all_the_time() as answers:
         lines(operator, *NODES, worker="honeydue-4")
         operator.up()
-        name_k3s(operator.checkout / "honeydue/versions.py")
         hetzner = serve.place(Home(operator.home)).hcloud
         serve.ask(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")
-        failed = operator.run(*upgrade)
+        failed = operator.run(*upgrade, "v1.35")
         assert failed.code == 1, failed.text
         assert "run the same again" in failed.text
         unfinished = operator.run(*OPS, "rebuild", "--yes")
         assert "python -m ops nodes upgrade" in unfinished.err
         operator.kill_at("it is healthy again", *upgrade)
         assert "goes on with" in operator.must(*upgrade)
-        said = operator.must("kubectl", "get", "nodes", "--no-headers")
-        assert [line.split()[-1] for line in said.splitlines()] == [K3S] * 4
+        assert versions(operator) == ["v1.35.7+k3s1"] * 4
         lines(operator, *NODES)
         operator.up()
+        print(operator.must(*upgrade, "v1.36"))
+        assert versions(operator) == ["v1.36.6+k3s1"] * 3
     assert [each for each in answers if each[1] != 200] == []
     assert operator.new_since(before) == set()
     assert operator.ready_nodes() == NODES
     assert operator.changes() == {}
 
 
-def name_k3s(versions: Path) -> None:
-    """As `make update` does."""
-    text = versions.read_text()
-    for name, value in {"K3S_VERSION": K3S, "K3S_SHA256": "ab" * 32}.items():
-        text, found = re.subn(rf'(?m)^({name}\b.*?)"[^"]+"', rf'\1"{value}"', text)
-        assert found == 1
-    versions.write_text(text)
+def versions(operator: Operator) -> list[str]:
+    query = "--output=jsonpath={.items[*].status.nodeInfo.kubeletVersion}"
+    return operator.must("kubectl", "get", "nodes", query).split()
 
 
 def boots(operator: Operator) -> set[str]:

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
 from tests.production.operator import OPS, STACK_FILE, Operator
 from tests.production.user import User
@@ -37,7 +38,11 @@ def test_users_of_production_and_of_staging_notice_nothing_of_each_other(
     kubeconfig = Home(operator.home).kubeconfig.read_text()
 
     with user.asking_all_the_time() as served:
+        older = f"v1.36.5+k3s1@sha256:{RELEASES['v1.36.5+k3s1']}"
+        operator.must("pulumi", "config", "set", "-s", "staging", "honeydue:k3s", older)
         operator.up(PULUMI_STACK="staging")
+        operator.must(*OPS, "nodes", "upgrade", "--yes", "--stack", "staging")
+        assert "v1.36.5" not in operator.must(*OPS, "nodes", "--stack", "staging")
         user.soon(lambda: user.statuses(host=OTHER) == {200})
         assert len(pods(user, API)) == 3
         assert len(pods(user, OTHER) - pods(user, API)) == 1

@@ -8,6 +8,7 @@ from typing import Final
 
 from honeydue.k3s.cloud_init import NodeBoot
 from honeydue.k3s.pki import AUTHORITIES
+from honeydue.k3s.upgrade import K3s
 from honeydue.registry import Login
 
 TOKEN: Final = f"K10{'0' * 64}::server:canary-password"
@@ -19,6 +20,7 @@ def boot(number: int) -> NodeBoot:
     names = [f"{a}.{kind}" for a in AUTHORITIES for kind in ("crt", "key")] + ["service.key"]
     return NodeBoot(
         name=f"honeydue-{number}",
+        k3s=K3s("v1.2.3+k3s1", "ab" * 32),
         founder=number == 1,
         private_ip=private[number],
         public_ipv4=f"203.0.113.{number}",

@@ -32,9 +32,6 @@ def k3s(node: NodeBoot) -> dict[str, Any]:
 
 def test_the_founders_user_data_is_the_recorded_one(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cloud_init, "_script", lambda: "node.sh\n")
-    # `make update` changes these.
-    monkeypatch.setattr(cloud_init, "K3S_VERSION", "v1.2.3+k3s1")
-    monkeypatch.setattr(cloud_init, "K3S_SHA256", "ab" * 32)
     agrees(GOLDEN, render(boot(1)))
 
 

@@ -13,7 +13,6 @@ from pathlib import Path
 import pytest
 
 from honeydue.k3s import cloud_init
-from honeydue.versions import K3S_VERSION
 
 from .boots import boot
 
@@ -177,7 +176,7 @@ def test_a_private_address_that_never_comes_is_an_error_that_says_so(machine: Ma
 
 
 def test_k3s_is_installed_once_and_only_with_the_right_checksum(machine: Machine) -> None:
-    address = f"github.com/k3s-io/k3s/releases/download/{K3S_VERSION.replace('+', '%2B')}/k3s"
+    address = "github.com/k3s-io/k3s/releases/download/v1.2.3%2Bk3s1/k3s"
     machine.answer(address, b"evil")
     result = machine.run("install", K3S_SHA256=SHA256)
     assert result.returncode == 1

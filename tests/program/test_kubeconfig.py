@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import pulumi
 import pytest
 import yaml
 
-from honeydue.k3s import access, upgrade
+from honeydue.k3s import access
 from tests.program.world import SILENT, World
 from tests.settings import sample
 
@@ -14,16 +13,11 @@ from .recording import Recording
 from .test_whole_program import run
 
 
-def test_it_opens_a_healthy_manager_and_no_k3s_skips_a_version(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+def test_it_opens_a_healthy_manager() -> None:
     world = World(health={"honeydue-1": SILENT})
     servers = {f"honeydue-{number}": f"203.0.113.{number}" for number in (1, 2, 3)}
     assert access._healthy(servers, world.nodes()) == "honeydue-2"
     assert access._healthy(servers, {}) == "honeydue-1", "nobody answers"
-    monkeypatch.setattr(upgrade.refusal, "__defaults__", ("v1.36.0+k3s1",))
-    with pytest.raises(pulumi.RunError, match=r"v1\.35"):
-        access._healthy(servers, world.nodes())
 
 
 def with_people(monkeypatch: pytest.MonkeyPatch, **people: int) -> Recording:

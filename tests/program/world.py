@@ -9,8 +9,8 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 from honeydue.k3s.cluster import ETCD, Answer, Cluster
+from honeydue.k3s.upgrade import CARRIED
 from honeydue.patience import Patience
-from honeydue.versions import K3S_VERSION
 
 HEALTHY = Answer(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
 SILENT = Answer(0, "no answer")
@@ -24,7 +24,11 @@ def node(name: str, *, manager: bool = True) -> dict[str, Any]:
         "status": {
             "addresses": [{"type": "ExternalIP", "address": f"203.0.113.{number}"}],
             "conditions": [{"type": t, "status": s} for t, s in conditions.items()],
-            "nodeInfo": {"kubeletVersion": K3S_VERSION, "kernelVersion": "6.8", "bootID": number},
+            "nodeInfo": {
+                "kubeletVersion": CARRIED.version,
+                "kernelVersion": "6.8",
+                "bootID": number,
+            },
         },
     }
 

@@ -23,6 +23,7 @@ The operator's side, beside that of rehearsal.clouds.http:
 
 from pathlib import Path
 
+from rehearsal.clouds import k3s
 from rehearsal.clouds.hetzner import addresses, dialect, firewalls, networks, servers
 from rehearsal.clouds.hetzner.cloud import Cloud, empty
 from rehearsal.clouds.http import App, State, Store
@@ -53,6 +54,7 @@ class Hetzner:
             shown=_without_user_data,
         )
         self.wsgi_app = self.app.wsgi_app
+        k3s.declare(self.app)
         self._cloud = Cloud(self.app, datacenter, block, action_seconds)
         for part in (servers, networks, firewalls, addresses):
             part.declare(self._cloud)

@@ -130,7 +130,6 @@ write_files:
     resolv-conf: /etc/rancher/k3s/resolv.conf
     protect-kernel-defaults: true
     kubelet-arg:
-    - streaming-connection-idle-timeout=5m
     - kube-reserved=cpu=750m,memory=2048Mi
     - system-reserved=cpu=250m,memory=256Mi
     - eviction-hard=memory.available<256Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%

@@ -1,0 +1,72 @@
+"""K3s's releases, from where its own installer gets them. HONEYDUE_K3S names another server."""
+
+from __future__ import annotations
+
+import os
+import re
+from datetime import date
+from urllib.parse import quote, unquote
+
+import httpx
+
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.https import HEADERS
+from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, minor, numbers
+from honeydue.versions import K3S_NEWEST_ON, SUPPORTED_UNTIL
+from ops.common.terminal import say
+
+
+def newest(channel: str, *known: K3s) -> K3s:
+    """`channel`: "stable", "v1.36", or a whole version. The result is not older than the releases
+    of that channel that are `known` or that this program carries."""
+    fitting = [
+        each
+        for each in (CARRIED, *known)
+        if channel in ("stable", each.version, each.version.rpartition(".")[0])
+    ]
+    try:
+        fitting.insert(0, published(channel if "+" in channel else _version_of(channel)))
+    except NoAnswerError as error:
+        if not fitting:
+            raise
+        days = (date.today() - K3S_NEWEST_ON).days
+        say(f"{error.what}. This program carries {CARRIED.version}, of {days} days ago.", "yellow")
+    found = max(fitting, key=lambda each: numbers(each.version))
+    if f"v1.{minor(found.version)}" not in SUPPORTED_UNTIL:
+        say(f"K3s {found.version} was not tried with this program: begin with a staging.", "yellow")
+    return found
+
+
+def verify(k3s: K3s) -> None:
+    """A node with another checksum would refuse its binary for ever."""
+    if k3s != CARRIED and k3s != (right := published(k3s.version)):
+        what = f"honeydue:k3s does not have the checksum that K3s publishes for {k3s.version}"
+        raise OpsError(what, f"pulumi config set --plaintext honeydue:k3s {right}")
+
+
+def published(version: str) -> K3s:
+    path = f"/k3s-io/k3s/releases/download/{quote(version)}/sha256sum-amd64.txt"
+    found = re.search(r"(?m)^([0-9a-f]{64}) +k3s$", _get("github.com", path, follow=True).text)
+    if not found:
+        raise OpsError(f"K3s publishes no checksum for {version}", "take another release")
+    return K3s(version, found[1])
+
+
+def _version_of(channel: str) -> str:
+    page = _get("update.k3s.io", f"/v1-release/channels/{channel}").headers.get("location", "")
+    version = unquote(page).rpartition("/")[2]
+    if not re.fullmatch(VERSION, version):
+        what = f"K3s has no release {channel}"
+        raise OpsError(what, "take one of https://github.com/k3s-io/k3s/releases")
+    return version
+
+
+def _get(host: str, path: str, *, follow: bool = False) -> httpx.Response:
+    url = os.environ.get("HONEYDUE_K3S", f"https://{host}") + path
+    try:
+        answer = httpx.get(url, headers=HEADERS, follow_redirects=follow, timeout=10)
+        if answer.is_error and answer.status_code != 404:
+            answer.raise_for_status()
+    except httpx.HTTPError:
+        raise NoAnswerError(f"{host} does not answer", "try again later") from None
+    return answer
