@@ -7,17 +7,16 @@ the command is killed, and the same command then waits for it.
 
 from __future__ import annotations
 
-import json
-import subprocess
 import time
 from typing import Annotated, Final
 
 import typer
 
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import is_true, name_of
 from ops.cli import Commands, Here, Yes
 from ops.common.backups import BACKUP, BOOK, snapshots
-from ops.common.cluster import Cluster, is_true
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed, table
 
@@ -87,43 +86,41 @@ def restore(
 def run(stack: Stack, verb: str, **variables: str) -> str:
     """Starts this job, unless it runs already. Returns what its steps said."""
     name = f"database-{verb}-now"
-    with Cluster.open(stack) as cluster:
-        if not (cron_job := cluster.find("cronjob", f"database-{verb}")):
-            raise OpsError("no backups are set up", f"{BOOK}#set-it-up")
-        running = cluster.find("job", name)
-        if running and not is_true(running, "Complete") and not is_true(running, "Failed"):
-            print("This job runs already.")
-            return _follow(cluster, name)
-        cluster.kubectl("delete", "job", name, "--ignore-not-found", "--cascade=foreground")
-        spec = cron_job["spec"]["jobTemplate"]["spec"]
-        pod = spec["template"]["spec"]
-        for container in (*pod["initContainers"], *pod["containers"]):
-            container["env"] += [{"name": key, "value": variables[key]} for key in variables]
-        spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
-        job = {"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec}
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.DEVNULL}
-        with cluster.start("create", "--filename=-", **pipes) as child:
-            child.communicate(json.dumps(job))
+    cluster = stack.connect()
+    if not (cron_job := cluster.find("CronJob", f"database-{verb}")):
+        raise OpsError("no backups are set up", f"{BOOK}#set-it-up")
+    running = cluster.find("Job", name)
+    if running and not is_true(running, "Complete") and not is_true(running, "Failed"):
+        print("This job runs already.")
         return _follow(cluster, name)
+    cluster.delete("Job", name)
+    spec = cron_job["spec"]["jobTemplate"]["spec"]
+    pod = spec["template"]["spec"]
+    for container in (*pod["initContainers"], *pod["containers"]):
+        container["env"] += [{"name": key, "value": variables[key]} for key in variables]
+    spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
+    cluster.create("Job", name, spec=spec)
+    return _follow(cluster, name)
 
 
 def _follow(cluster: Cluster, name: str) -> str:
     """Says when each step begins."""
     began, steps = time.monotonic(), list[str]()
     while True:
-        job = cluster.find("job", name)
-        for pod in cluster.find("pods", f"--selector=job-name={name}")["items"]:
+        job = cluster.find("Job", name)
+        pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
+        for pod in pods:
             for kind in ("initContainerStatuses", "containerStatuses"):
                 for each in pod["status"].get(kind, ()):
                     if "waiting" not in each["state"] and each["name"] not in steps:
                         steps.append(each["name"])
                         print(f"{time.monotonic() - began:6.0f} s  {steps[-1]}", flush=True)
         if is_true(job, "Complete"):
-            return cluster.kubectl("logs", f"job/{name}", "--all-containers").strip()
+            return "".join(cluster.log(name_of(pods[0]), container=step) for step in steps).strip()
         if not steps and (is_true(job, "Failed") or time.monotonic() - began > 120):
             raise OpsError("its pod does not start", "python -m ops status")
         if is_true(job, "Failed"):
-            log = cluster.kubectl("logs", f"job/{name}", f"--container={steps[-1]}", "--tail=5")
+            log = "".join(cluster.log(name_of(p), container=steps[-1], tailLines=5) for p in pods)
             fix = next((fix for said, fix in FIXES if said in log), "correct that, and try again")
             raise OpsError(f"the step {steps[-1]} failed\n    " + log.replace("\n", "\n    "), fix)
         time.sleep(1)

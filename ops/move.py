@@ -20,12 +20,13 @@ from honeydue.cloudflare.client import Cloudflare, Record
 from honeydue.cloudflare.moving import other_hosts, renames, side_of
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import is_true, name_of
 from honeydue.patience import Patience
 from honeydue.settings import Dns
 from ops.cli import Commands, Here, Yes
 from ops.common import urls
 from ops.common.apply import Outcome
-from ops.common.cluster import Cluster, is_true, name_of
 from ops.common.operation import alone, unlock
 from ops.common.settings import MOVE
 from ops.common.stack import Stack
@@ -52,21 +53,23 @@ def move(
         raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
     dns, kubeconfig = settings.dns, kubeconfig or settings.move.kubeconfig
     cloudflare = Cloudflare(settings.cloudflare_token.get_secret_value(), dns.zone_id)
-    with old_cluster(kubeconfig) as there, Cluster.open(stack) as here:
-        old, new = Side("old", there, dns, settings.move.old_worker), Side("new", here, dns)
-        if not old.identity or old.identity == new.identity:
-            what = "\n".join([f"{kubeconfig} does not open the old cluster", *old.problems])
-            raise OpsError(what, "python -m ops move FILE, with /etc/rancher/k3s/k3s.yaml of it")
-        source, target = (new, old) if back else (old, new)
-        if not _agreed(source, target, cloudflare.records(), dns, yes=yes):
-            return Outcome.UNCHANGED
-        with alone(stack, "move") if new.identity else nullcontext():
-            if not unlock(stack, yes=yes):
-                return Outcome.UNCHANGED
-            _send_users(stack, cloudflare, dns, target.name)
-            _hand_over(stack, source, target)
-            if not new.problems:
-                _update_state(stack)
+    old = Side("old", old_cluster(kubeconfig), dns, settings.move.old_worker)
+    new = Side("new", stack.connect(), dns)
+    if not old.identity or old.identity == new.identity:
+        what = "\n    ".join([f"{kubeconfig} does not open the old cluster", *old.problems])
+        raise OpsError(
+            what, "name a copy of its /etc/rancher/k3s/k3s.yaml: python -m ops move FILE"
+        )
+    source, target = (new, old) if back else (old, new)
+    if not _agreed(source, target, cloudflare.records(), dns, yes=yes) or not unlock(
+        stack, yes=yes
+    ):
+        return Outcome.UNCHANGED
+    with alone(stack, "move") if new.identity else nullcontext():
+        _send_users(stack, cloudflare, dns, target.name)
+        _hand_over(stack, source, target)
+        if not new.problems:
+            _update_state(stack)
     answers = urls.check(stack.outputs()["urls"], patience=urls.PATIENCE)
     print(f"\n{urls.as_table(answers)}\n")
     print(f"Users and the worker are at the {target.name} cluster. Commit {stack.file.name}.")
@@ -89,14 +92,14 @@ class Side:
             if not {dns.api, dns.admin} <= found.keys():
                 raise OpsError(f"no Ingress has {dns.api} and {dns.admin}")
             self._namespace = found[dns.api][0]
-            pods_of(cluster, "deployment", self._namespace, worker)
-            self.identity = cluster.find("namespace", "kube-system")["metadata"]["uid"]
+            pods_of(cluster, "Deployment", self._namespace, worker)
+            self.identity = cluster.find("Namespace", "kube-system")["metadata"]["uid"]
             for host in (dns.api, dns.admin):
-                pods = pods_of(cluster, "service", *found[host])
+                pods = pods_of(cluster, "Service", *found[host])
                 ready = sum(is_true(pod, "Ready") for pod in pods)
                 if ready < max(len(pods), 1):
                     self.unready.append(f"{host} has {ready} of {len(pods)} {name} pods ready")
-            self.queue = Queue(Process(cluster, "service", *found[dns.api]))
+            self.queue = Queue(Process(cluster, "Service", *found[dns.api]))
         except OpsError as error:
             self.problems.append(f"the {name} cluster: {error.what}")
 
@@ -104,15 +107,16 @@ class Side:
         """Returns when exactly so many pods exist, and are ready."""
 
         def wrong() -> list[str]:
-            pods = pods_of(self._cluster, "deployment", self._namespace, self._worker)
+            pods = pods_of(self._cluster, "Deployment", self._namespace, self._worker)
             right = len(pods) == replicas and all(is_true(pod, "Ready") for pod in pods)
             return [] if right else [*map(name_of, pods)] or ["no pod"]
 
-        worker = (f"deployment/{self._worker}", "-n", self._namespace)
-        self._cluster.kubectl("scale", *worker, f"--replicas={replicas}")
+        self._cluster.patch(
+            "Deployment", self._worker, self._namespace, spec={"replicas": replicas}
+        )
         if left := Patience(300).until(wrong):
             what = f"the {self.name} worker does not {'start' if replicas else 'end'}: {left[0]}"
-            raise OpsError(what, f"there: kubectl describe {' '.join(worker)}; then run this again")
+            raise OpsError(what, "correct that, then run this again")
 
 
 def _agreed(source: Side, target: Side, records: Sequence[Record], dns: Dns, *, yes: bool) -> bool:

@@ -12,28 +12,25 @@ The plan is an object in the cluster. After a kill the same verb goes on with it
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, Final
 
 import typer
-from pulumi import RunError
 
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.hetzner.joining import BOOT_SECONDS
-from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node, connect
+from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node
 from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, check_step, minor, numbers
+from honeydue.kubernetes.client import dig
 from honeydue.patience import Patience
 from honeydue.versions import NODE_IMAGE
 from ops import rebuild
 from ops.cli import Commands, Here, Yes
 from ops.common import k3s
-from ops.common.cluster import Cluster as Kubectl
-from ops.common.cluster import kubeconfig
 from ops.common.losses import Losses
 from ops.common.maintenance import PLAN, Plan, begin, refuse_second, unfinished
 from ops.common.operation import alone, end_killed
@@ -61,9 +58,9 @@ app = Commands()
 @app.add
 def list_(stack: Here) -> None:
     """What each node runs, and what is behind."""
-    with maintaining(stack) as at:
-        nodes = at.cluster.nodes()
-        behind = at.behind(nodes)
+    at = Maintenance(stack)
+    nodes = at.cluster.nodes()
+    behind = at.behind(nodes)
     rows = [
         (
             name,
@@ -144,8 +141,9 @@ def run(
         raise OpsError(str(losses), "python -m ops status")
     if not end_killed(stack):
         return False
-    with alone(stack, f"nodes {verb}"), maintaining(stack) as at:
-        plan = unfinished(at.kubectl)
+    with alone(stack, f"nodes {verb}"):
+        at = Maintenance(stack)
+        plan = unfinished(at.cluster)
         refuse_second(plan, verb)
         nodes = at.cluster.nodes()
         if plan:
@@ -154,7 +152,7 @@ def run(
         else:
             steps = {name: f"{work} {nodes[name].boot}" for name, work in choose(at, nodes).items()}
         # Kubernetes supports no worker that is newer than a manager.
-        order = sorted(steps, key=lambda name: (name not in at.kubectl.servers, name))
+        order = sorted(steps, key=lambda name: (name not in at.cluster.servers, name))
         rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
         if rebuilt:
             k3s.verify(at.k3s)
@@ -162,10 +160,10 @@ def run(
             return False
         if verb == "upgrade":
             stack.set(K3S, str(at.k3s))
-        if len(at.kubectl.servers) == 1 and rebuilt & at.kubectl.servers.keys():
+        if len(at.cluster.servers) == 1 and rebuilt & at.cluster.servers.keys():
             print("The only manager has all of the cluster's data, so the cluster is made anew.")
             return rebuild.run(stack, anew=True, yes=yes)
-        _carry_out(at, plan or begin(at.kubectl, verb, steps, str(at.k3s)), order)
+        _carry_out(at, plan or begin(at.cluster, verb, steps, str(at.k3s)), order)
     return True
 
 
@@ -183,30 +181,22 @@ def _carry_out(at: Maintenance, plan: Plan, order: list[str]) -> None:
     for name in order:
         print(paint(f"\n{name}", "bold"))
         work, _, boot = plan.steps[name].partition(" ")
-        at.do(work, name, boot)
-        cross_off = json.dumps({"data": {name: None}})
-        at.kubectl.kubectl("patch", "configmap", *PLAN, "--type=merge", f"--patch={cross_off}")
-    at.kubectl.kubectl("delete", "configmap", *PLAN)
+        try:
+            at.do(work, name, boot)
+        except OpsError as error:
+            raise OpsError(error.what, error.fix or AGAIN) from None
+        at.cluster.patch(*PLAN, data={name: None})
+    at.cluster.delete(*PLAN)
 
 
 # One node
 
 
-@contextmanager
-def maintaining(stack: Stack) -> Iterator[Maintenance]:
-    with Kubectl.open(stack) as kubectl:
-        try:
-            yield Maintenance(stack, kubectl)
-        except RunError as error:  # of the program's own functions
-            what, _, fix = str(error).partition("\n  fix: ")
-            raise OpsError(what, fix or AGAIN) from None
-
-
 class Maintenance:
     """Each step first checks whether it is already done."""
 
-    def __init__(self, stack: Stack, kubectl: Kubectl) -> None:
-        self.kubectl, self.cluster = kubectl, connect(kubeconfig(stack))
+    def __init__(self, stack: Stack) -> None:
+        self.cluster = stack.connect()
         self.began = datetime.now(UTC)
         self._stack, self._settings = stack, stack.config(secrets=True)
         self.k3s = K3s.read(self._settings.get(K3S) or str(CARRIED))
@@ -260,11 +250,11 @@ class Maintenance:
                 with phase("its pods start elsewhere"):
                     self.cluster.empty(name, Patience(EMPTY_SECONDS))
                     self.cluster.must_do_without(name, patience, leaves=for_good)  # still?
-        except (OpsError, RunError):
+        except OpsError:
             with suppress(OpsError):
-                self.kubectl.kubectl("delete", "configmap", *PLAN)
+                self.cluster.delete(*PLAN)
                 if node and node.ready:
-                    self.kubectl.kubectl("uncordon", name)
+                    self.cluster.patch("Node", name, spec={"unschedulable": None})
                     self._send_users(name, there=True)
             raise
 
@@ -283,7 +273,7 @@ class Maintenance:
                 raise OpsError("; ".join(left), f"{WHERE_TO_LOOK}, then {AGAIN}")
             on = str(self._settings.get("honeydue:protect", "true")).lower() == "true"
             self._hetzner.protect("servers", self._server(name), on=on)
-            self.kubectl.kubectl("uncordon", name)
+            self.cluster.patch("Node", name, spec={"unschedulable": None})
         with phase("Cloudflare sends users to it again"):
             self._send_users(name, there=True)
 
@@ -340,24 +330,15 @@ class Maintenance:
     def _log(self, name: str) -> str:
         """/var/log/dpkg.log, which names each installed kernel. It begins anew each month."""
         logs = (f"/api/v1/nodes/{name}/proxy/logs/dpkg.log{end}" for end in (".1", ""))
-        return "".join(answer.text for log in logs if (answer := self.cluster.ask("GET", log)).ok)
+        return "".join(map(self.cluster.text, logs))
 
     def _old_traefik(self) -> set[str]:
         """Nodes whose Traefik is older than its DaemonSet."""
-        label = "--selector=app.kubernetes.io/name=traefik"
-        kinds = ("daemonsets,pods", "--namespace=kube-system", label, "--output=json")
-        found = json.loads(self.kubectl.kubectl("get", *kinds))["items"]
-        newest = {
-            each["metadata"]["annotations"]["deprecated.daemonset.template.generation"]
-            for each in found
-            if each["kind"] == "DaemonSet"
-        }
-        return {
-            each["spec"]["nodeName"]
-            for each in found
-            if each["kind"] == "Pod"
-            and each["metadata"]["labels"].get("pod-template-generation") not in newest
-        }
+        traefik = self.cluster.find("DaemonSet", "traefik", "kube-system")
+        newest = dig(traefik, "metadata", "annotations", "deprecated.daemonset.template.generation")
+        old = f"app.kubernetes.io/name=traefik,pod-template-generation!={newest}"
+        pods = self.cluster.all("Pod", "kube-system", labelSelector=old) if newest else []
+        return {pod["spec"].get("nodeName") for pod in pods}
 
 
 def newest_kernel(log: str) -> str:

@@ -18,14 +18,12 @@ from honeydue import build
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.plan import sold_out
-from honeydue.k3s.cluster import connect
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
 from honeydue.release import build_environment, wanted
 from honeydue.settings import Settings
 from ops.cli import Commands, Here, Yes
 from ops.common import k3s, urls
-from ops.common.cluster import kubeconfig
 from ops.common.errors import UpdateError
 from ops.common.losses import KEYS, Losses
 from ops.common.maintenance import refuse_during_maintenance
@@ -142,7 +140,7 @@ def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
             hetzner.act("servers", server, "poweron")
     if names:
         print(f"Waiting for {', '.join(names)} to start …", flush=True)
-        Patience(_PATIENCE).until(lambda: connect(kubeconfig(stack)).missing(names))
+        Patience(_PATIENCE).until(lambda: stack.connect().missing(names))
 
 
 def _give_up_cluster(
@@ -209,7 +207,7 @@ def _bring_back(stack: Stack) -> None:
     clock.say_once("the public URLs")
     answers = urls.check(stack.outputs()["urls"], patience=_PATIENCE)
     print(urls.as_table(answers))
-    ill = connect(kubeconfig(stack)).missing(stack.outputs()["nodes"])
+    ill = stack.connect().missing(stack.outputs()["nodes"])
     if left := ill + [f"{each.url}: {each.wrong}" for each in answers if each.wrong]:
         raise OpsError("; ".join(left), "python -m ops status")
     clock.say_once("production serves again", "green")

@@ -13,7 +13,6 @@ import typer
 from honeydue.errors import OpsError
 from ops.cli import Commands, DryRun, Here, Yes
 from ops.common.apply import Order, Outcome, apply
-from ops.common.cluster import Cluster
 from ops.common.history import (
     ROLL_BACK,
     UNDO,
@@ -43,8 +42,8 @@ def rollback(
 ) -> Outcome:
     """Go back to the last good release, whether the commit or a setting has changed since."""
     history, mine = releases(stack, 100, secrets=True), stack.config(secrets=True)
-    with Cluster.open(stack) as cluster:
-        commit = running(cluster) or str(mine[RELEASE])
+    cluster = stack.connect()
+    commit = running(cluster) or str(mine[RELEASE])
     target = find(history, to) if to else _target(history, {**mine, RELEASE: commit})
     change = way_back(history, target, mine)
     if target.commit != commit and (logins := [path for path in change if is_login(path)]):

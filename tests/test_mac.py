@@ -3,10 +3,8 @@ Python's functions that a Mac lacks."""
 
 from __future__ import annotations
 
-import json
 import os
 import re
-import ssl
 import subprocess
 import sys
 from collections.abc import Callable
@@ -15,14 +13,12 @@ from typing import Final
 
 import pytest
 
-from honeydue import build, https
+from honeydue import build
 from honeydue.errors import OpsError
-from ops.common.cluster import Cluster
 from ops.common.commits import Checkout
 from ops.common.stack import Stack
-from rehearsal.cluster.certificates import self_signed
+from ops.moving.running import old_cluster
 from rehearsal.container import SCRIPT
-from tests.ops.production import KUBECONFIG
 from tests.test_docs import PAGES, ROOT, messages
 
 BLOCK: Final = re.compile(r"(?ms)^```sh\n(.*?)^```|^```.*?^```|^ {4}(\S[^\n]*\n)")
@@ -84,7 +80,7 @@ def test_a_command_that_a_message_names_can_be_pasted() -> None:
 CALLS: Final[dict[str, Callable[[Path], object]]] = {
     "docker": lambda _: build.buildx("version"),
     "git": lambda file: Checkout(Stack("test", file.parent)).short("HEAD"),
-    "kubectl": lambda file: Cluster(json.dumps(KUBECONFIG), file).health("honeydue-1"),
+    "kubectl": lambda file: old_cluster(str(file)),
     "pulumi": lambda file: Stack.open(None, file.parent),
     "trivy": lambda _: build.scan("image"),
 }
@@ -145,17 +141,3 @@ def test_grpc_leaves_the_programs_alone_that_run_beside_pulumi() -> None:
         cwd=ROOT, env=environment, capture_output=True, text=True, check=True,
     )  # fmt: skip
     assert done.stderr == ""
-
-
-def test_hetzner_is_trusted_by_a_python_that_came_without_authorities(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As the one of python.org does."""
-    certificate, _ = self_signed("Apple's", ca=True)
-    (tmp_path / "cert.pem").write_bytes(certificate)
-    for variable in ("SSL_CERT_FILE", "SSL_CERT_DIR"):
-        monkeypatch.setenv(variable, str(tmp_path / "missing"))
-    monkeypatch.setattr(https, "MAC_AUTHORITIES", str(tmp_path / "cert.pem"))
-    assert https.public_authorities().get_ca_certs(binary_form=True) == [
-        ssl.PEM_cert_to_DER_cert(certificate.decode())
-    ]

@@ -1,4 +1,5 @@
-"""The program's way into the cluster: made of keys and addresses, so known before a node boots."""
+"""Kubeconfigs and the API client. They are made from keys and addresses, so they exist before the
+first server."""
 
 from __future__ import annotations
 
@@ -10,7 +11,7 @@ import pulumi
 
 from honeydue.errors import NoAnswerError
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.k3s.cluster import Cluster, Node, trust
+from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.k3s.pki import Pki
 from honeydue.settings import Cluster as Settings
@@ -25,46 +26,29 @@ class Access:
     admin: pulumi.Output[str]
     """The kubeconfig of the verbs. No rule in the cluster can refuse it."""
     context: pulumi.Output[str]
-    """Pulumi's: of one manager alone, so that another node does not change it."""
+    """The kubeconfig of Pulumi's provider. It names only one manager, so adding a node does not
+    change the provider."""
 
     def __init__(self, settings: Settings, addresses: Sequence[NodeAddress], pki: Pki) -> None:
         managers = [node.name for node in settings.managers]
         public = {node.name: node.ipv4 for node in addresses if node.name in managers}
-        self._pki = pki
-        self._servers: pulumi.Output[Any] = pulumi.Output.from_input(_known(public))
-        admin = ("system:admin", pki.admin_certificate, pki.admin_key)
-        self.cluster = pulumi.Output.all(
-            self._servers, pki.server_ca, *admin[1:], pki.password
-        ).apply(lambda known: _open(*known))
+        servers: pulumi.Output[Any] = pulumi.Output.from_input(_known(public))
+        self._where = {"servers": servers, "server_ca": pki.server_ca}
+        admin = {"user": "system:admin", "certificate": pki.admin_certificate, "key": pki.admin_key}
+        self.admin = self._text(**admin, password=pki.password)
+        self.cluster = self.admin.apply(Cluster)
         self.nodes = self.cluster.apply(_look)
-        self._opens = pulumi.Output.all(self._servers, self.nodes).apply(lambda v: _healthy(*v))
-        one = pulumi.Output.all(self._servers, self._opens).apply(lambda v: {v[1]: v[0][v[1]]})
-        self.admin = self._text(self._servers, *admin, pki.password)
-        self.context = self._text(one, *admin)
+        self._entry = pulumi.Output.all(servers, self.nodes).apply(lambda both: _healthy(*both))
+        self.context = self._text(**admin, opens=self._entry, alone=True)
 
     def kubeconfig(
         self, user: str, certificate: pulumi.Output[str], key: pulumi.Output[str]
     ) -> pulumi.Output[str]:
-        """A person's. PEM; secret."""
-        return self._text(self._servers, user, certificate, key)
+        """A person's kubeconfig. Certificate and key are PEM."""
+        return self._text(user=user, certificate=certificate, key=key, opens=self._entry)
 
-    def _text(
-        self,
-        servers: pulumi.Output[dict[str, str]],
-        user: str,
-        certificate: pulumi.Output[str],
-        key: pulumi.Output[str],
-        password: pulumi.Input[str] = "",
-    ) -> pulumi.Output[str]:
-        known = pulumi.Output.all(
-            servers=servers,
-            opens=self._opens,
-            server_ca=self._pki.server_ca,
-            user=user,
-            certificate=certificate,
-            key=key,
-            password=password,
-        )
+    def _text(self, **login: Any) -> pulumi.Output[str]:
+        known = pulumi.Output.all(**self._where, **login)
         return pulumi.Output.secret(known.apply(lambda values: kubeconfig(**values)))
 
 
@@ -74,10 +58,6 @@ async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi
     first preview all are unknown."""
     known = {name: ipv4 for name, ipv4 in managers.items() if await ipv4.is_known()}
     return known or dict(managers)
-
-
-def _open(servers: Mapping[str, str], ca: str, certificate: str, key: str, token: str) -> Cluster:
-    return Cluster(servers, trust(server_ca=ca, certificate=certificate, key=key), token)
 
 
 async def _look(cluster: Cluster) -> Mapping[str, Node]:

@@ -1,6 +1,6 @@
 """The cluster as its own API servers show it, and how a node leaves it.
 
-cluster = Cluster({"honeydue-1": "203.0.113.1", …}, context)
+cluster = Cluster(kubeconfig)
 cluster.nodes()                         who is there, and what each one lacks
 cluster.empty("honeydue-2", patience)   its pods run elsewhere
 cluster.remove("honeydue-2", patience)  it is no member of etcd any more
@@ -8,26 +8,18 @@ cluster.remove("honeydue-2", patience)  it is no member of etcd any more
 
 from __future__ import annotations
 
-import base64
-import http.client
-import json
-import os
 import re
-import ssl
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-import yaml
-
 from honeydue.errors import NoAnswerError, NodeError
-from honeydue.https import TIMEOUT
+from honeydue.kubernetes.client import Answer, Kubernetes, is_true, name_of
 from honeydue.kubernetes.timeouts import GRACE_SECONDS
 from honeydue.patience import Patience
 
-PORT: Final = 6443
 ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label of a manager."""
 JOIN_SECONDS: Final = 60
@@ -41,22 +33,6 @@ WHERE_TO_LOOK: Final = (
 
 
 @dataclass(frozen=True)
-class Answer:
-    """`status` is HTTP's; 0 without an answer, and then `text` says why."""
-
-    status: int
-    text: str
-
-    @property
-    def ok(self) -> bool:
-        return self.status in (200, 201)
-
-    @property
-    def json(self) -> Any:
-        return json.loads(self.text)
-
-
-@dataclass(frozen=True)
 class Node:
     """`problem`: why it is not healthy; "" when it is."""
 
@@ -64,6 +40,7 @@ class Node:
     manager: bool
     ready: bool
     problem: str
+    cordoned: bool = False
     k3s: str = ""
     kernel: str = ""
     boot: str = ""  # another one after each start of the machine
@@ -89,76 +66,25 @@ def without(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str:
 def _problem(node: Any, own: Answer | None) -> str:
     """`own`: what a manager's own API server says. The cluster itself notices only after 40 s that
     a node is gone, and never that it has no vote any more."""
-    conditions = _conditions(node)
     if own is not None:
         if failed := re.findall(r"^\[-\](\S+)", own.text, re.MULTILINE):
             return f"its API server is not ready: {', '.join(failed)}"
         if not own.ok:
             return f"its API server answers {own.status}" if own.status else own.text
-        if conditions.get("EtcdIsVoter") != "True":
+        if not is_true(node, "EtcdIsVoter"):
             return "it has no vote in etcd yet"
-    return "" if conditions.get("Ready") == "True" else "it is not Ready"
+    return "" if is_true(node, "Ready") else "it is not Ready"
 
 
-def trust(*, server_ca: str, certificate: str, key: str) -> ssl.SSLContext:
-    """Trusts `server_ca` only and presents the client certificate; PEM, never on disk.
-
-    Not Python's default context: since 3.13 that one asks for extensions (VERIFY_X509_STRICT) that
-    not every certificate of K3s has.
-    """
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.load_verify_locations(cadata=server_ca)
-    # OpenSSL takes a client's certificate from files only. A pipe holds 16 KiB or more without a
-    # reader; these texts have about 2.
-    readers = []
-    for text in (certificate, key):
-        reader, writer = os.pipe()
-        os.write(writer, text.encode())
-        os.close(writer)
-        readers.append(reader)
-    try:
-        context.load_cert_chain(*(f"/dev/fd/{reader}" for reader in readers))
-    finally:
-        for reader in readers:
-            os.close(reader)
-    return context
-
-
-def connect(kubeconfig: str) -> Cluster:
-    """As the owner of a kubeconfig."""
-    document = yaml.safe_load(kubeconfig)
-    servers = {
-        each["name"]: str(urlsplit(each["cluster"]["server"]).hostname)
-        for each in document["clusters"]
-    }
-    user = document["users"][0]["user"]
-    texts = {
-        "server_ca": document["clusters"][0]["cluster"]["certificate-authority-data"],
-        "certificate": user["client-certificate-data"],
-        "key": user["client-key-data"],
-    }
-    pem = {name: base64.b64decode(text).decode() for name, text in texts.items()}
-    return Cluster(servers, trust(**pem), user.get("password", ""))
-
-
-class Cluster:
-    """`managers`: name → public address. Any that answers is asked. `password`: of K3s's token."""
-
-    def __init__(
-        self, managers: Mapping[str, str], context: ssl.SSLContext, password: str = ""
-    ) -> None:
-        self._managers, self._context = dict(managers), context
-        login = base64.b64encode(f"server:{password}".encode()).decode()
-        self._login = {"Authorization": f"Basic {login}"}
-
+class Cluster(Kubernetes):
     def nodes(self) -> dict[str, Node]:
         """Every node that the cluster knows, and members of etcd without one. Raises
         NoAnswerError."""
-        listed = {_name(each): each for each in self._list("/api/v1/nodes")}
+        listed = {name_of(each): each for each in self.all("Node")}
         # All at once: one that is gone is waited for until the time-out.
         with ThreadPoolExecutor(len(listed) or 1) as pool:
             health = {
-                name: pool.submit(self._ask, _address(node), "GET", "/readyz?verbose")
+                name: pool.submit(self._readiness, node)
                 for name, node in listed.items()
                 if ETCD in node["metadata"]["labels"]
             }
@@ -166,7 +92,8 @@ class Cluster:
             name: Node(
                 name=name,
                 manager=name in health,
-                ready=_conditions(node).get("Ready") == "True",
+                ready=is_true(node, "Ready"),
+                cordoned=bool(node.get("spec", {}).get("unschedulable")),
                 problem=_problem(node, health[name].result() if name in health else None),
                 k3s=system.get("kubeletVersion", ""),
                 kernel=system.get("kernelVersion", ""),
@@ -193,9 +120,9 @@ class Cluster:
     def unready_pods(self, name: str) -> list[str]:
         """Of those that every node has, such as Traefik's."""
         return [
-            f"{_name(pod)} is not ready"
+            f"{name_of(pod)} is not ready"
             for pod in self._pods(name)
-            if _is_daemon(pod) and _conditions(pod).get("Ready") != "True"
+            if _is_daemon(pod) and not is_true(pod, "Ready")
         ]
 
     def invite(self, key: str) -> bool:
@@ -229,16 +156,16 @@ class Cluster:
     def empty(self, name: str, patience: Patience) -> None:
         """As `kubectl drain`: its pods end, one of a service at a time, and others start elsewhere.
         Then its Traefik ends, when it has answered what it was asked."""
-        self._must("PATCH", f"/api/v1/nodes/{name}", {"spec": {"unschedulable": True}})
+        self.patch("Node", name, spec={"unschedulable": True})
         _wait(patience, f"{name} cannot be emptied", lambda: self._evict(name))
-        traefik = self._pods(name, "&labelSelector=app.kubernetes.io/name=traefik")
+        traefik = self._pods(name, labelSelector="app.kubernetes.io/name=traefik")
         for pod in traefik:
             self.ask("DELETE", _path(pod))
         old = {pod["metadata"]["uid"] for pod in traefik}
         _wait(
             patience,
             f"{name} still answers users",
-            lambda: [_name(pod) for pod in self._pods(name) if pod["metadata"]["uid"] in old],
+            lambda: [name_of(pod) for pod in self._pods(name) if pod["metadata"]["uid"] in old],
         )
 
     def _evict(self, name: str) -> list[str]:
@@ -253,7 +180,7 @@ class Cluster:
                 about = {key: pod["metadata"][key] for key in ("name", "namespace")}
                 eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": about}
                 self.ask("POST", f"{_path(pod)}/eviction", eviction)
-        return [_name(pod) for pod in left]
+        return [name_of(pod) for pod in left]
 
     def remove(self, name: str, patience: Patience) -> None:
         """Deletes the Node. K3s then removes its member from etcd, and keeps the Node until that is
@@ -274,81 +201,29 @@ class Cluster:
         members = answer.json["members"] if answer.ok else []
         return {each["name"].rpartition("-")[0]: each for each in members if each.get("name")}
 
-    # Asking
+    def _pods(self, node: str, **selectors: str) -> list[Any]:
+        return self.all("Pod", "", fieldSelector=f"spec.nodeName={node}", **selectors)
 
-    def ask(self, method: str, path: str, body: Any = None) -> Answer:
-        """The first manager that answers."""
-        silent = []
-        for name, address in self._managers.items():
-            answer = self._ask(address, method, path, body)
-            if 0 < answer.status < 500:
-                return answer
-            silent.append(f"{name}: {answer.text if not answer.status else answer.status}")
-        return Answer(0, "; ".join(silent))
-
-    def _must(self, method: str, path: str, body: Any = None) -> Answer:
-        answer = self.ask(method, path, body)
-        if answer.ok:
-            return answer
-        why = f"HTTP {answer.status}" if answer.status else answer.text
-        raise NoAnswerError(f"the cluster does not answer ({why})", "python -m ops status")
-
-    def _list(self, path: str) -> list[Any]:
-        return list(self._must("GET", path).json["items"])
-
-    def _pods(self, node: str, query: str = "") -> list[Any]:
-        return self._list(f"/api/v1/pods?fieldSelector=spec.nodeName={node}{query}")
-
-    def _ask(self, address: str, method: str, path: str, body: Any = None) -> Answer:
-        """A new connection each time: nodes come and go."""
-        if not address:
-            return Answer(0, "it has no address yet")
-        connection = http.client.HTTPSConnection(
-            address, PORT, timeout=TIMEOUT, context=self._context
-        )
-        content = {"Content-Type": f"application/{'merge-patch+' if method == 'PATCH' else ''}json"}
-        login = self._login if path == "/db/info" else {}  # K3s's own, which no certificate opens
-        try:
-            connection.request(method, path, body and json.dumps(body), {**content, **login})
-            response = connection.getresponse()
-            return Answer(response.status, response.read().decode(errors="replace"))
-        except ssl.SSLCertVerificationError:
-            return Answer(0, "its certificate is another cluster's")
-        except TimeoutError:
-            return Answer(0, "no answer")
-        except (OSError, http.client.HTTPException) as error:
-            return Answer(0, str(error))
-        finally:
-            connection.close()
+    def _readiness(self, node: Any) -> Answer:
+        """Asks the manager's own API server."""
+        for each in node["status"].get("addresses") or ():
+            if each["type"] == "ExternalIP":
+                return self.ask_one(f"https://{each['address']}:6443", "GET", "/readyz?verbose")
+        return Answer(0, "it has no address yet")
 
 
 def _wait(patience: Patience, what: str, left: Callable[[], Sequence[str]]) -> None:
     if problems := patience.until(left):
-        raise NodeError(
-            f"{what}: {', '.join(problems)}\n  fix: python -m ops status; then try again"
-        )
-
-
-def _name(thing: Any) -> str:
-    return str(thing["metadata"]["name"])
+        raise NodeError(f"{what}: {', '.join(problems)}", "python -m ops status")
 
 
 def _path(pod: Any) -> str:
-    return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{_name(pod)}"
+    return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{name_of(pod)}"
 
 
 def _is_daemon(pod: Any) -> bool:
     owners = pod["metadata"].get("ownerReferences") or ()
     return any(owner["kind"] == "DaemonSet" for owner in owners)
-
-
-def _conditions(thing: Any) -> dict[str, str]:
-    return {each["type"]: each["status"] for each in thing["status"].get("conditions") or ()}
-
-
-def _address(node: Any) -> str:
-    found = {each["type"]: each["address"] for each in node["status"].get("addresses") or ()}
-    return str(found.get("ExternalIP", ""))
 
 
 def _node_of(name: str, member: Any) -> Any:

@@ -21,7 +21,8 @@ def group(person: str, public_key: str) -> str:
 def kubeconfig(
     *,
     servers: Mapping[str, str],
-    opens: str,
+    opens: str = "",
+    alone: bool = False,
     server_ca: str,
     user: str,
     certificate: str,
@@ -31,8 +32,10 @@ def kubeconfig(
     """One cluster and context for each manager. Certificates and key are PEM.
 
     `servers`: node → public address. `opens`: the node of the current context. `password`: of K3s's
-    token, which shows etcd's members.
+    token, which shows etcd's members. `alone`: it names no other node.
     """
+    opens = opens or next(iter(servers))
+    servers = {opens: servers[opens]} if alone else servers
     authority = {"certificate-authority-data": _base64(server_ca)}
     login = {"client-certificate-data": _base64(certificate), "client-key-data": _base64(key)}
     if password:

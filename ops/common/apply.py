@@ -13,8 +13,8 @@ from dataclasses import dataclass, replace
 from enum import IntEnum
 
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
 from ops.common import registry, traffic, urls
-from ops.common.cluster import Cluster
 from ops.common.errors import UpdateError
 from ops.common.history import UNDO, Release, way_back
 from ops.common.operation import alone, unlock
@@ -51,7 +51,8 @@ class Order:
 def apply(stack: Stack, order: Order) -> Outcome:
     _complete_a_killed_run(stack, order)
     say(f"{order.title}, on the stack {stack.name}", "bold")
-    with Cluster.open(stack) as cluster, stack.draft() as draft:
+    cluster = stack.connect()
+    with stack.draft() as draft:
         write(draft, order.change)
         plan = Plan.of(draft)
         if not plan.steps:

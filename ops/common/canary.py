@@ -17,7 +17,7 @@ from ops.common import traffic
 from ops.common.cluster import Cluster, dig, is_true
 from ops.common.terminal import table
 
-_DEPLOYMENT: Final = f"deployment/{GATEKEEPER}"
+_DEPLOYMENT: Final = ("Deployment", GATEKEEPER)
 _HASH: Final = ("metadata", "labels", "pod-template-hash")
 _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to the old release > "
 
@@ -25,10 +25,11 @@ _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to th
 def accepted(cluster: Cluster, old: Collection[str], over: Event) -> bool:
     """Waits for the first new pod, and asks. `old`: each `pod-template-hash` before the rollout.
     `over`: set when the rollout has ended without an answer."""
+    before = cluster.find(*_DEPLOYMENT)["spec"]["template"]
     while not _new_pods(cluster, old):
         if over.wait(0.5):
             return True
-    cluster.kubectl("rollout", "pause", _DEPLOYMENT)
+    cluster.patch(*_DEPLOYMENT, spec={"paused": True})
     while not any(is_true(pod, "Ready") for pod in _new_pods(cluster, old)):
         if over.wait(2):
             break
@@ -36,17 +37,16 @@ def accepted(cluster: Cluster, old: Collection[str], over: Event) -> bool:
     while answer not in ("y", "n") and not over.is_set():
         print(f"\n{compare(cluster, old)}")
         answer = input(_QUESTION).strip().lower()
-    cluster.kubectl("rollout", "resume", _DEPLOYMENT)
-    if answer == "y":
-        return True
-    cluster.kubectl("rollout", "undo", _DEPLOYMENT)
-    return False
+    if answer != "y":
+        cluster.patch(*_DEPLOYMENT, spec={"template": before})
+    end_pause(cluster)
+    return answer == "y"
 
 
 def end_pause(cluster: Cluster) -> None:
     """When nobody has answered, a paused rollout would stop the way back, too."""
     with suppress(OpsError):  # usually it is not paused
-        cluster.kubectl("rollout", "resume", _DEPLOYMENT)
+        cluster.patch(*_DEPLOYMENT, spec={"paused": None})
 
 
 def _new_pods(cluster: Cluster, old: Collection[str]) -> list[object]:

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from honeydue import problems, settings
 from honeydue.build import SERVICES
+from honeydue.cloudflare.client import Cloudflare
 from honeydue.errors import OpsError
 from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.catalogue import NAME
@@ -56,7 +57,7 @@ def _servers(world: World) -> Iterator[Line]:
     losses, silence = world.losses, world.silent.get("the cluster")
     if losses and losses.keys_missing and losses.servers:
         cause = f"{losses}. It is in {world.stack.backend()}"
-        fix = "pulumi login, with the backend of the right state. If it is lost: docs/rebuild.md"
+        fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"
         yield Finding("Pulumi's state", "empty", "", cause, fix)
     elif losses and (gone := [*losses.lost, *losses.off]):
         yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), REBUILD)
@@ -150,11 +151,11 @@ def _nodes(world: World, _: Cluster) -> Iterator[Line]:
             continue
         if node.problem and not losses:
             cause = "Hetzner does not say whether its server exists"
-            yield Finding(node.name, node.problem, node.said, cause, "")
+            yield Finding(node.name, "not healthy", node.problem, cause, "")
         elif node.problem and losses and node.name not in (*losses.lost, *losses.off):
             cause = "its server runs, but K3s does not work there"
             fix = f"python -m ops nodes replace {node.name}"
-            yield Finding(node.name, node.problem, node.said, cause, fix)
+            yield Finding(node.name, "not healthy", node.problem, cause, fix)
         elif node.cordoned:
             fix = f"kubectl uncordon {node.name}"
             yield Finding(node.name, "cordoned", "", "no pod starts there", fix, grave=False)
@@ -212,6 +213,25 @@ def _changed_by_hand(world: World, _: Cluster) -> Iterator[Line]:
             yield Finding(name, symptom, "", cause, REFRESH, grave=not pods)
 
 
+def _records(world: World, _: Cluster) -> Iterator[Line]:
+    """`nodes` and `move` rename records. An error may have left some with their waiting names."""
+    planned = [each for each in dig(world.state, "resources") if each["type"].endswith("DnsRecord")]
+    if not planned or world.maintenance or unfinished_move(world.stack):
+        return
+    config = world.stack.config(secrets=True)
+    zone = Cloudflare(
+        config["honeydue:cloudflareToken"], config["honeydue:dns"]["zoneId"], retries=1
+    )
+    try:
+        names = {each["id"]: each["name"] for each in zone.records()}
+    except OpsError as error:
+        yield no_answer("Cloudflare's API", error, grave=False)
+        return
+    if wrong := [each for each in planned if names.get(each["id"]) != each["inputs"]["name"]]:
+        cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
+        yield Finding("DNS", "changed", "", cause, REFRESH)
+
+
 def _missing_images(_: World, cluster: Cluster) -> Iterator[Line]:
     try:
         images = registry.missing(cluster)
@@ -225,8 +245,7 @@ def _missing_images(_: World, cluster: Cluster) -> Iterator[Line]:
 
 
 def _old_k3s(world: World, _: Cluster) -> Iterator[Line]:
-    running = {dig(each, "status", "nodeInfo", "kubeletVersion") for each in world.objects["Node"]}
-    oldest = min(running - {None}, key=numbers, default="")
+    oldest = min((node.k3s for node in world.nodes if node.k3s), key=numbers, default="")
     if oldest and (cause := ended(oldest)):
         fix = f"python -m ops nodes upgrade v1.{minor(oldest) + 1}"
         yield Finding("K3s", "old", "", cause, fix, grave=False)
@@ -254,10 +273,11 @@ OF_THE_STACK: Final[Mapping[str, Callable[[World], Iterable[Line]]]] = {
 }
 OF_THE_CLUSTER: Final[Mapping[str, Callable[[World, Cluster], Iterable[Line]]]] = {
     "nodes": _nodes,
+    "DNS": _records,
     "services": _changed_by_hand,
     "pods": _pods,
     "requests": _errors_of_users,
-    "disks and memory": lambda _, cluster: usage.check(cluster),
+    "disks and memory": lambda world, cluster: usage.check(cluster, world.nodes),
     "certificates": lambda _, cluster: certificates.check(cluster),
     "images": _missing_images,
     "K3s": _old_k3s,

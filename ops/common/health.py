@@ -38,8 +38,8 @@ class Status:
 
 
 def read(stack: Stack) -> Status:
-    with look(stack) as world:
-        lines = [*_run_checks(world), *checks.broken_urls(world)]
+    world = look(stack)
+    lines = [*_run_checks(world), *checks.broken_urls(world)]
     findings = sorted((each for each in lines if isinstance(each, Finding)), key=_urgency)
     findings = [replace(each, fix=stack.addressed(each.fix)) for each in _one_fix(findings, world)]
     facts = [each for each in lines if isinstance(each, Fact)]
@@ -72,7 +72,7 @@ def _one_fix(findings: Sequence[Finding], world: World) -> list[Finding]:
     """Errors of pods and URLs follow from a broken node or service, and then get no fix of their
     own. Nor does an unfinished `up`: to complete it could complete a bad release."""
     effects = {"`pulumi up`", *SERVICES, *(each.url for each in world.answers)}
-    causes = {*SERVICES, *(node.name for node in world.nodes)}
+    causes = {"DNS", *SERVICES, *(node.name for node in world.nodes)}
     explained = not world.cluster or any(node.problem for node in world.nodes)
     result = []
     for each in findings:

@@ -9,8 +9,9 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import GATEKEEPER, TAG_ANNOTATION
-from ops.common.cluster import Cluster, dig
+from honeydue.kubernetes.client import dig
 from ops.common.settings import IMAGES, RELEASE, Change, difference
 from ops.common.stack import Stack
 
@@ -97,6 +98,6 @@ def way_back(found: Sequence[Release], target: Release, now: Change) -> Change:
 
 def running(cluster: Cluster) -> str | None:
     """The commit that the services run, or are being changed to."""
-    deployment = cluster.find("deployment", GATEKEEPER)
+    deployment = cluster.find("Deployment", GATEKEEPER)
     commit: str | None = dig(deployment, "metadata", "annotations", TAG_ANNOTATION)
     return commit

@@ -7,7 +7,6 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from honeydue.errors import OpsError
 from ops.common.cluster import Cluster
 from ops.common.terminal import harmless
 
@@ -18,11 +17,8 @@ _LOGIN: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
 
 def last_words(cluster: Cluster, pod: str, mask: Mask) -> tuple[str, ...]:
     """Three lines of the container before its last restart, or else of the present one."""
-    for which in (["--previous"], []):
-        try:
-            said = cluster.kubectl("logs", pod, "--tail=100", *which)
-        except OpsError:
-            continue  # it never ran, or its node does not answer
+    for previous in ("true", "false"):
+        said = cluster.log(pod, tailLines=100, previous=previous)
         if lines := [line for line in said.splitlines() if line.strip()]:
             # Go writes the reason of a crash before a long stack trace.
             panics = [

@@ -37,14 +37,15 @@ class Losses:
             keys = any(each["type"].startswith(KEYS) for each in stack.export()["resources"])
             return Losses(servers, keys_missing=not keys)
         with Cluster.open(stack) as cluster:
-            managers, nodes = cluster.servers.keys(), [*cluster.servers, *cluster.workers]
+            managers, nodes = cluster.servers.keys(), stack.outputs()["nodes"]
             lost = [name for name in nodes if name not in project]
-            if alive := [name for name in lost if name in managers and not cluster.health(name)]:
-                raise OpsError(
-                    f"{alive[0]} answers, but Hetzner shows no server with that name: it was "
-                    "renamed, or the token is for another project",
-                    "give it its name again, or: pulumi config set --secret honeydue:hcloudToken",
-                )
+            gone = {name: url for name, url in cluster.servers.items() if name in lost}
+        if alive := [name for name in gone if cluster.ask_one(gone[name], "GET", "/readyz").ok]:
+            raise OpsError(
+                f"{alive[0]} answers, but Hetzner shows no server with that name: it was "
+                "renamed, or the token is for another project",
+                "give it its name again, or: pulumi config set --secret honeydue:hcloudToken",
+            )
         off = [name for name in servers if name in nodes and project[name]["status"] == "off"]
         return Losses(servers, lost, off, majority_lost=2 * len(managers - lost) <= len(managers))
 

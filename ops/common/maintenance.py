@@ -9,11 +9,11 @@ from datetime import datetime
 from typing import Final
 
 from honeydue.errors import OpsError
-from ops.common.cluster import Cluster as Kubectl
+from honeydue.k3s.cluster import Cluster
 from ops.common.stack import Stack
 from ops.common.terminal import ago
 
-PLAN: Final = ("node-maintenance", "--namespace=kube-system")
+PLAN: Final = ("ConfigMap", "node-maintenance", "kube-system")
 
 
 @dataclass(frozen=True)
@@ -26,8 +26,8 @@ class Plan:
     k3s: str = ""  # of an upgrade: honeydue:k3s, so that another machine goes on with the same one
 
 
-def unfinished(kubectl: Kubectl) -> Plan | None:
-    found = kubectl.find("configmap", *PLAN)
+def unfinished(cluster: Cluster) -> Plan | None:
+    found = cluster.find(*PLAN)
     if found is None:
         return None
     steps = dict(found["data"])
@@ -48,16 +48,14 @@ def refuse_during_maintenance(stack: Stack) -> None:
     """`ops nodes` renames the DNS records of a node before it switches it off. A repair would name
     them back, and send users there."""
     plan = None
-    with suppress(OpsError), Kubectl.open(stack) as kubectl:  # there may be none that answers
-        plan = unfinished(kubectl)
+    with suppress(OpsError):  # there may be no cluster that answers
+        plan = unfinished(stack.connect())
     refuse_second(plan)
 
 
-def begin(kubectl: Kubectl, verb: str, steps: Mapping[str, str], k3s: str = "") -> Plan:
+def begin(cluster: Cluster, verb: str, steps: Mapping[str, str], k3s: str = "") -> Plan:
     """Fails when another operator was faster."""
-    entries = {"verb": verb, "k3s": k3s, **steps}
-    data = [f"--from-literal={key}={value}" for key, value in entries.items()]
-    kubectl.kubectl("create", "configmap", *PLAN, *data)
-    plan = unfinished(kubectl)
+    cluster.create(*PLAN, data={"verb": verb, "k3s": k3s, **steps})
+    plan = unfinished(cluster)
     assert plan  # just made
     return plan

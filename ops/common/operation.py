@@ -96,7 +96,7 @@ def _begin(cluster: Cluster, title: str) -> None:
         "process": os.getpid(),
     }
     # Fails if another command has created it in the meantime.
-    cluster.kubectl("create", "configmap", NAME, f"--from-literal=by={json.dumps(by)}")
+    cluster.create("ConfigMap", NAME, data={"by": json.dumps(by)})
 
 
 def end_killed(stack: Stack, *, yes: bool = False) -> bool:
@@ -115,7 +115,7 @@ def end_killed(stack: Stack, *, yes: bool = False) -> bool:
 
 
 def end(cluster: Cluster) -> None:
-    cluster.kubectl("delete", "configmap", NAME, "--ignore-not-found")
+    cluster.delete("ConfigMap", NAME)
 
 
 def unlock(stack: Stack, *, yes: bool) -> bool:

@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
+import tempfile
+from base64 import b64decode
 from typing import Any
 
 from honeydue.errors import OpsError
+from honeydue.kubernetes.client import Kubernetes
 from honeydue.programs import environment, install
 
 
@@ -20,3 +24,20 @@ def run(
         return subprocess.run(command, env=variables, check=False, **piped)
     except FileNotFoundError:
         raise OpsError(f"the program `{program}` is not on the PATH", install(program)) from None
+
+
+def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.CompletedProcess[bytes]:
+    """For `exec`, which needs more than HTTP. The key goes by the environment, as from a credential
+    plugin, because a killed verb would leave a file behind."""
+    (user,), version = cluster.config["users"], {"apiVersion": "client.authentication.k8s.io/v1"}
+    pair = {
+        f"client{each.title()}Data": b64decode(user["user"][f"client-{each}-data"]).decode()
+        for each in ("certificate", "key")
+    }
+    login = json.dumps({**version, "kind": "ExecCredential", "status": pair})
+    plugin = {**version, "interactiveMode": "Never", "command": "printenv", "args": ["LOGIN"]}
+    with tempfile.NamedTemporaryFile("w") as file:
+        json.dump({**cluster.config, "users": [{**user, "user": {"exec": plugin}}]}, file)
+        file.flush()
+        where = (f"--kubeconfig={file.name}", f"--cluster={cluster.answering}")
+        return run("kubectl", *where, *words, content=typed, LOGIN=login)

@@ -11,8 +11,9 @@ from typing import Final
 from pulumi.automation.events import EngineEvent
 
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import Object, dig, is_true, name_of
 from ops.common import canary
-from ops.common.cluster import Cluster, Object, dig, is_true, name_of
 from ops.common.diagnosis import KINDS, Finding, diagnose
 from ops.common.logs import last_words, masking
 from ops.common.stack import Stack
@@ -31,7 +32,7 @@ class Rollout:
         """Why `up` was ended early."""
         self._stack, self._cluster, self._clock = stack, cluster, clock
         self._end_early = end_early
-        self._old = {name_of(pod): _revision(pod) for pod in cluster.get("pods")["Pod"]}
+        self._old = {name_of(pod): _revision(pod) for pod in cluster.all("Pod")}
         self._failing_since: dict[str, float] = {}
         self._over = Event()
 

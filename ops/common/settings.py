@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from ops.common.cluster import Cluster, dig, name_of
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import dig, name_of
 from ops.common.diagnosis import moment
 from ops.common.stack import Stack, keep
 from ops.common.terminal import say
@@ -82,14 +83,14 @@ def value(config: Change, path: str) -> Any:
 def prune(cluster: Cluster) -> None:
     """Deletes the application's old ConfigMaps and Secrets. Keeps those that a ReplicaSet names,
     for `kubectl rollout undo`, and those of the last hour, which may belong to a running update."""
-    objects = cluster.get("configmaps", "secrets", "replicasets", "pods")
+    objects = cluster.get("ConfigMap", "Secret", "ReplicaSet", "Pod")
     named = json.dumps([objects["ReplicaSet"], objects["Pod"]])
     for kind in ("ConfigMap", "Secret"):
         for each in objects[kind]:
             name, created = name_of(each), moment(dig(each, "metadata", "creationTimestamp"))
             old = created and datetime.now(UTC) - created > timedelta(hours=1)
             if old and name not in named and _HASHED.fullmatch(name):
-                cluster.kubectl("delete", kind, name)
+                cluster.delete(kind, name)
 
 
 def unfinished_move(stack: Stack) -> str:

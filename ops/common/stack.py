@@ -25,7 +25,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import chdir, contextmanager, suppress
 from datetime import datetime
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final
 
@@ -37,6 +37,7 @@ from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
 from honeydue import stacks
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
 from honeydue.problems import SettingsError
 from honeydue.programs import environment
 from honeydue.settings import Settings, parse
@@ -55,6 +56,7 @@ DEFAULT: Final = "prod"
 
 Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
 Update = automation.UpdateSummary  # version, kind, result, start_time, message, config
+_connect: Final = cache(Cluster)  # a client remembers which manager answers
 OnEvent = Callable[[events.EngineEvent], None]
 
 
@@ -287,6 +289,12 @@ class Stack:
             self._outputs = self._outputs or found  # an `up` may have written them meanwhile
         return self._outputs
 
+    def connect(self) -> Cluster:
+        """The client of its cluster, with the program's own certificate."""
+        if "adminKubeconfig" not in self.outputs():
+            raise OpsError(f"the state of {self.name} has no cluster", "python -m ops status")
+        return _connect(self.outputs()["adminKubeconfig"])
+
     def export(self) -> Exported:
         """The state's deployment (`resources`, `pending_operations`), secrets encrypted."""
         # Not by the Automation API, which exports and imports every secret in clear.
@@ -440,7 +448,8 @@ def _edit(file: Path, path: str, value: Any) -> None:
         section.pop(last, None)
     else:
         section[last] = _quoted(value)
-    editor.dump(document, file)
+    with file.open("w") as out:
+        editor.dump(document, out)
 
 
 def _quoted(value: Any) -> Any:

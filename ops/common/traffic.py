@@ -8,8 +8,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
+from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import NAME
-from ops.common.cluster import Cluster, Object, dig, is_true, name_of
+from honeydue.kubernetes.client import Object, dig, is_true, name_of
 
 
 @dataclass(frozen=True)
@@ -23,12 +24,11 @@ class Request:
 def requests(cluster: Cluster, since: datetime) -> list[Request]:
     """At most the last 10,000 of each node that answers."""
     seconds = round((datetime.now(UTC) - since).total_seconds()) + 1
-    pods = cluster.find("pods", "--namespace=kube-system", f"--selector={NAME}=traefik")
     found: list[Request] = []
-    for pod in dig(pods, "items") or ():
+    for pod in cluster.all("Pod", "kube-system", labelSelector=f"{NAME}=traefik"):
         if is_true(pod, "Ready"):
-            path = f"/api/v1/namespaces/kube-system/pods/{name_of(pod)}/log"
-            found += read(cluster.raw(f"{path}?tailLines=10000&sinceSeconds={seconds}"))
+            log = cluster.log(name_of(pod), "kube-system", tailLines=10_000, sinceSeconds=seconds)
+            found += read(log)
     return [each for each in found if each.at >= since]
 
 

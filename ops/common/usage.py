@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
+from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.catalogue import REDIS
-from ops.common.cluster import Cluster, dig
+from honeydue.kubernetes.client import dig
 from ops.common.diagnosis import Finding
 
 # Where a node ends pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
@@ -22,11 +23,11 @@ ETCD: Final = 2 * 2**30  # etcd's --quota-backend-bytes, which K3s does not chan
 _SIZE: Final = re.compile(r"^apiserver_storage_size_bytes\{.*\} (\S+)$", re.MULTILINE)
 
 
-def check(cluster: Cluster) -> Iterator[Finding]:
-    for node in (*cluster.servers, *cluster.workers):
-        summary = cluster.raw(f"/api/v1/nodes/{node}/proxy/stats/summary", node)
+def check(cluster: Cluster, nodes: Iterable[Node]) -> Iterator[Finding]:
+    for node in [each.name for each in nodes if not each.problem]:
+        summary = cluster.text(f"/api/v1/nodes/{node}/proxy/stats/summary")
         yield from _node(node, json.loads(summary or "{}"))
-    if size := _SIZE.search(cluster.raw("/metrics")):
+    if size := _SIZE.search(cluster.text("/metrics")):
         cause = f"at {ETCD / 1e9:.1f} GB the cluster refuses every change"
         fix = "python -m ops nodes restart"
         yield from _warning("etcd", float(size[1]), ETCD, cause, fix, early=0.5)

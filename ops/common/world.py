@@ -5,28 +5,21 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
 from honeydue import stacks
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster, Node
+from honeydue.kubernetes.client import Object
 from ops.common import urls
-from ops.common.cluster import Cluster, Object, dig, is_true, name_of
 from ops.common.diagnosis import KINDS
 from ops.common.history import Release, releases
 from ops.common.losses import Losses
 from ops.common.maintenance import Plan, unfinished
 from ops.common.operation import Operation, current
 from ops.common.stack import Stack
-
-
-@dataclass(frozen=True)
-class NodeHealth:
-    name: str
-    problem: str  # "" when it is healthy
-    said: str  # by its API server
-    cordoned: bool
 
 
 @dataclass
@@ -41,7 +34,7 @@ class World:
     losses: Losses | None = None
     cluster: Cluster | None = None
     objects: Mapping[str, Sequence[Object]] = field(default_factory=lambda: defaultdict(list))
-    nodes: Sequence[NodeHealth] = ()
+    nodes: Sequence[Node] = ()
     operation: Operation | None = None
     maintenance: Plan | None = None
 
@@ -53,10 +46,9 @@ class World:
             self.silent[whom] = error
 
 
-@contextmanager
-def look(stack: Stack) -> Iterator[World]:
+def look(stack: Stack) -> World:
     world, outputs = World(stack), {}
-    with ThreadPoolExecutor(16) as pool, ExitStack() as opened:  # the threads only wait
+    with ThreadPoolExecutor() as pool:
         with world.asking("Pulumi's state"):
             state, history = pool.submit(stack.export), pool.submit(releases, stack, secrets=True)
             outputs = stack.outputs()
@@ -65,11 +57,11 @@ def look(stack: Stack) -> Iterator[World]:
         if world.state:
             losses = pool.submit(Losses.of, stack)
             with world.asking("the cluster"):
-                _look_into(world, opened.enter_context(Cluster.open(stack)), pool)
+                _look_into(world, stack.connect())
             with world.asking("Hetzner"):
                 world.losses = losses.result()
         world.answers = answers.result()
-        yield world
+    return world
 
 
 def _urls_in_settings(stack: Stack) -> dict[str, str]:
@@ -78,22 +70,12 @@ def _urls_in_settings(stack: Stack) -> dict[str, str]:
     return {name: f"https://{hosts[name]}" for name in stacks.HOSTS if name in hosts}
 
 
-def _look_into(world: World, cluster: Cluster, pool: ThreadPoolExecutor) -> None:
-    health = pool.map(cluster.health, cluster.servers)
-    world.objects = cluster.get(*KINDS, "daemonsets", everywhere=True)
-    faults = dict(zip(cluster.servers, health, strict=True))
-    known = {name_of(each): each for each in world.objects["Node"]}
-    names = (*cluster.servers, *cluster.workers)
-    world.nodes = [_health(name, known.get(name), faults.get(name)) for name in names]
+def _look_into(world: World, cluster: Cluster) -> None:
+    missing = {
+        name: Node(name, name in cluster.servers, ready=False, problem="it has not joined")
+        for name in world.stack.outputs()["nodes"]
+    }
+    world.nodes = [*(missing | cluster.nodes()).values()]
+    world.objects = cluster.get(*KINDS, "DaemonSet", namespace="")
     world.operation, world.maintenance = current(cluster), unfinished(cluster)
     world.cluster = cluster
-
-
-def _health(name: str, node: Object, fault: str | None) -> NodeHealth:
-    """`fault`: of its API server. A worker has None."""
-    problem = ""
-    if not is_true(node, "Ready"):
-        problem = "not Ready"
-    elif fault is not None and (fault or not is_true(node, "EtcdIsVoter")):
-        problem = "not healthy"
-    return NodeHealth(name, problem, fault or "", bool(dig(node, "spec", "unschedulable")))

@@ -21,7 +21,7 @@ class Queue:
         url = urlsplit(variables.get("REDIS_URL", ""))
         service, namespace, *_ = f"{url.hostname}.{api.namespace}".split(".")
         try:
-            self.redis = Process(api.cluster, "service", namespace, service)
+            self.redis = Process(api.cluster, "Service", namespace, service)
         except OpsError as error:
             what = f"REDIS_URL of api leads to no Redis in its cluster: {error.what}"
             raise OpsError(what, error.fix) from None

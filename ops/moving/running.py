@@ -2,35 +2,31 @@
 
 from __future__ import annotations
 
-import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from subprocess import CompletedProcess
 
 from honeydue.errors import OpsError
-from ops.common.cluster import Cluster, Object, dig, is_true, name_of
-from ops.common.programs import run
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import Object, dig, is_true, name_of
+from ops.common.programs import kubectl, run
 
 
-@contextmanager
-def old_cluster(kubeconfig: str) -> Iterator[Cluster]:
+def old_cluster(kubeconfig: str) -> Cluster:
     file = f"--kubeconfig={Path(kubeconfig).expanduser()}"
     shown = run("kubectl", "config", "view", "--raw", "--minify", "--flatten", file)
-    with tempfile.NamedTemporaryFile(prefix="honeydue-") as copy:
-        try:
-            cluster = Cluster(shown.stdout, Path(copy.name))
-        except (LookupError, TypeError, ValueError):
-            what = f"{kubeconfig} is no kubeconfig with a certificate"
-            raise OpsError(what, "name a copy of /etc/rancher/k3s/k3s.yaml") from None
-        yield cluster
+    try:
+        return Cluster(shown.stdout)
+    except (LookupError, TypeError, ValueError, OSError):
+        what = f"{kubeconfig} is no kubeconfig with a certificate"
+        raise OpsError(what, "name a copy of /etc/rancher/k3s/k3s.yaml") from None
 
 
 def routes(cluster: Cluster) -> dict[str, tuple[str, str]]:
     """Host → namespace and name of the Service behind its shortest path."""
     paths = [
         (path.get("path", "/"), rule["host"], ingress["metadata"]["namespace"], service)
-        for ingress in cluster.get("ingresses", everywhere=True)["Ingress"]
+        for ingress in cluster.all("Ingress", namespace="")
         for rule in ingress["spec"].get("rules") or ()
         for path in dig(rule, "http", "paths") or ()
         if "host" in rule and (service := dig(path, "backend", "service", "name"))
@@ -40,17 +36,17 @@ def routes(cluster: Cluster) -> dict[str, tuple[str, str]]:
 
 
 def pods_of(cluster: Cluster, kind: str, namespace: str, name: str) -> list[Object]:
-    """The pods of a "service" or "deployment" that have not ended."""
-    selector = dig(cluster.find(kind, name, f"--namespace={namespace}"), "spec", "selector")
+    """The pods of a "Service" or "Deployment" that have not ended."""
+    selector = dig(cluster.find(kind, name, namespace), "spec", "selector")
     if not selector:
         raise OpsError(f"there is no {kind} {name} in {namespace}", f"kubectl get {kind} -A")
     labels = ",".join(map("=".join, selector.get("matchLabels", selector).items()))
-    pods = dig(cluster.find("pods", f"--selector={labels}", f"--namespace={namespace}"), "items")
-    return [pod for pod in pods or () if pod["status"]["phase"] not in ("Succeeded", "Failed")]
+    pods = cluster.all("Pod", namespace, labelSelector=labels)
+    return [pod for pod in pods if pod["status"]["phase"] not in ("Succeeded", "Failed")]
 
 
 class Process:
-    """The main container in the healthiest and newest pod of a "service" or "deployment"."""
+    """The main container in the healthiest and newest pod of a "Service" or "Deployment"."""
 
     def __init__(self, cluster: Cluster, kind: str, namespace: str, name: str) -> None:
         self.cluster, self.namespace = cluster, namespace
@@ -60,7 +56,7 @@ class Process:
         pods.sort(key=lambda pod: (is_true(pod, "Ready"), pod["metadata"]["creationTimestamp"]))
         self.pod = pods[-1]
         # A sidecar may come first, but it does not have the port that the Service leads to.
-        port = dig(cluster.find(kind, name, "-n", namespace), "spec", "ports", 0, "targetPort")
+        port = dig(cluster.find(kind, name, namespace), "spec", "ports", 0, "targetPort")
         self.container = max(
             self.pod["spec"]["containers"],
             key=lambda each: any(port in its.values() for its in each.get("ports") or ()),
@@ -68,7 +64,7 @@ class Process:
 
     def run(self, *command: str, typed: bytes = b"") -> CompletedProcess[bytes]:
         where = (name_of(self.pod), "-n", self.namespace, "-c", self.container["name"])
-        return self.cluster.execute(*where, "--", *command, typed=typed)
+        return kubectl(self.cluster, "exec", "--stdin", *where, "--", *command, typed=typed)
 
     def variables(self) -> dict[str, str]:
         """Those that the pod declares, with the values that its process has."""
@@ -83,8 +79,9 @@ class Process:
 
     def _declared(self) -> Iterator[str]:
         for source in self.container.get("envFrom") or ():
-            kind = "secret" if "secretRef" in source else "configMap"
-            found = self.cluster.find(kind, source[f"{kind}Ref"]["name"], "-n", self.namespace)
+            kind = "Secret" if "secretRef" in source else "ConfigMap"
+            named = source.get("secretRef") or source["configMapRef"]
+            found = self.cluster.find(kind, named["name"], self.namespace)
             yield from (source.get("prefix", "") + name for name in dig(found, "data") or ())
         for variable in self.container.get("env") or ():
             if not {"fieldRef", "resourceFieldRef"} & set(variable.get("valueFrom") or ()):

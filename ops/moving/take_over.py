@@ -11,8 +11,9 @@ from typing import Any, Final
 from honeydue import application, build
 from honeydue.application import ENVIRONMENT, MADE_BY_THE_PROGRAM, PUBLIC, SECRETS
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import dig, name_of
 from honeydue.kubernetes.hashing import content_hash
-from ops.common.cluster import Cluster, dig, name_of
 from ops.common.terminal import choose
 from ops.moving.queue import Queue
 from ops.moving.running import Process, routes
@@ -33,7 +34,7 @@ class TakeOver:
         self.left_out: list[str] = []
         hosts = {host: to for host, to in routes(old).items() if f".{host}".endswith(f".{zone}")}
         dns = self._hosts(hosts, zone)
-        api = Process(old, "service", *hosts[dns["api"]])
+        api = Process(old, "Service", *hosts[dns["api"]])
         image = _IMAGE.fullmatch(api.container["image"])
         if not image:
             what = f"the image {api.container['image']} is not <registry>/<owner>/<name>-api"
@@ -42,8 +43,8 @@ class TakeOver:
         self.worker = _worker(old, api.namespace, f"{registry}/{owner}/{self.name}-worker")
         services = {
             "api": api,
-            "worker": Process(old, "deployment", api.namespace, self.worker),
-            "admin": Process(old, "service", *hosts[dns["admin"]]),
+            "worker": Process(old, "Deployment", api.namespace, self.worker),
+            "admin": Process(old, "Service", *hosts[dns["admin"]]),
         }
         self._login(api, registry, owner)
         usual = application.complete({}, database=database, zone=zone, **dns)
@@ -71,7 +72,7 @@ class TakeOver:
         auth = "docker:registryAuth[0]"
         self.plain |= {f"{auth}.address": registry, "honeydue:registry.namespace": owner}
         for named in api.pod["spec"].get("imagePullSecrets") or ():
-            found = api.cluster.find("secret", named["name"], "-n", api.namespace)
+            found = api.cluster.find("Secret", named["name"], api.namespace)
             text = b64decode(dig(found, "data", ".dockerconfigjson") or "")
             for server, login in json.loads(text or "{}").get("auths", {}).items():
                 if registry in server:
@@ -122,7 +123,7 @@ class TakeOver:
 
     def _other_workloads(self, old: Cluster, pods: list[Any]) -> None:
         ours = {(pod["metadata"]["namespace"], name_of(pod).rsplit("-", 2)[0]) for pod in pods}
-        found = old.get("deployments", "statefulsets", "daemonsets", "cronjobs", everywhere=True)
+        found = old.get("Deployment", "StatefulSet", "DaemonSet", "CronJob", namespace="")
         for kind, workloads in found.items():
             for each in workloads:
                 namespace, name = each["metadata"]["namespace"], name_of(each)
@@ -132,7 +133,7 @@ class TakeOver:
 
 def _worker(old: Cluster, namespace: str, image: str) -> str:
     """No request leads to the worker. It runs beside api, with the worker's image."""
-    deployments = dig(old.find("deployments", "-n", namespace), "items") or ()
+    deployments = old.all("Deployment", namespace)
     found = [name_of(each) for each in deployments if image in json.dumps(each["spec"])]
     if not found:
         what = f"no Deployment in {namespace} runs {image}"

@@ -20,6 +20,7 @@ from werkzeug.wrappers import Response
 
 from ops.common.stack import Stack
 from rehearsal.clouds.http import Listener
+from tests.program.world import World
 
 PROGRAM = """
 import json
@@ -45,31 +46,13 @@ if not pulumi.runtime.is_dry_run():
         raise pulumi.RunError("the build failed")
     Path("running").write_text(release)
     Path("environment").write_text(json.dumps(environment))
-    annotations = {"honeydue.com/image-tag": release}
-    Path("api").write_text(json.dumps({"metadata": {"annotations": annotations}}))
 pods = {"metadata": {"name": "api"}, "spec": {"replicas": 3}}
 Deployment("api", release=release, environment=environment, **pods)
 pulumi.export("urls", {"api": Path("url").read_text()})
-pulumi.export("adminKubeconfig", Path("kubeconfig.json").read_text())
+pulumi.export("adminKubeconfig", "see tests/ops/conftest.py")
+pulumi.export("nodes", ["honeydue-1"])
 pulumi.export("release", release)
 pulumi.export("images", {"api": f"registry/api@sha256:{release}"})
-"""
-
-KUBECTL = """#!/bin/sh
-all="$*" name="${{all#* get * }}"
-case "$all" in
-  *stats/summary*) echo '{{}}' ;;
-  *" get --raw"*) echo ok ;;
-  *" create configmap operation "*)
-    [ -e "{folder}/operation" ] && echo "already exists" >&2 && exit 1
-    by=$(echo "${{all#*=by=}}" | sed 's/"/\\\\"/g')
-    echo "{{\\"metadata\\": {{\\"creationTimestamp\\": \\"$(date -u +%FT%TZ)\\"}}," \\
-      "\\"data\\": {{\\"by\\": \\"$by\\"}}}}" > "{folder}/operation" ;;
-  *" delete configmap operation "*) rm -f "{folder}/operation" ;;
-  *" get configmap "* | *" get deployment "*) cat "{folder}/${{name%% *}}" 2>/dev/null || true ;;
-  *" get "*) cat "{folder}/objects.json" ;;
-  *" logs "*) cat "{folder}/log" ;;
-esac
 """
 
 SETTINGS = """\
@@ -79,13 +62,6 @@ config:
   honeydue:environment:
     EMAIL_PORT: "587" # the usual one
 """
-
-KUBECONFIG = {
-    "current-context": "honeydue-1",
-    "clusters": [{"name": "honeydue-1", "cluster": {"server": "https://127.0.0.1:1"}}],
-    "contexts": [{"name": "honeydue-1", "context": {"cluster": "honeydue-1"}}],
-    "users": [{"name": "a", "user": {"client-certificate-data": "", "client-key-data": ""}}],
-}
 
 
 class Production:
@@ -98,16 +74,12 @@ class Production:
             "Pulumi.test.yaml": SETTINGS,
             "__main__.py": PROGRAM,
             "running": "aaaaaaa",
-            "kubeconfig.json": json.dumps(KUBECONFIG),
-            "objects.json": '{"items": []}',
-            "log": "",
         }
         for name, text in files.items():
             (folder / name).write_text(text)
-        kubectl = folder / "bin" / "kubectl"
-        kubectl.parent.mkdir(exist_ok=True)
-        kubectl.write_text(KUBECTL.format(folder=folder))
-        kubectl.chmod(0o755)
+        (folder / "bin").mkdir(exist_ok=True)
+        self.cluster = World(listed={})
+        self.cluster.servers = {"honeydue-1": "https://127.0.0.1:6443"}
 
     @property
     def stack(self) -> Stack:
@@ -143,8 +115,15 @@ class Production:
         return str(self.stack.config()["honeydue:release"])
 
     def objects(self, *objects: Any) -> None:
-        """What `kubectl get` shows."""
-        (self.folder / "objects.json").write_text(json.dumps({"items": objects}))
+        """Puts them into the cluster."""
+        for each in objects:
+            kind, name = each["kind"], each["metadata"]["name"]
+            if kind == "Node":
+                self.cluster.listed[name] = each
+            elif kind == "Pod":
+                self.cluster.pods.append(each)
+            else:
+                self.cluster.others[f"{kind.lower()}s/{name}"] = each
 
     def maintain(self, verb: str, minutes: float = 0, **steps: str) -> None:
         """`ops nodes` has begun so many minutes ago, and has not ended."""
@@ -153,7 +132,7 @@ class Production:
             "metadata": {"creationTimestamp": began.isoformat()},
             "data": {"verb": verb, **steps},
         }
-        (self.folder / "node-maintenance").write_text(json.dumps(plan))
+        self.cluster.others["configmaps/node-maintenance"] = plan
 
     @contextmanager
     def serving(self, port: int = 0) -> Iterator[int]:

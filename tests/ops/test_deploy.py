@@ -94,6 +94,7 @@ def test_a_deploy_brings_the_settings_too_and_remembers_the_images(production: P
     assert production.port == "2525"
     assert production.stack.config()["honeydue:images"] == {
         "commit": "aaaaaaa",
+        "build": "",
         "api": "sha256:aaaaaaa",
     }
 
@@ -218,7 +219,7 @@ def test_a_rollback_brings_the_environment_of_its_release_but_not_its_database(
     environment = production.stack.config()["honeydue:environment"]
     assert environment == {"EMAIL_PORT": "587", "POSTGRES_DB": "restored"}
     images = production.stack.config()["honeydue:images"]
-    assert images == {"commit": "bbbbbbb", "api": "sha256:bbbbbbb"}, "nothing is built again"
+    assert images == {"commit": "bbbbbbb", "build": "", "api": "sha256:bbbbbbb"}, "no new build"
 
 
 def test_a_rollback_also_takes_an_older_bad_release_out_of_the_file(production: Production) -> None:

@@ -3,20 +3,17 @@ tests/production/test_nodes.py does it with a real Kubernetes."""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
-from datetime import UTC, datetime
+from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any, cast
+from typing import cast
 
 import pytest
 
 from honeydue.errors import OpsError
 from honeydue.k3s.upgrade import CARRIED
 from ops import nodes
-from ops.common.cluster import Cluster
 from ops.common.losses import Losses
 from ops.common.maintenance import begin, unfinished
 from ops.common.stack import Stack
@@ -36,41 +33,6 @@ LOG = """\
 """As Ubuntu 24.04 writes it."""
 
 
-class Kubectl:
-    """The plan is all that it keeps."""
-
-    def __init__(self, events: list[str]) -> None:
-        self.plan: dict[str, Any] | None = None
-        self.events = events
-        self.servers = dict.fromkeys(NODES)
-
-    def find(self, *_: str) -> Any:
-        return self.plan
-
-    def kubectl(self, verb: str, *words: str) -> str:
-        if words[0] == "configmap":
-            self._change(verb, words)
-        elif verb == "uncordon":
-            self.events.append(f"{words[0]} takes pods")
-        return '{"items": []}'
-
-    def _change(self, verb: str, words: tuple[str, ...]) -> None:
-        if verb == "create":
-            if self.plan:
-                raise OpsError("already exists", "")
-            pairs = [each.partition("=")[2] for each in words if each.startswith("--from-literal")]
-            self.plan = {
-                "metadata": {"creationTimestamp": datetime.now(UTC).isoformat(timespec="seconds")},
-                "data": dict(pair.split("=", 1) for pair in pairs),
-            }
-        elif verb == "patch":
-            assert self.plan
-            (node,) = json.loads(words[-1].partition("=")[2])["data"]
-            del self.plan["data"][node]
-        else:
-            self.plan = None
-
-
 class Lab:
     """Three healthy managers. `events`: what happened to them, in order."""
 
@@ -78,7 +40,7 @@ class Lab:
 
     def __init__(self, hetzner: Running) -> None:
         self.events: list[str] = []
-        self.world, self.hetzner, self.kubectl = World(), hetzner, Kubectl(self.events)
+        self.world, self.hetzner = World(), hetzner
         for name in NODES:
             hetzner.ask("POST", "/servers", {"name": name, **BASE})
         hetzner.datacenter.reboot.side_effect = lambda machine: self.start("reboots", machine.name)
@@ -92,6 +54,7 @@ class Lab:
                     "userData": dict.fromkeys(NODES, settings["honeydue:k3s"])
                 },
                 set=settings.__setitem__,
+                connect=lambda: self.world,
                 reveal=lambda text: text,
             ),
         )
@@ -107,21 +70,16 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
     with running(tmp_path) as hetzner:
         found = Lab(hetzner)
 
-        @contextmanager
-        def kubectl(_: Stack) -> Iterator[Kubectl]:
-            yield found.kubectl
-
         def send_users(_: Maintenance, name: str, *, there: bool) -> None:
+            if there and not found.world.nodes()[name].cordoned:
+                found.events.append(f"{name} takes pods")
             found.events.append(f"{name} {'has' if there else 'loses'} its users")
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))
-        monkeypatch.setattr(Cluster, "open", kubectl)
         monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
         monkeypatch.setattr(nodes, "alone", lambda *_: nullcontext())
         monkeypatch.setattr(nodes, "end_killed", lambda _: True)
-        monkeypatch.setattr(nodes, "kubeconfig", lambda _: "")
-        monkeypatch.setattr(nodes, "connect", lambda _: found.world)
         monkeypatch.setattr(nodes, "Patience", found.world.patience)
         monkeypatch.setattr(Maintenance, "_send_users", send_users)
         yield found
@@ -137,7 +95,7 @@ def one(name: str, how: str) -> list[str]:
 def test_a_restart_reboots_one_node_after_the_other(lab: Lab) -> None:
     assert restart(lab.stack, yes=True)
     assert lab.events == [event for name in NODES for event in one(name, "reboots")]
-    assert lab.kubectl.plan is None
+    assert unfinished(lab.world) is None
 
 
 def test_after_a_kill_it_goes_on_and_reboots_no_node_twice(
@@ -162,7 +120,7 @@ def test_a_node_that_cannot_be_emptied_gets_its_users_back(lab: Lab) -> None:
     with pytest.raises(OpsError, match="honeydue-1 cannot be emptied: api"):
         restart(lab.stack, yes=True)
     assert lab.events == ["honeydue-1 loses its users", *BACK]
-    assert unfinished(cast(Any, lab.kubectl)) is None
+    assert unfinished(lab.world) is None
 
 
 def test_no_node_is_touched_that_etcd_needs(lab: Lab) -> None:
@@ -185,13 +143,13 @@ def test_an_upgrade_rebuilds_for_k3s_and_ubuntu_and_reboots_for_a_kernel(
     for name in NODES[1:]:
         lab.world.listed[name]["status"]["nodeInfo"]["kernelVersion"] = "6.8.0-88-generic"
     lab.world.listed["honeydue-1"]["status"]["nodeInfo"]["kubeletVersion"] = "v1.33.1+k3s1"
-    with nodes.maintaining(lab.stack) as at:
-        assert at.behind(lab.world.nodes()) == {
-            "honeydue-1": ("rebuild", f"K3s {CARRIED.version}"),
-            "honeydue-2": ("reboot", "kernel 6.8.0-90"),
-        }
-        monkeypatch.setattr(nodes, "NODE_IMAGE", "ubuntu-26.04")
-        assert at.behind(lab.world.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
+    at = Maintenance(lab.stack)
+    assert at.behind(lab.world.nodes()) == {
+        "honeydue-1": ("rebuild", f"K3s {CARRIED.version}"),
+        "honeydue-2": ("reboot", "kernel 6.8.0-90"),
+    }
+    monkeypatch.setattr(nodes, "NODE_IMAGE", "ubuntu-26.04")
+    assert at.behind(lab.world.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
 
 
 def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
@@ -220,15 +178,13 @@ def test_no_node_is_emptied_for_a_k3s_that_it_could_not_install(
 
 
 def test_a_plan_leaves_out_a_node_whose_line_was_deleted_meanwhile(lab: Lab) -> None:
-    kubectl = cast(Any, lab.kubectl)
-    begin(kubectl, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
+    begin(lab.world, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
     lab.hetzner.ask("POST", "/servers", {"name": "honeydue-4", **BASE})
     assert upgrade(lab.stack, yes=True)
     assert lab.events == one("honeydue-1", "is new")
 
 
 def test_two_operators_cannot_both_begin(lab: Lab) -> None:
-    kubectl = cast(Any, lab.kubectl)
-    begin(kubectl, "restart", {"honeydue-1": "reboot 1"})
+    begin(lab.world, "restart", {"honeydue-1": "reboot 1"})
     with pytest.raises(OpsError):
-        begin(kubectl, "restart", {"honeydue-1": "reboot 1"})
+        begin(lab.world, "restart", {"honeydue-1": "reboot 1"})

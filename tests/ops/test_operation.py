@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
+from ops.common.cluster import Cluster
 
 from honeydue.errors import OpsError
-from ops.common.cluster import Cluster
 from ops.common.operation import NAME, alone, current
 from ops.deploy import deploy
 from tests.ops.production import Production
@@ -23,7 +23,7 @@ def begun(production: Production, **by: Any) -> None:
         "metadata": {"creationTimestamp": datetime.now(UTC).isoformat()},
         "data": {"by": json.dumps(who)},
     }
-    (production.folder / NAME).write_text(json.dumps(found))
+    production.cluster.others[f"configmaps/{NAME}"] = found
 
 
 def test_beside_another_operation_nothing_changes(production: Production) -> None:
@@ -49,9 +49,9 @@ def test_an_operation_whose_process_has_ended_stops_nobody(
 
 
 def test_only_one_of_two_can_begin(production: Production) -> None:
-    with alone(production.stack, "one"), Cluster.open(production.stack) as cluster:
+    with alone(production.stack, "one"):
         with pytest.raises(OpsError, match="one, by"), alone(production.stack, "two"):
             pass
-        found = current(cluster)
+        found = current(production.cluster)
         assert found
         assert found.title == "one"

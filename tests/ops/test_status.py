@@ -15,6 +15,7 @@ from tests.clouds.hetzner_cloud import BASE, TOKEN, running
 from tests.ops.production import Production
 from tests.ops.test_diagnosis import crash
 from tests.ops.test_operation import begun
+from tests.program.world import SILENT
 
 ASK_HETZNER = Losses.of
 
@@ -22,7 +23,11 @@ ASK_HETZNER = Losses.of
 def node(name: str, ready: str = "True") -> dict[str, Any]:
     kinds = ("Ready", "EtcdIsVoter")
     conditions = [{"type": kind, "status": ready} for kind in kinds]
-    return {"kind": "Node", "metadata": {"name": name}, "status": {"conditions": conditions}}
+    return {
+        "kind": "Node",
+        "metadata": {"name": name, "labels": {}},
+        "status": {"conditions": conditions},
+    }
 
 
 def api(ready: int) -> dict[str, Any]:
@@ -39,12 +44,14 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
     secret = {"kind": "Secret", "metadata": {"name": "x"}, "data": {"POSTGRES_PASSWORD": value}}
     pod = crash(2, 1) | {"spec": {"nodeName": "honeydue-2"}}
     production.objects(node("honeydue-1", "False"), api(0), pod, secret)
-    (production.folder / "log").write_text("panic: postgres://app:hunter2hunter2@db\x1b[2K\x9b")
+    production.cluster.others[f"{pod['metadata']['name']}/log"] = (
+        "panic: postgres://app:hunter2hunter2@db\x1b[2K\x9b"
+    )
     production.unhealthy = {"aaaaaaa"}
     found = health.read(production.stack)
     said = health.screen(found)
     assert found.verdict == "not well"
-    for problem in ("honeydue-1: not Ready", "503", "panic"):
+    for problem in ("honeydue-1: not healthy", "503", "panic"):
         assert problem in said
     assert said.replace("\n", "").isprintable(), "a log line draws on the terminal"
     assert re.findall("fix +(.*)", said) == [
@@ -107,9 +114,7 @@ def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_s
     production: Production, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Losses, "of", ASK_HETZNER)
-    refused = "The connection to the server 203.0.113.7:6443 was refused - did you specify the …"
-    kubectl = production.folder / "bin" / "kubectl"
-    kubectl.write_text(f"#!/bin/sh\necho '{refused}' >&2\nexit 1\n")
+    production.cluster.health["honeydue-1"] = SILENT
     with production.stack.file.open("a") as settings:
         for setting in (f"hcloudToken: {TOKEN}", f"cloudflareToken: {TOKEN}", "dns: {zoneId: any}"):
             settings.write(f"  honeydue:{setting}\n")

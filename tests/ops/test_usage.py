@@ -35,9 +35,9 @@ def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
     )
     summary = json.dumps(node) if node else ""
     answers = {"/metrics": size, "/api/v1/nodes/honeydue-1/proxy/stats/summary": summary}
-    cluster: Any = SimpleNamespace(servers={"honeydue-1": ""}, workers=["honeydue-4"])
-    cluster.raw = lambda path, _="": answers.get(path, "")
-    return {each.about: each.cause for each in usage.check(cluster)}
+    cluster: Any = SimpleNamespace(text=lambda path: answers.get(path, ""))
+    nodes: Any = [SimpleNamespace(name=f"honeydue-{n}", problem="") for n in (1, 4)]
+    return {each.about: each.cause for each in usage.check(cluster, nodes)}
 
 
 def test_what_is_nearly_full_is_named_before_it_does_harm() -> None:

@@ -126,7 +126,7 @@ def test_a_push_shows_what_it_would_change_and_the_button_changes_it(
     shown = gitea.runner.start("push", gitea.checkout(tmp_path / "push"), **secrets)
     gitea.pulumi.unlink()  # later jobs need no other download
     assert second in shown
-    assert "nothing was changed" in shown
+    assert "Nothing was changed" in shown
     assert state.read_bytes() == before
 
     checkout = gitea.checkout(tmp_path / "button")

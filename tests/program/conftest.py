@@ -9,8 +9,9 @@ import pytest
 from honeydue.errors import NoAnswerError
 from honeydue.hetzner import joining, nodes
 from honeydue.k3s import access
-from honeydue.k3s.cluster import Answer, Cluster, Node
+from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes import chart_job
+from honeydue.kubernetes.client import Answer
 from tests.clouds.hetzner_cloud import Running, running
 from tests.settings import sample
 
@@ -33,7 +34,7 @@ async def nothing(*_: object) -> dict[str, Any]:
 @pytest.fixture(autouse=True)
 def _nothing_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """The program asks the cluster and Hetzner what runs. Here nobody is to be asked."""
-    monkeypatch.setattr(access, "_open", lambda *_: Silent())
+    monkeypatch.setattr(access, "Cluster", lambda *_: Silent())
     monkeypatch.setattr(nodes, "_project", nothing)
     monkeypatch.setattr(joining, "wait", nothing)
     monkeypatch.setattr(chart_job, "wait", nothing)

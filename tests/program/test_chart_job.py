@@ -9,8 +9,9 @@ from typing import Any, cast
 import pulumi
 import pytest
 
-from honeydue.k3s.cluster import Answer, Cluster
+from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import chart_job
+from honeydue.kubernetes.client import Answer
 from honeydue.patience import Patience
 
 WORDS = "UPGRADE FAILED: requests must be less than or equal to memory limit of 256Mi"

@@ -11,7 +11,9 @@ from werkzeug.wrappers import Request, Response
 
 from honeydue.errors import NoAnswerError, NodeError
 from honeydue.k3s import cluster
-from honeydue.k3s.cluster import Answer, Cluster, trust, without
+from honeydue.k3s.cluster import Cluster, without
+from honeydue.k3s.kubeconfig import kubeconfig
+from honeydue.kubernetes.client import Answer
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed
 from tests.program.world import SILENT, World, node, pod
@@ -48,7 +50,7 @@ def test_a_manager_is_healthy_only_when_everything_says_so(world: World) -> None
 
 def test_a_cluster_that_does_not_answer_is_never_taken_for_empty(world: World) -> None:
     world.health = dict.fromkeys(world.listed, SILENT)
-    with pytest.raises(NoAnswerError, match=r"honeydue-1: no answer(.|\n)*operator\.apiCidrs"):
+    with pytest.raises(NoAnswerError, match=r"honeydue-1: no answer"):
         world.nodes()
 
 
@@ -141,9 +143,7 @@ def anybody(_: Request) -> Response:
     return Response("{}")
 
 
-def test_an_api_server_of_another_ca_is_not_believed(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     certificate, key = self_signed("127.0.0.1", ca=True)
     files = tmp_path / "crt", tmp_path / "key"
     for file, pem in zip(files, (certificate, key), strict=True):
@@ -151,9 +151,9 @@ def test_an_api_server_of_another_ca_is_not_believed(
     serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     serving.load_cert_chain(*files)
     listener = Listener(anybody, tls=serving).start()
-    monkeypatch.setattr(cluster, "PORT", listener.port)
     ours = self_signed("ours", ca=True)[0].decode()
-    context = trust(server_ca=ours, certificate=certificate.decode(), key=key.decode())
-    answer = Cluster({"honeydue-1": "127.0.0.1"}, context).ask("GET", "/api/v1/nodes")
+    login: Any = {"user": "me", "certificate": certificate.decode(), "key": key.decode()}
+    text = kubeconfig(servers={"honeydue-1": "127.0.0.1"}, server_ca=ours, **login)
+    answer = Cluster(text.replace(":6443", f":{listener.port}")).ask("GET", "/api/v1/nodes")
     listener.stop()
     assert answer == Answer(0, "honeydue-1: its certificate is another cluster's")

@@ -94,7 +94,7 @@ def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
     check(known=False)
     make(hetzner, "honeydue-2")
     check(known=True)
-    with pytest.raises(pulumi.RunError, match=r"on honeydue-2,(.|\n)*fix: python -m ops rebuild"):
+    with pytest.raises(pulumi.RunError, match=r"on honeydue-2,(.|\n)*fix: python -m ops status"):
         check(known=False)
 
 

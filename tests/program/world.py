@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from honeydue.k3s.cluster import ETCD, Answer, Cluster
+from honeydue.k3s.cluster import ETCD, Cluster
 from honeydue.k3s.upgrade import CARRIED
+from honeydue.kubernetes.client import Answer
 from honeydue.patience import Patience
 
 HEALTHY = Answer(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
@@ -62,7 +64,10 @@ class World(Cluster):
     said: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
-        self._managers = {f"honeydue-{i}": f"203.0.113.{i}" for i in (1, 2, 3)}
+        self.servers = {f"honeydue-{i}": f"https://203.0.113.{i}:6443" for i in (1, 2, 3)}
+        self.answering = "honeydue-1"
+        self.others: dict[str, Any] = {}
+        """All other objects, by kind and name: `configmaps/operation`. A text is a page."""
 
     def patience(self, seconds: float = 90.0) -> Patience:
         return Patience(seconds, self.said.append, self._sleep, lambda: self.clock)
@@ -72,13 +77,13 @@ class World(Cluster):
         for moment in sorted(m for m in self.later if m <= self.clock):
             self.later.pop(moment)()
 
-    def _ask(self, address: str, method: str, path: str, body: Any = None) -> Answer:
-        own = self.health.get(f"honeydue-{address.rpartition('.')[2]}", HEALTHY)
-        if path == "/readyz?verbose" or not own.ok:
+    def ask_one(self, server: str, method: str, where: str, body: Any = None) -> Answer:
+        own = self.health.get(f"honeydue-{server.removesuffix(':6443')[-1]}", HEALTHY)
+        if where.startswith("/readyz") or not own.ok:
             return own
         if method != "GET":
-            self.asked.append((method, path, body))
-        url = urlsplit(path)
+            self.asked.append((method, where, body))
+        url = urlsplit(where)
         *_, kind, name = url.path.split("/")
         if name == "info":
             peers = ["https://10.10.1.14:2380"]
@@ -88,18 +93,34 @@ class World(Cluster):
             return self._nodes(method, name, body)
         if name == "pods":
             return self._listed_pods(parse_qs(url.query))
+        if kind != "pods" and name != "eviction":
+            return self._other(method, kind, name, body, listed=where.endswith("?"))
         gone = name if method == "DELETE" else kind if self.evictable(kind) else ""
         self.pods = [each for each in self.pods if each["metadata"]["name"] != gone]
         return _ok()
 
+    def _other(self, method: str, kind: str, name: str, body: Any, *, listed: bool) -> Answer:
+        if listed:
+            return _ok(items=[each for key, each in self.others.items() if key.startswith(name)])
+        if method == "POST":
+            body["metadata"]["creationTimestamp"] = datetime.now(UTC).isoformat(timespec="seconds")
+            there = self.others.setdefault(f"{name}/{body['metadata']['name']}", body)
+            return _ok() if there is body else Answer(409, '{"message": "already exists"}')
+        found = (self.others.pop if method == "DELETE" else self.others.get)(f"{kind}/{name}", None)
+        if found is None:
+            return Answer(404, "")
+        if method == "PATCH":
+            found["data"] = {k: v for k, v in (found["data"] | body["data"]).items() if v}
+        return Answer(200, found) if isinstance(found, str) else _ok(**found)
+
     def _listed_pods(self, query: dict[str, list[str]]) -> Answer:
-        (field,), (label,) = query["fieldSelector"], query.get("labelSelector", ["="])
+        (field,), (label,) = query.get("fieldSelector", [""]), query.get("labelSelector", ["="])
         key, _, value = label.partition("=")
         return _ok(
             items=[
                 each
                 for each in self.pods
-                if field == f"spec.nodeName={each['spec']['nodeName']}"
+                if field in ("", f"spec.nodeName={each['spec']['nodeName']}")
                 and each["metadata"]["labels"].get(key, "") == value
             ]
         )
@@ -110,6 +131,8 @@ class World(Cluster):
         if method == "DELETE":
             self.listed.pop(name, None)
             self.members.pop(name, None)
+        if method == "PATCH":
+            self.listed[name] |= body
         if name == "nodes":
             return _ok(items=[*self.listed.values()])
         return _ok() if name in self.listed else Answer(404, "{}")

@@ -1,0 +1,196 @@
+"""Kubernetes' API, for the program and the verbs. Whichever manager answers is asked.
+
+Not the official client: that knows one server only, and writes the key into temporary files.
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import ssl
+from base64 import b64decode, b64encode
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import urlencode, urlsplit
+
+import yaml
+
+from honeydue.errors import NoAnswerError, OpsError
+
+NAMESPACE: Final = "honeydue"
+TIMEOUT: Final = 5.0  # seconds; the API server's own check of etcd takes up to 2
+_GROUPS: Final = {
+    **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"), "apis/apps"),
+    **dict.fromkeys(("Job", "CronJob"), "apis/batch"),
+    "Ingress": "apis/networking.k8s.io",
+}
+
+Object = Any  # a Kubernetes object as JSON
+
+
+@dataclass(frozen=True)
+class Answer:
+    """`status` is HTTP's; 0 without an answer, and then `text` says why."""
+
+    status: int
+    text: str
+
+    @property
+    def ok(self) -> bool:
+        return self.status in (200, 201, 202)
+
+    @property
+    def json(self) -> Any:
+        return json.loads(self.text)
+
+
+def path(kind: str, name: str = "", namespace: str = NAMESPACE) -> str:
+    """The path of an object, or of its list. The namespace "" stands for all."""
+    inside = f"/namespaces/{namespace}" if namespace and kind not in ("Node", "Namespace") else ""
+    plural = kind.lower() + ("es" if kind.endswith("s") else "s")
+    return f"/{_GROUPS.get(kind, 'api')}/v1{inside}/{plural}/{name}".rstrip("/")
+
+
+class Kubernetes:
+    """Methods raise NoAnswerError when no manager answers, and OpsError for a refusal."""
+
+    def __init__(self, kubeconfig: str) -> None:
+        self.config = yaml.safe_load(kubeconfig)
+        clusters, user = self.config["clusters"], self.config["users"][0]["user"]
+        self.servers: dict[str, str] = {c["name"]: c["cluster"]["server"] for c in clusters}
+        """Manager → the URL of its API server."""
+        self.answering = next(iter(self.servers))
+        """The manager that has answered last, and is asked first."""
+        self._context = _trust(clusters[0]["cluster"], user)
+        self._password = user.get("password", "")
+
+    def get(self, *kinds: str, namespace: str = NAMESPACE) -> dict[str, list[Object]]:
+        return defaultdict(list, {kind: self.all(kind, namespace) for kind in kinds})
+
+    def all(self, kind: str, namespace: str = NAMESPACE, **selectors: str) -> list[Object]:
+        answer = self.must("GET", f"{path(kind, '', namespace)}?{urlencode(selectors)}")
+        return list(answer.json["items"])
+
+    def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
+        """Returns None when there is no such object."""
+        answer = self.must("GET", path(kind, name, namespace), missing_ok=True)
+        return answer.json if answer.ok else None
+
+    def create(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> Object:
+        body = {"metadata": {"name": name}, **fields}
+        return self.must("POST", path(kind, "", namespace), body).json
+
+    def patch(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> None:
+        self.must("PATCH", path(kind, name, namespace), fields)
+
+    def delete(self, kind: str, name: str, namespace: str = NAMESPACE) -> None:
+        with_its_pods = {"propagationPolicy": "Background"}
+        self.must("DELETE", path(kind, name, namespace), with_its_pods, missing_ok=True)
+
+    def log(self, pod: str, namespace: str = NAMESPACE, **options: object) -> str:
+        return self.text(f"{path('Pod', pod, namespace)}/log?{urlencode(options)}")
+
+    def text(self, where: str) -> str:
+        """Returns "" instead of an error."""
+        answer = self.ask("GET", where)
+        return answer.text if answer.ok else ""
+
+    def must(
+        self, method: str, where: str, body: Any = None, *, missing_ok: bool = False
+    ) -> Answer:
+        answer = self.ask(method, where, body)
+        if answer.ok or (missing_ok and answer.status == 404):
+            return answer
+        if not answer.status:
+            raise NoAnswerError(f"no API server answers ({answer.text})", "python -m ops status")
+        said = answer.json["message"] if answer.text.startswith("{") else answer.status
+        raise OpsError(f"the cluster refuses {method} {where}: {said}", "python -m ops status")
+
+    def ask(self, method: str, where: str, body: Any = None) -> Answer:
+        """Asks one manager after the other. Raises nothing."""
+        silent = []
+        for name in sorted(self.servers, key=lambda each: each != self.answering):
+            answer = self.ask_one(self.servers[name], method, where, body)
+            if 0 < answer.status < 500:
+                self.answering = name
+                return answer
+            silent.append(f"{name}: {answer.status or answer.text}")
+        return Answer(0, "; ".join(silent))
+
+    def ask_one(self, server: str, method: str, where: str, body: Any = None) -> Answer:
+        """Opens a new connection each time, because nodes come and go."""
+        host = urlsplit(server).netloc
+        connection = http.client.HTTPSConnection(host, timeout=TIMEOUT, context=self._context)
+        headers = {"Content-Type": f"application/{'merge-patch+' if method == 'PATCH' else ''}json"}
+        if where == "/db/info":  # K3s's own page, which no certificate opens
+            login = b64encode(f"server:{self._password}".encode()).decode()
+            headers["Authorization"] = f"Basic {login}"
+        try:
+            connection.request(method, where, body and json.dumps(body), headers)
+            response = connection.getresponse()
+            return Answer(response.status, response.read().decode(errors="replace"))
+        except ssl.SSLCertVerificationError:
+            return Answer(0, "its certificate is another cluster's")
+        except TimeoutError:
+            return Answer(0, "no answer")
+        except (OSError, http.client.HTTPException) as error:
+            return Answer(0, getattr(error, "strerror", "") or str(error))
+        finally:
+            connection.close()
+
+
+def _trust(cluster: Mapping[str, str], user: Mapping[str, str]) -> ssl.SSLContext:
+    """Not Python's default context, which refuses some of K3s's certificates since 3.13."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    # The kubeconfig of a cluster that was set up by hand may have these two options.
+    unverified = cluster.get("insecure-skip-tls-verify")
+    context.check_hostname = not (unverified or cluster.get("tls-server-name"))
+    if unverified:
+        context.verify_mode = ssl.CERT_NONE
+    else:
+        authority = b64decode(cluster["certificate-authority-data"]).decode()
+        context.load_verify_locations(cadata=authority)
+    # OpenSSL reads a client's key from files only. A pipe holds 16 KiB without a reader.
+    readers = []
+    for name in ("client-certificate-data", "client-key-data"):
+        reader, writer = os.pipe()
+        os.write(writer, b64decode(user[name]))
+        os.close(writer)
+        readers.append(reader)
+    try:
+        context.load_cert_chain(*(f"/dev/fd/{reader}" for reader in readers))
+    finally:
+        for reader in readers:
+            os.close(reader)
+    return context
+
+
+# Reading objects
+
+
+def dig(value: Any, *keys: str | int) -> Any:
+    """`value[a][b]…`, or None where there is no such thing."""
+    for key in keys:
+        try:
+            value = value[key]
+        except (LookupError, TypeError):
+            return None
+    return value
+
+
+def name_of(thing: Object) -> str:
+    return str(dig(thing, "metadata", "name"))
+
+
+def is_true(thing: Object, kind: str) -> bool:
+    """Whether its condition of that type (`Ready`, `EtcdIsVoter`) is true."""
+    return bool(condition(thing, kind).get("status") == "True")
+
+
+def condition(thing: Object, kind: str) -> Any:
+    """The entry of `status.conditions` of that type; {} when there is none."""
+    found = dig(thing, "status", "conditions") or ()
+    return next((each for each in found if each.get("type") == kind), {})
