@@ -28,7 +28,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from honeydue.programs import environment, install
-from honeydue.registry import NO_ANSWER, Login
+from honeydue.registry import Login, LoginError, RegistryError
 
 SERVICES: Final = ("api", "worker", "admin")
 BUILDER: Final = "honeydue-builder"
@@ -37,7 +37,7 @@ READER: Final = "READER_AUTH_CONFIG"  # the login that only reads, as DOCKER_AUT
 ARGUMENTS: Final = "BUILD_ARGUMENTS"  # JSON: the variables that are compiled into the images
 INHERITED: Final = "inherited"  # the release of images that were taken over, and name no commit
 
-# What a program says (in lower case), what is wrong, how to fix it. The first that fits is printed.
+# A pattern of a program's output in lower case, its cause, and the fix. The first that fits counts.
 CAUSES: Final = (
     (
         "not a valid object name",
@@ -60,7 +60,12 @@ CAUSES: Final = (
         "write `FROM … AS <target>` for the missing one, commit, and deploy that commit",
     ),
     (
-        "unauthorized",
+        r"docker\.io.*(unauthorized|incorrect username)",
+        "Docker Hub refuses your login, and the build needs an image from there",
+        "docker login",
+    ),
+    (
+        "failed to push.*(unauthorized|denied)",
         "the registry refuses honeydue:registry.token",
         "make a token with write:package, then: pulumi config set --secret --path "
         "honeydue:registry.token; `docker buildx version` must be 0.26 or newer to use it",
@@ -110,16 +115,15 @@ def in_registry(images: Iterable[str]) -> bool:
     registry = Login.read(os.environ[READER])
     try:
         return all(registry.has(image) for image in images)
-    except NO_ANSWER as error:
-        if getattr(error, "code", 0) not in (401, 403):
-            # Nodes may have these images, and a rollback must not wait for the registry.
-            print(f"warning: {registry.server} does not answer: {error}", file=sys.stderr)
-            return True
+    except LoginError:
         raise Failed(
-            f"{registry.server} does not say whether it has this release: {error}",
-            "see that it runs; when it refuses the login, set a new token with read:package: "
+            f"{registry.server} refuses the token with read:package",
             "pulumi config set --secret --path 'docker:registryAuth[0].password'",
         ) from None
+    except RegistryError as error:
+        # Nodes may have these images, and a rollback must not wait for the registry.
+        print(f"warning: {registry.server} does not answer: {error}", file=sys.stderr)
+        return True
 
 
 def choose_builder() -> None:
@@ -237,7 +241,7 @@ def run(*command: str, **secret: str) -> str:
             output,
         )
     for words, cause, fix in CAUSES:
-        if words in output.lower():
+        if re.search(words, output.lower()):
             raise Failed(cause, fix, output)
     raise Failed(f"{' '.join(command[:3])} failed", "read what it says above", output)
 

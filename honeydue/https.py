@@ -1,17 +1,11 @@
-"""What requests without a package have in common."""
+"""Requests to a host that may be behind Cloudflare."""
 
 from __future__ import annotations
 
-import os
 import re
-import ssl
 from typing import Final
 
 import httpx
-
-TIMEOUT: Final = 5.0  # seconds; above the API server's own etcd check of 2 s
-MAC_AUTHORITIES: Final = "/etc/ssl/cert.pem"
-
 
 HEADERS: Final = {"User-Agent": "honeydue-infrastructure"}
 """Cloudflare's Browser Integrity Check refuses the names of some libraries."""
@@ -29,14 +23,3 @@ def stopped_by_cloudflare(response: httpx.Response) -> str:
     if response.status_code in (403, 429) and its_page:
         return "a security rule of Cloudflare stops this program"
     return ""
-
-
-def public_authorities() -> ssl.SSLContext:
-    """python.org's Python for the Mac trusts nobody until its "Install Certificates" was run. Apple
-    keeps the same authorities in a file.
-    """
-    context = ssl.create_default_context()
-    known = ssl.get_default_verify_paths()
-    if not (known.cafile or known.capath) and os.path.exists(MAC_AUTHORITIES):
-        context.load_verify_locations(MAC_AUTHORITIES)
-    return context

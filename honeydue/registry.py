@@ -6,19 +6,24 @@ HONEYDUE_REGISTRY="http://127.0.0.1:5443" sends every request there, whatever th
 from __future__ import annotations
 
 import base64
-import http.client
 import json
 import os
-import urllib.error
-import urllib.request
 from dataclasses import dataclass, field
 from typing import Final, Literal
 
-from honeydue.https import public_authorities
+import httpx
+
+from honeydue.https import HEADERS, stopped_by_cloudflare
 
 PATIENCE: Final = 10  # seconds
-NO_ANSWER: Final = (OSError, http.client.HTTPException)
-"""What every method raises when the registry does not answer, or refuses the login."""
+
+
+class RegistryError(Exception):
+    """The registry does not answer, or somebody else answers for it."""
+
+
+class LoginError(RegistryError):
+    """The registry refuses the token."""
 
 
 @dataclass(frozen=True)
@@ -48,21 +53,20 @@ class Login:
 
     def answers(self, method: str, path: str) -> bool:
         """False: the registry does not have it."""
-        try:
-            self.ask(method, path).close()
-        except urllib.error.HTTPError as error:
-            if error.code == 404:
-                return False
-            raise
-        return True
+        return self.ask(method, path).is_success
 
-    def ask(self, method: str, path: str) -> http.client.HTTPResponse:
+    def ask(self, method: str, path: str) -> httpx.Response:
+        """Raises RegistryError for every error but 404."""
         url = os.environ.get("HONEYDUE_REGISTRY", f"https://{self.server}") + path
-        headers = {"Authorization": f"Basic {self._basic}"}
-        request = urllib.request.Request(url, method=method, headers=headers)
-        answer: http.client.HTTPResponse = urllib.request.urlopen(
-            request, timeout=PATIENCE, context=public_authorities()
-        )
+        login = (self.username, self.token)
+        try:
+            answer = httpx.request(method, url, auth=login, headers=HEADERS, timeout=PATIENCE)
+        except httpx.HTTPError as error:
+            raise RegistryError(str(error)) from None
+        if answer.status_code == 401:  # Gitea's answer also to a token that lacks a right
+            raise LoginError("it refuses the login")
+        if not answer.is_success and answer.status_code != 404:
+            raise RegistryError(stopped_by_cloudflare(answer) or f"HTTP {answer.status_code}")
         return answer
 
     @property
@@ -76,7 +80,7 @@ def may(login: Login, namespace: str, right: Literal["read", "write"]) -> bool |
     path = {"read": "token", "write": f"{namespace}/honeydue-api/blobs/uploads/0"}[right]
     try:
         return login.answers("GET", f"/v2/{path}") or right == "write"
-    except urllib.error.HTTPError as error:
-        return None if error.code >= 500 else False
-    except NO_ANSWER:
+    except LoginError:
+        return False
+    except RegistryError:
         return None

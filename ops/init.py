@@ -25,15 +25,15 @@ import typer
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue import build, checks, errors, programs, registry, settings, stacks
+from honeydue import build, checks, programs, registry, settings, stacks
 from honeydue.application import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
 from honeydue.checks import Check
 from honeydue.cloudflare.client import TOKENS, Cloudflare
 from honeydue.cloudflare.moving import side_of
-from honeydue.errors import OpsError
-from honeydue.hetzner.client import RefusedError
+from honeydue.errors import OpsError, RefusedError
+from honeydue.hetzner.client import Hetzner
 from ops.cli import Commands, Here
-from ops.common import k3s, passphrase, vendors
+from ops.common import k3s, passphrase
 from ops.common.commits import Checkout
 from ops.common.errors import PassphraseError
 from ops.common.settings import K3S, MOVE, RELEASE, value
@@ -219,11 +219,10 @@ def take_over(stack: Stack, kubeconfig: str) -> list[str]:
     config = stack.config(secrets=True)
     if stack.outputs():
         return []
-    with old_cluster(kubeconfig) as cluster:
-        old = TakeOver(cluster, config["honeydue:dns"]["zone"], stacks.database(stack.name))
+    zone = config["honeydue:dns"]["zone"]
+    old = TakeOver(old_cluster(kubeconfig), zone, stacks.database(stack.name))
     if MOVE not in config:
-        with vendors.hetzner(config["honeydue:hcloudToken"]) as client:
-            servers = [server["name"] for server in client.all("servers")]
+        servers = [each["name"] for each in Hetzner(config["honeydue:hcloudToken"]).all("servers")]
         free = (name for n in count(1) if (name := f"{old.name}-{n}") not in servers)
         nodes = [{**node, "name": next(free)} for node in config["honeydue:cluster"]["nodes"]]
         names = {"honeydue:cluster.name": old.name, "honeydue:cluster.nodes": nodes}
@@ -265,17 +264,16 @@ def _rule(kind: Any) -> Check:
 def hetzner_token() -> str:
     def check(token: str) -> str:
         _rule(settings.HcloudToken)(token)
-        with vendors.hetzner(token) as client:
-            try:
-                # Without a name and a key it makes none.
-                client.call("POST", "/ssh_keys", {"name": "", "public_key": ""})
-            except RefusedError as error:
-                if error.code == "unauthorized":
-                    raise ValueError("is no token that Hetzner knows") from None
-                if error.code == "token_readonly":
-                    raise ValueError("may only read: create one with Read & Write") from None
-                if error.code != "invalid_input":
-                    raise
+        try:
+            # Without a name and a key it makes none.
+            Hetzner(token).call("POST", "/ssh_keys", {"name": "", "public_key": ""})
+        except RefusedError as error:
+            if error.code == "unauthorized":
+                raise ValueError("is no token that Hetzner knows") from None
+            if error.code == "token_readonly":
+                raise ValueError("may only read: create one with Read & Write") from None
+            if error.code != "invalid_input":
+                raise
         return token
 
     question = (
@@ -290,7 +288,7 @@ def cloudflare_token() -> str:
         _rule(settings.CloudflareToken)(token)
         try:
             zones = Cloudflare(token).zones()
-        except errors.RefusedError:
+        except RefusedError:
             raise ValueError("is no token that Cloudflare knows") from None
         if not zones:
             raise ValueError("opens no zone: it needs Zone Read, and your zone")
@@ -298,7 +296,7 @@ def cloudflare_token() -> str:
         for permission, (method, path) in PERMISSIONS.items():
             try:
                 cloudflare.call(method, path, None if method == "GET" else {})
-            except errors.RefusedError as error:
+            except RefusedError as error:
                 if error.code == "forbidden":
                     lacking.append(permission)
         if lacking:
@@ -391,8 +389,7 @@ def own_address() -> str:
 
 def ssh_key(stack: Stack) -> str:
     """Yours, unless the Hetzner project has it already: it takes no key twice. Then a new one."""
-    with vendors.hetzner(stack.config(secrets=True)["honeydue:hcloudToken"]) as client:
-        keys = client.all("ssh_keys")
+    keys = Hetzner(stack.config(secrets=True)["honeydue:hcloudToken"]).all("ssh_keys")
     own = f"{stack.cluster}-operator"
     taken = {key["public_key"].split()[1] for key in keys if key["name"] != own}
     check, found = _content(checks.ssh_public_key), ""

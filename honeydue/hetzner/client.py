@@ -1,46 +1,51 @@
-"""Hetzner's API, as far as the program and the verbs need it.
-
-Not the PyPI client `hcloud`: each preview asks for the servers, and would import it and `requests`
-for a tenth of a second of processor time.
-"""
+"""Hetzner's API, by its official client."""
 
 from __future__ import annotations
 
-import http.client
-import json
 import os
 import time
-import urllib.error
-import urllib.request
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from honeydue.errors import NoAnswerError
-from honeydue.https import TIMEOUT, public_authorities
+import hcloud
+
+from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
 URL: Final = "https://api.hetzner.cloud/v1"
-BUSY: Final = {409, 423, 429}  # conflict, locked, too many requests
+CONSOLE: Final = "https://console.hetzner.cloud"
+_NEW_TOKEN: Final = "pulumi config set --secret honeydue:hcloudToken"
+_LATER: Final = "try again later: https://status.hetzner.com"
+FIXES: Final = {
+    "unauthorized": _NEW_TOKEN,
+    "token_readonly": f"create a token with Read & Write, then: {_NEW_TOKEN}",
+    "forbidden": f"look at your role in the project: {CONSOLE}",
+    "resource_limit_exceeded": f"ask for more at {CONSOLE}, under Limits",
+    "uniqueness_error": "python -m ops repair",
+    "protected": f"if you mean it, lift the protection at {CONSOLE}",
+    "not_found": "python -m ops status",
+    "locked": "wait until Hetzner's other action has ended, then run the same again",
+    "conflict": "run the same again",
+    "rate_limit_exceeded": "try again in ten minutes",
+    "deprecated_api_endpoint": "make update",
+    **dict.fromkeys(("maintenance", "unavailable", "resource_unavailable"), _LATER),
+    **dict.fromkeys(("server_error", "service_error", "timeout"), _LATER),
+}
+"""By the code of an error: https://docs.hetzner.cloud/reference/cloud#errors"""
 ACTION_SECONDS: Final = 600  # a rebuild may take minutes
 
 Thing = Mapping[str, Any]
 """As the API shows it."""
 
 
-class RefusedError(NoAnswerError):
-    """`code`: Hetzner's word for it, such as `uniqueness_error`."""
-
-    def __init__(self, message: str, code: str) -> None:
-        super().__init__(message)
-        self.code = code
-
-
 class Hetzner:
-    """Repeats a request when Hetzner is busy or unreachable."""
+    """All methods raise RefusedError or NoAnswerError."""
 
     def __init__(self, token: str, *, tries: int = 6) -> None:
-        self._token, self._tries = token, tries
-        self._url = (os.environ.get("HCLOUD_ENDPOINT") or URL).rstrip("/")
+        self._tries = tries
+        self._client = hcloud.Client(token, os.environ.get("HCLOUD_ENDPOINT") or URL, timeout=15)
+        # It would also repeat an order whose answer is late, and a server would reboot twice.
+        self._client._client._retry_max_retries = 0
 
     def all(self, kind: str, **query: str) -> Sequence[Thing]:
         """All of a kind (`servers`) in the project, or those that fit to the query."""
@@ -74,7 +79,7 @@ class Hetzner:
             done = self.call("GET", f"/actions/{done['id']}")["action"]
         if done["status"] != "success":
             why = (done.get("error") or {}).get("message", "no end in sight")
-            raise NoAnswerError(f"Hetzner did not {order}: {why}. Try it again")
+            raise NoAnswerError(f"Hetzner did not {order}: {why}", "run the same again")
 
     def protect(self, kind: str, thing: Thing, *, on: bool) -> None:
         """From being deleted, and a server from being rebuilt. Hetzner wants both to be equal."""
@@ -82,41 +87,29 @@ class Hetzner:
             self.act(kind, thing, "change_protection", **dict.fromkeys(thing["protection"], on))
 
     def call(self, method: str, path: str, body: Thing | None = None) -> Any:
-        request = urllib.request.Request(
-            self._url + path,
-            method=method,
-            data=None if body is None else json.dumps(body).encode(),
-            headers={"Authorization": f"Bearer {self._token}", "Content-Type": "application/json"},
-        )
-        seen = ""
-        for attempt in range(self._tries):
-            if attempt:
-                time.sleep(min(2.0**attempt, 20.0))
+        attempt = 0
+        while True:
+            attempt += 1
             try:
-                with urllib.request.urlopen(
-                    request, timeout=TIMEOUT, context=public_authorities()
-                ) as response:
-                    return json.load(response)
-            except urllib.error.HTTPError as error:
-                code = _code(error)
-                seen = f"HTTP {error.code} {code}".strip()
-                if error.code in {401, 403}:
-                    raise RefusedError(
-                        f"Hetzner refuses the token ({seen}): is honeydue:hcloudToken right, and "
-                        "may it write?",
-                        code,
-                    ) from None
-                if error.code not in BUSY and error.code < 500:
-                    raise RefusedError(f"Hetzner refuses {method} {path}: {seen}", code) from None
-            except (OSError, http.client.HTTPException, ValueError) as error:
-                seen = str(getattr(error, "reason", "") or error or type(error).__name__)
-                if method != "GET":  # it may have been done
-                    break
-        raise NoAnswerError(f"Hetzner does not answer {method} {path}: {seen}. Try it again later")
+                return self._client.request(method, path, json=body)
+            except (hcloud.APIException, OSError) as error:
+                if attempt == self._tries or not _may_repeat(method, getattr(error, "code", None)):
+                    raise _explain(error, f"{method} {path.partition('?')[0]}") from None
+            time.sleep(min(2.0**attempt, 20.0))
 
 
-def _code(error: urllib.error.HTTPError) -> str:
-    try:
-        return str(json.load(error)["error"]["code"])
-    except (ValueError, KeyError, TypeError):
-        return ""
+def _may_repeat(method: str, code: object) -> bool:
+    """An order is repeated only when Hetzner says that it has not carried it out."""
+    if code in ("conflict", "locked", "rate_limit_exceeded"):
+        return True
+    silent = not isinstance(code, str) or code in ("server_error", "timeout", "unavailable")
+    return silent and method == "GET"
+
+
+def _explain(error: Exception, request: str) -> OpsError:
+    if not isinstance(error, hcloud.APIException):
+        return NoAnswerError(f"Hetzner does not answer {request}", "check your network")
+    if not isinstance(error.code, str):  # a proxy has answered
+        return NoAnswerError(f"Hetzner answers {request} with HTTP {error.code}", _LATER)
+    what = f"Hetzner refuses {request}: {error.message} ({error.code})"
+    return RefusedError(what, FIXES.get(error.code, "correct that, then try again"), error.code)

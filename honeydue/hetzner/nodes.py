@@ -10,7 +10,7 @@ from typing import Any
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.errors import NoAnswerError
+from honeydue.errors import OpsError
 from honeydue.hetzner import joining, plan
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.client import Hetzner, Thing
@@ -108,7 +108,7 @@ async def _project(hetzner: Hetzner) -> Mapping[str, Thing] | None:
     """Hetzner's servers by name; None: it does not answer."""
     try:
         found = await asyncio.to_thread(hetzner.all, "servers")
-    except NoAnswerError as error:
-        pulumi.log.warn(f"what happens to the nodes is not known: {error}")
+    except OpsError as error:
+        pulumi.log.warn(f"could not check the servers: {error}")
         return None
     return {server["name"]: server for server in found}

@@ -10,7 +10,7 @@ from typing import Any
 
 import pulumi
 
-from honeydue.errors import NoAnswerError, NodeError
+from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.upgrade import ended
@@ -44,13 +44,14 @@ async def check(
         if node.name not in project
     }
     if new:
-        with suppress(NoAnswerError):
+        with suppress(OpsError):
             types = await asyncio.to_thread(hetzner.all, "server_types")
             for warning in sold_out(new, types):
                 pulumi.log.warn(warning)
+            pricing = (await asyncio.to_thread(hetzner.call, "GET", "/pricing"))["pricing"]
             pulumi.log.info(
-                f"The new servers cost EUR {cost(new, types):.2f} a month (Hetzner's prices of "
-                "today, without VAT)."
+                f"The new servers cost {pricing['currency']} {cost(new, pricing):.2f} a month "
+                "with their addresses (today's prices, without VAT)."
             )
 
 
@@ -92,7 +93,7 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> I
                 if kind["architecture"] == "x86"
                 and kind["cores"] >= CORES
                 and kind["memory"] >= MEMORY
-                and not kind.get("deprecation")
+                and not _offer(kind, location)["deprecation"]
             ]
             yield (
                 f"Hetzner has no {server_type} left in {location} for {name}\n"
@@ -100,14 +101,18 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> I
             )
 
 
-def cost(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> float:
-    """EUR a month, for the servers that Hetzner sells there."""
+def cost(wanted: Mapping[str, tuple[str, str]], pricing: Thing) -> float:
+    """The price of a month for these servers and their IPv4 addresses."""
     return sum(
-        _price(kind, location)
+        _price(each, location)
         for server_type, location in wanted.values()
-        for kind in _available(types, location).values()
-        if kind["name"] == server_type
+        for each in (*pricing["server_types"], *pricing["primary_ips"])
+        if each.get("name") == server_type or each.get("type") == "ipv4"
     )
+
+
+def _offer(kind: Thing, location: str) -> Any:
+    return next((place for place in kind["locations"] if place["name"] == location), {})
 
 
 def _price(kind: Thing, location: str) -> float:
@@ -117,10 +122,5 @@ def _price(kind: Thing, location: str) -> float:
 
 def _available(types: Sequence[Thing], location: str) -> dict[str, Any]:
     """By name, the cheapest first."""
-    there = [
-        kind
-        for kind in sorted(types, key=lambda kind: _price(kind, location))
-        for place in kind["locations"]
-        if place["name"] == location and place.get("available") is not False
-    ]
-    return {kind["name"]: kind for kind in there}
+    by_price = sorted(types, key=lambda kind: _price(kind, location))
+    return {kind["name"]: kind for kind in by_price if _offer(kind, location).get("available")}

@@ -12,9 +12,10 @@ from threading import Event
 from typing import Final
 
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import GATEKEEPER, NAME
+from honeydue.kubernetes.client import dig, is_true
 from ops.common import traffic
-from ops.common.cluster import Cluster, dig, is_true
 from ops.common.terminal import table
 
 _DEPLOYMENT: Final = ("Deployment", GATEKEEPER)
@@ -50,7 +51,7 @@ def end_pause(cluster: Cluster) -> None:
 
 
 def _new_pods(cluster: Cluster, old: Collection[str]) -> list[object]:
-    pods = cluster.get("pods")["Pod"]
+    pods = cluster.all("Pod")
     return [
         pod
         for pod in pods

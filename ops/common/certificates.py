@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
-from ops.common.cluster import Cluster
+from honeydue.k3s.cluster import Cluster
 from ops.common.diagnosis import Finding
 
 SOON: Final = timedelta(days=60)

@@ -14,10 +14,11 @@ from honeydue import problems, settings
 from honeydue.build import SERVICES
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.catalogue import NAME
+from honeydue.kubernetes.client import dig, name_of
 from ops.common import backups, certificates, registry, traffic, usage
-from ops.common.cluster import Cluster, dig, name_of
 from ops.common.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
 from ops.common.history import good_before, last_good
 from ops.common.logs import last_words, masking

@@ -13,10 +13,10 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from honeydue.kubernetes.catalogue import NAME
-from ops.common.cluster import NAMESPACE, Object, condition, dig, is_true, name_of
+from honeydue.kubernetes.client import NAMESPACE, Object, condition, dig, is_true, name_of
 from ops.common.terminal import duration
 
-KINDS: Final = ("nodes", "pods", "events", "deployments", "replicasets")
+KINDS: Final = ("Node", "Pod", "Event", "Deployment", "ReplicaSet")
 """The objects that `diagnose` reads."""
 _USUAL_START: Final = 60  # seconds
 _SETTLING: Final = 30  # seconds after a start, in which a pod need not be ready

@@ -10,9 +10,9 @@ from typing import Final, Literal
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import TAG_ANNOTATION
+from honeydue.kubernetes.client import Object, dig, name_of
 from ops.common import checks, urls
 from ops.common.checks import Fact, Line
-from ops.common.cluster import Object, dig, name_of
 from ops.common.diagnosis import Finding
 from ops.common.stack import Stack
 from ops.common.terminal import aligned, harmless, paint

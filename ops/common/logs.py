@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from ops.common.cluster import Cluster
+from honeydue.k3s.cluster import Cluster
 from ops.common.terminal import harmless
 
 Mask = Callable[[str], str]
@@ -32,7 +32,7 @@ def masking(cluster: Cluster) -> Mask:
     """Masks the values of the cluster's Secrets, and logins in URLs."""
     values = {
         line.strip()
-        for secret in cluster.get("secrets")["Secret"]
+        for secret in cluster.all("Secret")
         for value in (secret.get("data") or {}).values()
         for line in base64.b64decode(value).decode(errors="replace").splitlines()
         if len(line.strip()) >= _SHORTEST and not line.startswith("-----")

@@ -8,7 +8,6 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
-from ops.common.cluster import Cluster
 from ops.common.stack import Stack
 
 KEYS: Final = ("tls:", "random:")
@@ -36,10 +35,10 @@ class Losses:
         if not stack.outputs():
             keys = any(each["type"].startswith(KEYS) for each in stack.export()["resources"])
             return Losses(servers, keys_missing=not keys)
-        with Cluster.open(stack) as cluster:
-            managers, nodes = cluster.servers.keys(), stack.outputs()["nodes"]
-            lost = [name for name in nodes if name not in project]
-            gone = {name: url for name, url in cluster.servers.items() if name in lost}
+        cluster = stack.connect()
+        managers, nodes = cluster.servers.keys(), stack.outputs()["nodes"]
+        lost = [name for name in nodes if name not in project]
+        gone = {name: url for name, url in cluster.servers.items() if name in lost}
         if alive := [name for name in gone if cluster.ask_one(gone[name], "GET", "/readyz").ok]:
             raise OpsError(
                 f"{alive[0]} answers, but Hetzner shows no server with that name: it was "

@@ -19,7 +19,7 @@ from datetime import datetime
 from typing import Final
 
 from honeydue.errors import OpsError
-from ops.common.cluster import Cluster
+from honeydue.k3s.cluster import Cluster
 from ops.common.programs import run
 from ops.common.stack import Stack
 from ops.common.terminal import ago, confirmed
@@ -38,8 +38,7 @@ class Operation:
     @staticmethod
     def of(stack: Stack) -> Operation | None:
         try:
-            with Cluster.open(stack) as cluster:
-                return current(cluster)
+            return current(stack.connect())
         except OpsError:  # no cluster, or none that answers
             return None
 
@@ -55,7 +54,7 @@ class Operation:
 
 
 def current(cluster: Cluster) -> Operation | None:
-    found = cluster.find("configmap", NAME)
+    found = cluster.find("ConfigMap", NAME)
     if found is None:
         return None
     since = datetime.fromisoformat(found["metadata"]["creationTimestamp"])
@@ -68,15 +67,15 @@ def alone(stack: Stack, title: str) -> Iterator[None]:
     if not stack.outputs():  # there is no cluster yet, and Pulumi's own lock is enough
         yield
         return
-    with Cluster.open(stack) as cluster:
-        _begin(cluster, title)
-        try:
-            yield
-        finally:
-            with suppress(OpsError):
-                # Somebody may have taken this command for killed, and begun another one.
-                if (now := current(cluster)) and now.process == os.getpid():
-                    end(cluster)
+    cluster = stack.connect()
+    _begin(cluster, title)
+    try:
+        yield
+    finally:
+        with suppress(OpsError):
+            # Somebody may have taken this command for killed, and begun another one.
+            if (now := current(cluster)) and now.process == os.getpid():
+                end(cluster)
 
 
 def _begin(cluster: Cluster, title: str) -> None:
@@ -109,8 +108,7 @@ def end_killed(stack: Stack, *, yes: bool = False) -> bool:
         runs_here = other.machine == socket.gethostname()
         if runs_here or not confirmed("Was it killed, or is its machine gone?", yes=yes):
             return False
-    with Cluster.open(stack) as cluster:
-        end(cluster)
+    end(stack.connect())
     return True
 
 

@@ -9,9 +9,10 @@ from typing import Final
 
 from honeydue.build import SERVICES
 from honeydue.errors import OpsError
+from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import PULL_SECRET
-from honeydue.registry import NO_ANSWER, Login
-from ops.common.cluster import Cluster, dig
+from honeydue.kubernetes.client import dig
+from honeydue.registry import Login, RegistryError
 from ops.common.history import releases
 from ops.common.stack import Stack
 
@@ -21,15 +22,15 @@ _IMAGE: Final = re.compile(r'"([^"]+@sha256:[0-9a-f]{64})"')
 
 def missing(cluster: Cluster) -> list[str]:
     """Images of the running release that a new node could not pull. Asks with the pods' login."""
-    secret = dig(cluster.find("secret", PULL_SECRET), "data", ".dockerconfigjson") or ""
+    secret = dig(cluster.find("Secret", PULL_SECRET), "data", ".dockerconfigjson") or ""
     if not secret:  # nothing was ever deployed
         return []
     login = Login.read(base64.b64decode(secret).decode())
-    deployments = json.dumps(cluster.get("deployments"))
+    deployments = json.dumps(cluster.get("Deployment"))
     ours = {image for image in _IMAGE.findall(deployments) if image.startswith(f"{login.server}/")}
     try:
         return [image for image in sorted(ours) if not login.has(image)]
-    except NO_ANSWER as error:
+    except RegistryError as error:
         raise OpsError(
             f"{login.server} does not say whether it has the images that run: {error}",
             "what runs keeps running; docs/book/08-registry-and-images.md",
@@ -50,15 +51,15 @@ def prune(stack: Stack, cluster: Cluster) -> None:
         newest = list(dict.fromkeys(each.commit for each in releases(stack, 200)))[:KEPT]
         if len(newest) < KEPT:  # nobody knows what the others are
             return
-        objects = json.dumps(cluster.get("pods", "deployments", "replicasets"))
+        objects = json.dumps(cluster.get("Pod", "Deployment", "ReplicaSet"))
         in_use = {image.partition("/")[2] for image in _IMAGE.findall(objects)}
         for name in names:
             for tag in tags[name].difference(newest):
                 manifest = f"/v2/{name}/manifests/{tag}"
-                digest = login.ask("HEAD", manifest).headers["Docker-Content-Digest"]
-                if f"{name}@{digest}" not in in_use:
-                    login.ask("DELETE", manifest).close()
-    except NO_ANSWER as error:
+                digest = login.ask("HEAD", manifest).headers.get("Docker-Content-Digest")
+                if digest and f"{name}@{digest}" not in in_use:
+                    login.ask("DELETE", manifest)
+    except RegistryError as error:
         raise OpsError(
             f"old images stay in {login.server}: {error}", "the next deploy tries it again"
         ) from None
@@ -66,5 +67,6 @@ def prune(stack: Stack, cluster: Cluster) -> None:
 
 def _releases(login: Login, name: str) -> set[str]:
     """Tags that somebody made by hand are not among them, and stay."""
-    tags = json.load(login.ask("GET", f"/v2/{name}/tags/list"))["tags"]
+    answer = login.ask("GET", f"/v2/{name}/tags/list")
+    tags = answer.json()["tags"] if answer.is_success else []
     return {tag for tag in tags if re.fullmatch("[0-9a-f]{7,40}", tag)}

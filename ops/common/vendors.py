@@ -6,13 +6,14 @@ that exist already; a zone's settings always exist; keys, passwords and commands
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
+from cryptography import x509
+
 from honeydue.cloudflare.client import Cloudflare
-from honeydue.errors import NoAnswerError, OpsError, RefusedError
+from honeydue.errors import RefusedError
 from honeydue.hetzner.client import Hetzner
 
 KINDS: Final = {
@@ -42,7 +43,7 @@ class Vendors:
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
         self._zone = settings["honeydue:dns"]["zoneId"]
-        self._hcloud_token = settings["honeydue:hcloudToken"]
+        self._hetzner = Hetzner(settings["honeydue:hcloudToken"])
         self.cloudflare = Cloudflare(settings["honeydue:cloudflareToken"], self._zone)
 
     def find(self, resource: Mapping[str, Any]) -> Found | None:
@@ -62,8 +63,7 @@ class Vendors:
         return find(inputs) if find else None
 
     def _named(self, kind: str, inputs: Inputs) -> Found | None:
-        with hetzner(self._hcloud_token) as client:
-            found = client.named(kind, inputs["name"])
+        found = self._hetzner.named(kind, inputs["name"])
         if found is None:
             return None
         wanted = {key: inputs["labels"][key] for key in ("cluster", "stack")}
@@ -72,8 +72,7 @@ class Vendors:
 
     def _subnet(self, inputs: Inputs) -> Found | None:
         id_, cidr = int(inputs["networkId"]), inputs["ipRange"]
-        with hetzner(self._hcloud_token) as client:
-            subnets = client.call("GET", f"/networks/{id_}")["network"]["subnets"]
+        subnets = self._hetzner.call("GET", f"/networks/{id_}")["network"]["subnets"]
         return next((Found(id=f"{id_}-{cidr}") for s in subnets if s["ip_range"] == cidr), None)
 
     def _record(self, inputs: Inputs) -> Found | None:
@@ -103,18 +102,10 @@ class Vendors:
         return Found(id=found["id"]) if ours else None
 
     def _certificate(self, inputs: Inputs) -> Found | None:
-        """Found by its signing request, which our own key has signed."""
-        there = self.cloudflare.all("certificates", zone_id=self._zone)
-        return next((Found(id=e["id"]) for e in there if e["csr"] == inputs["csr"]), None)
-
-
-@contextmanager
-def hetzner(token: str) -> Iterator[Hetzner]:
-    """The program's own client. Its errors become OpsErrors."""
-    try:
-        yield Hetzner(token)
-    except NoAnswerError as error:
-        fix = "run the same again: it goes on from where it ended"
-        if getattr(error, "code", "") in ("unauthorized", "token_readonly"):
-            fix = "pulumi config set --secret honeydue:hcloudToken"
-        raise OpsError(str(error), fix) from None
+        """Found by its public key: Cloudflare does not give the signing request back."""
+        ours = x509.load_pem_x509_csr(inputs["csr"].encode()).public_key()
+        for each in self.cloudflare.all("certificates", zone_id=self._zone):
+            key = x509.load_pem_x509_certificate(each["certificate"].encode()).public_key()
+            if key == ours and not each.get("revoked_at"):
+                return Found(id=each["id"])
+        return None

@@ -8,7 +8,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from ops.common.cluster import Cluster
 
 from honeydue.errors import OpsError
 from ops.common.operation import NAME, alone, current
@@ -44,8 +43,8 @@ def test_an_operation_whose_process_has_ended_stops_nobody(
     monkeypatch.setattr("socket.gethostname", lambda: "laptop")
     begun(production, process=process)
     assert deploy(production.stack, "bbbbbbb", yes=True) == 0
-    with Cluster.open(production.stack) as cluster:
-        assert current(cluster) is None
+    cluster = production.stack.connect()
+    assert current(cluster) is None
 
 
 def test_only_one_of_two_can_begin(production: Production) -> None:

@@ -202,7 +202,8 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
 @pytest.mark.parametrize(
     ("program", "code", "says", "named"),
     [
-        ("buildx build", 1, "401 Unauthorized", "honeydue:registry.token"),
+        ("buildx build", 1, f"failed to push {PREFIX}: 401 Unauthorized", "registry.token"),
+        ("buildx build", 1, "metadata for docker.io/library/node: 401 Unauthorized", "Docker Hub"),
         ("buildx build", 1, "Cannot connect to the Docker daemon", "start Docker"),
         ("buildx build", 1, "something new", "something new"),
         ("trivy", 3, "CVE-2026-12345", "honeydue/trivyignore.yaml"),

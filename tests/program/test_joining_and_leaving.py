@@ -77,8 +77,9 @@ def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -
     (lack,) = plan.sold_out(wanted, types)
     assert "Hetzner has no cx33 left in nbg1 for honeydue-4\n  fix: take another" in lack
     assert "cx43 (8 vCPU, 16 GB)" in lack
-    one = plan.cost({"honeydue-5": ("cx33", "fsn1")}, types)
-    assert plan.cost(wanted, types) == one > 0, "it sells the other one no more"
+    assert "cx32" not in lack, "it ends soon"
+    pricing = client().call("GET", "/pricing")["pricing"]
+    assert plan.cost(wanted, pricing) == pytest.approx(2 * (5.49 + 0.5))
 
 
 def check(*, known: bool) -> None:
