@@ -9,6 +9,7 @@ import os
 import shlex
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from urllib.parse import urlencode
 
 from rehearsal import images, serve, tour
 from rehearsal.environment import environment, prepare, variables
@@ -66,6 +67,11 @@ def parser() -> argparse.ArgumentParser:
     kinds = "; ".join(f"{kind}: {is_}" for kind, is_ in KINDS.items())
     behave_.add_argument("kind", choices=KINDS, help=kinds)
     behave_.add_argument("seconds", type=float, nargs="?", default=60, help="of `slow`")
+    refuse_ = add("refuse", refuse_verb, "let a vendor refuse its next requests")
+    refuse_.add_argument("vendor", choices=["hcloud", "cloudflare"])
+    refuse_.add_argument("code", help="such as forbidden, unavailable or rate_limit_exceeded")
+    refuse_.add_argument("request", nargs="?", default="*", help="such as 'POST /servers*'")
+    refuse_.add_argument("--times", type=int, default=1, help="0 ends it")
     return top
 
 
@@ -121,6 +127,12 @@ def lose_verb(options: argparse.Namespace, home: Home) -> int:
     if options.what == "server" and not options.name:
         raise serve.ServeError("which server? python -m rehearsal lose server honeydue-2")
     print(lose(home, options.what, options.name))
+    return 0
+
+
+def refuse_verb(options: argparse.Namespace, home: Home) -> int:
+    query = urlencode({"request": options.request, "times": options.times})
+    serve.ask(getattr(serve.place(home), options.vendor), "PUT", f"/refuse/{options.code}?{query}")
     return 0
 
 

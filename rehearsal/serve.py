@@ -29,8 +29,8 @@ from typing import Any, Final
 
 from rehearsal.home import REPOSITORY, Home, replace_file
 
-FORMAT: Final = 5
-"""Of a home. 4: Hetzner's stand-in kept its records in another form."""
+FORMAT: Final = 6
+"""Of a home. It grows when the stand-ins keep their records in another form."""
 REGISTRY_PORT: Final = 5443
 """The same in every home, since Pulumi.rehearsal.yaml names it: one at a time has real images."""
 FIRST_PORT: Final = 20_000

@@ -28,6 +28,7 @@ Every stand-in also answers, beside the vendor's root and without a token, the o
 
     GET    /_rehearsal/state            the whole store
     DELETE /_rehearsal/tokens/<token>   a token is revoked, as in the vendor's console
+    PUT    /_rehearsal/refuse/<code>    ?request=POST /servers*&times=3 plays a documented refusal
 
 More of these are declared with `@app.operator("DELETE", "/servers/<name>")`.
 """
@@ -42,7 +43,8 @@ import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
@@ -145,6 +147,10 @@ class Reply(Response):
 class Dialect(Protocol):
     """What differs from vendor to vendor around a handler. A module with these functions does."""
 
+    @property
+    def REFUSALS(self) -> Mapping[str, Refusal]:  # noqa: N802 - a constant of the module
+        """The documented refusals, by name."""
+
     def token(self, call: Call) -> str | None:
         """The one that the request shows; None where none is asked for. Raises Refusal."""
 
@@ -192,6 +198,7 @@ class App:
         self.unknown: list[str] = []
         """What was asked that the stand-in does not know."""
         self.revoked: set[str] = set()
+        self._played: list[tuple[str, Refusal]] = []
         self._dialect = dialect
         self._token = token
         self._map = Map(strict_slashes=False, redirect_defaults=False, merge_slashes=False)
@@ -204,6 +211,17 @@ class App:
         def revoke(call: Call) -> Reply:
             self.revoked.add(call.matched["token"])
             return Reply({})
+
+        @self.route("PUT", "/refuse/<code>", query={"request", "times"}, root=OPERATORS)
+        def refuse(call: Call) -> Reply:
+            if call.matched["code"] not in dialect.REFUSALS:
+                return Reply([*dialect.REFUSALS], 400)
+            self.refuse(call.matched["code"], call.args["request"], int(call.args["times"]))
+            return Reply({})
+
+    def refuse(self, code: str, request: str = "*", times: int = 1) -> None:
+        """Refuses the next requests that fit a shell pattern, such as `POST /servers*`."""
+        self._played = [(request, self._dialect.REFUSALS[code])] * times
 
     def route(
         self,
@@ -255,6 +273,9 @@ class App:
         token = self._dialect.token(call)
         if token is not None and (token in self.revoked or self._token not in {None, token}):
             raise self._dialect.wrong_token()
+        request = f"{call.method} {call.path.removeprefix(self.root)}"
+        if self._played and fnmatchcase(request, self._played[0][0]):
+            raise replace(self._played.pop()[1])
 
     def _handle(self, call: Call) -> Reply:
         try:

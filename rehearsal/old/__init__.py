@@ -125,7 +125,7 @@ class OldProduction:
             for name, type_, content in [*records, (f"api.{ZONE}", "CNAME", f"servers.{ZONE}")]:
                 given = {"name": name, "type": type_, "content": content, "proxied": True}
                 id_, made = uuid.uuid4().hex, "2026-04-01T00:00:00Z"
-                about = {"id": id_, "zone_id": zone, "created_on": made, "modified_on": made}
+                about = {"id": id_, "created_on": made, "modified_on": made}
                 state["records"][id_] = normalise(given, ZONE) | about
 
     def _machine(self) -> Machine:

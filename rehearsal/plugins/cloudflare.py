@@ -40,7 +40,7 @@ class Api:
             answer = getattr(self._client, method)(path, cast_to=httpx.Response, **given)
         except cloudflare.NotFoundError as error:
             raise NotFoundError(error) from None
-        return camel(answer.json()["result"])
+        return camel(answer.json()["result"]) if answer.content else None
 
 
 @dataclass(frozen=True)
@@ -58,13 +58,18 @@ class ApiObject(Resource):
 
     def create(self, api: Api, step: Step) -> tuple[str, Properties]:
         made = api.ask("post", self.at(step.new), self.body(step.new))
-        return made["id"], made
+        return made["id"], made | step.new
 
     def read(self, api: Api, step: Step) -> Properties:
-        return dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))
+        found = dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))
+        for rule in found.get("rules", ()):  # Cloudflare's own additions are no change
+            del rule["version"], rule["lastUpdated"]
+        return found
 
     def update(self, api: Api, step: Step) -> Properties:
-        return dict(api.ask("put", f"{self.at(step.new)}/{step.id}", self.body(step.new)))
+        return (
+            dict(api.ask("put", f"{self.at(step.new)}/{step.id}", self.body(step.new))) | step.new
+        )
 
     def delete(self, api: Api, step: Step) -> None:
         api.ask("delete", f"{self.at(step.outputs)}/{step.id}")

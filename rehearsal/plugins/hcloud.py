@@ -12,7 +12,6 @@ from typing import Any, ClassVar
 
 from hcloud import APIException, Client
 from hcloud.actions import BoundAction
-from hcloud.helpers.labels import LabelValidator
 
 from rehearsal.plugins.provider import (
     UNKNOWN,
@@ -57,13 +56,6 @@ class ApiObject(Resource):
     """What has an id, a name and labels. `path` is its collection in the API."""
 
     path: str
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        labels = inputs.get("labels")
-        if not isinstance(labels, dict) or UNKNOWN in labels.values():
-            return {}
-        fits, why = LabelValidator.validate_verbose(labels)
-        return {} if fits else {"labels": why}
 
     def body(self, inputs: Properties) -> Record:
         """The request that makes it."""
@@ -149,43 +141,15 @@ class Server(ApiObject):
         }
 
     def finish(self, api: Api, at: str, old: Properties, new: Properties) -> None:
-        changed = {name for name in old if old[name] != new.get(name)}
-        if "serverType" in changed:
-            wanted = {"server_type": new["serverType"], "upgrade_disk": not new["keepDisk"]}
-            api.act(at, "poweroff")
-            api.act(at, "change_type", wanted)  # and it starts again
+        for name in ("serverType", "firewallIds", "publicNets", "placementGroupId"):
+            if old and old[name] != new[name]:
+                raise ProviderError(f"the rehearsal's plugin does not change a server's {name}")
         # It has booted by now: a server's private network comes after its public addresses.
-        before, after = old.get("networks", []), new["networks"]
-        for network in before:
-            if network not in after:
-                api.act(at, "detach_from_network", {"network": network["networkId"]})
-        for network in after:
-            if network not in before:
+        for network in new["networks"]:
+            if network not in old.get("networks", []):
                 place = {"ip": network["ip"], "alias_ips": network["aliasIps"]}
                 api.act(at, "attach_to_network", {"network": network["networkId"], **place})
-        if "firewallIds" in changed:
-            me = [{"type": "server", "server": {"id": int(at.rpartition("/")[2])}}]
-            for id_ in {*old["firewallIds"]} - {*new["firewallIds"]}:
-                api.act(f"/firewalls/{id_}", "remove_from_resources", {"remove_from": me})
-            for id_ in {*new["firewallIds"]} - {*old["firewallIds"]}:
-                api.act(f"/firewalls/{id_}", "apply_to_resources", {"apply_to": me})
-        if "publicNets" in changed:
-            self._change_addresses(api, at, new["publicNets"][0])
-        if "placementGroupId" in changed:
-            # Of a running server Hetzner refuses this, with the official plugin as well.
-            api.act(at, "remove_from_placement_group")
         super().finish(api, at, old, new)
-
-    def _change_addresses(self, api: Api, at: str, new: Properties) -> None:
-        api.act(at, "poweroff")
-        found = api.ask("GET", at)["server"]
-        me = {"assignee_id": found["id"], "assignee_type": "server"}
-        for family in ("ipv4", "ipv6"):
-            has = found["public_net"][family]
-            if has:
-                api.act(f"/primary_ips/{has['id']}", "unassign")
-            api.act(f"/primary_ips/{new[family]}", "assign", me)
-        api.act(at, "poweron")
 
     def properties(self, record: Record) -> Properties:
         public, group = record["public_net"], record["placement_group"]

@@ -79,7 +79,7 @@ def find(state: State, host: str) -> Site:
     origins = tuple(sorted(r["content"] for r in records if r["type"] == "A"))
     if not origins:
         raise Failed(523, f"{host} leads to no A record, and no IPv6 is played")
-    settings = state["settings"].get(records[0]["zone_id"], {})
+    (settings,) = state["settings"].values()  # the account has one zone
     return Site(
         origins=origins,
         ssl=settings.get("ssl", {}).get("value", "full"),
@@ -117,6 +117,8 @@ class Edge:
 
     def _ask_origins(self, request: Request) -> Response:
         host = request.host.partition(":")[0].lower()
+        if request.user_agent.string.startswith("Python-urllib"):
+            raise Failed(403, "Browser Integrity Check", code=1010)
         site = find(self._look(), host)
         turn = next(self._turns)
         first, second = (site.origins[n % len(site.origins)] for n in (turn, turn + 1))

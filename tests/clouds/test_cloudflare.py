@@ -11,9 +11,6 @@ from typing import Any
 import httpx
 import pulumi_cloudflare
 import pytest
-from cryptography import x509
-from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec
 
 from rehearsal.clouds.cloudflare import Cloudflare
 from rehearsal.clouds.http import Listener
@@ -36,36 +33,6 @@ def raw(cloud: Cloudflare) -> Iterator[httpx.Client]:
     with httpx.Client(base_url=url, headers=headers, timeout=60) as client:
         yield client
     listener.stop()
-
-
-def refusal(response: httpx.Response) -> tuple[int, int]:
-    """(status, code)"""
-    body = response.json()
-    assert (body["success"], body["result"], body["messages"]) == (False, None, [])
-    return response.status_code, body["errors"][0]["code"]
-
-
-@pytest.mark.parametrize(
-    ("authorization", "refused"),
-    [
-        ("Bearer short", (400, 6003)),
-        (f"Token {TOKEN}", (400, 6003)),
-        (f"Bearer {'x' * 40}", (403, 10000)),
-    ],
-)
-def test_a_wrong_token_is_refused(
-    raw: httpx.Client, authorization: str, refused: tuple[int, int]
-) -> None:
-    assert refusal(raw.get("/zones", headers={"Authorization": authorization})) == refused
-
-
-def test_what_is_not_known_is_an_error_and_remembered(raw: httpx.Client, cloud: Cloudflare) -> None:
-    assert refusal(raw.get(f"/zones/{ZONE}/page_rules")) == (400, 7003)
-    response = raw.post(RECORDS, json=API | {"colour": "orange"})
-    assert refusal(response) == (400, 1004)
-    causes = response.json()["errors"][0]["error_chain"]
-    assert causes == [{"code": 9020, "message": "colour: unknown field"}]
-    assert len(cloud.app.unknown) == 2
 
 
 def test_the_plugins_question_for_shadows_is_answered(raw: httpx.Client, cloud: Cloudflare) -> None:
@@ -133,22 +100,3 @@ def test_the_plugins_own_defaults_of_an_access_application_are_known(
     read = {key: made[key] for key in ("self_hosted_domains", "destinations")}
     assert raw.put(f"{apps}/{made['id']}", json=body | read).json()["result"] == made
     assert cloud.app.unknown == []
-
-
-def test_an_origin_certificate_is_really_signed(raw: httpx.Client, cloud: Cloudflare) -> None:
-    key = ec.generate_private_key(ec.SECP256R1())
-    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
-    csr = request.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).decode()
-    body: dict[str, Any] = {"csr": csr, "hostnames": ["myhoneydue.com", "*.myhoneydue.com"]}
-    body |= {"request_type": "origin-ecc", "requested_validity": 365}
-    made = raw.post("/certificates", json=body).json()["result"]
-    signed = x509.load_pem_x509_certificate(made["certificate"].encode())
-    assert signed.public_key() == key.public_key()
-    assert (signed.not_valid_after_utc - signed.not_valid_before_utc).days == 365
-    found = signed.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    assert found.get_values_for_type(x509.DNSName) == body["hostnames"]
-    (authority,) = cloud.app.store.snapshot()["authorities"].values()
-    signed.verify_directly_issued_by(
-        x509.load_pem_x509_certificate(authority["certificate"].encode())
-    )
-    assert raw.get("/certificates", params={"zone_id": ZONE}).json()["result"] == [made]

@@ -1,7 +1,7 @@
 """Hetzner's stand-in in the words of the official plugin, which is hcloud-go's.
 
 Each body is as hcloud-go 2.49 wrote it when it was run against this stand-in. Go decodes strictly
-by type, so the shapes of the answers are asserted. tests/plugins/test_hcloud.py has the rest.
+by type, so the shapes of the answers are asserted.
 """
 
 from __future__ import annotations
@@ -70,14 +70,10 @@ def test_the_official_plugin_is_understood(tmp_path: Path) -> None:
             (f"/firewalls/{firewall}/actions/set_rules", rules),
             (f"/firewalls/{firewall}/actions/set_rules", {"rules": None}),
             (f"{here}/poweroff", None),
-            (f"{here}/change_type", {"server_type": "cx43", "upgrade_disk": False}),
             (f"{here}/change_protection", {"rebuild": True, "delete": True}),
         ):
             post(hetzner, path, act)
         read = hetzner.ask("GET", f"/servers/{server}")[1]["server"]
-        # The plugin sends no poweron after change_type: the vendor starts the server itself.
-        assert (read["status"], read["server_type"]["name"]) == ("running", "cx43")
-        assert read["primary_disk_size"] == 80  # keep_disk
         expect_go_shape(read)
         assert hetzner.refusal("DELETE", f"/servers/{server}") == (423, "protected")
         assert hetzner.refusal("DELETE", f"/primary_ips/{address}") == (422, "must_be_unassigned")

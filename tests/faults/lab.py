@@ -196,7 +196,7 @@ class Lab:
             for network in hetzner["networks"].values()
             for subnet in network["subnets"]
         }
-        kinds = ("records", "certificates", "rulesets")
+        kinds = ("records", "certificates", "rulesets", "access_apps")
         there |= {id_ for kind in kinds for id_ in cloudflare.get(kind, ())}
         known = {
             resource["id"]
@@ -216,7 +216,7 @@ def _kill(pulumi: subprocess.Popen[str]) -> None:
 
 def _make_program(folder: Path) -> None:
     folder.mkdir(parents=True)
-    for name in ("honeydue", "deploy", ".venv", "Pulumi.yaml"):
+    for name in ("honeydue", ".venv", "Pulumi.yaml"):
         (folder / name).symlink_to(ROOT / name)
     shutil.copy(ROOT / f"Pulumi.{STACK}.yaml", folder)
     lines = (ROOT / "__main__.py").read_text().splitlines()

@@ -14,6 +14,13 @@ from rehearsal.clouds.http import Call, Refusal, Reply
 
 ROOT: Final = "/client/v4"
 TOKEN: Final = re.compile(r"[0-9A-Za-z\-_]{40,80}")
+REFUSALS: Final = {
+    "forbidden": Refusal(403, "10000", "Authentication error"),
+    "resource_limit_exceeded": Refusal(400, "81045", "Record quota exceeded."),
+    "rate_limit_exceeded": Refusal(429, "971", "Please wait and consider throttling your requests"),
+    "bad_gateway": Refusal(502, "10001", "Bad Gateway"),
+    "unavailable": Refusal(503, "10001", "Service unavailable"),
+}
 PAGES: Final = {"page", "per_page"}
 _PUBLIC: Final = (f"{ROOT}/ips", "/cdn-cgi/trace")  # asked without a token
 

@@ -11,7 +11,7 @@ from typing import Any, Final, Literal, NotRequired, Unpack
 
 from typing_extensions import TypedDict
 
-from rehearsal.clouds.cloudflare.dialect import PAGES, page, success
+from rehearsal.clouds.cloudflare.dialect import PAGES, page, success, timestamp
 from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
 from rehearsal.clouds.http import App, Call, Refusal, Reply
 
@@ -64,7 +64,7 @@ def declare(app: App) -> None:
             raise Refusal(409, "11010", "access.api.error.application_already_exists")
         id_ = str(uuid.uuid4())
         there[id_] = {"id": id_, "aud": uuid.uuid4().hex, **_with_destinations(body)}
-        return success(there[id_])
+        return success(there[id_], 201)
 
     @app.route("GET", APPS, query={"domain", *PAGES})
     def list_apps(call: Call) -> Reply:
@@ -95,7 +95,7 @@ def _declare_rulesets(app: App) -> None:
         if _entrypoint(call) is not None:
             message = f"exceeded maximum number of zone rulesets for phase {PHASE}"
             raise Refusal(400, "20217", message)
-        made = {**body, "id": uuid.uuid4().hex, "zone_id": zone_of(call)["id"]}
+        made = _stamped(call, body) | {"id": uuid.uuid4().hex}
         call.state["rulesets"][made["id"]] = made
         return success(made)
 
@@ -111,14 +111,19 @@ def _declare_rulesets(app: App) -> None:
     def change_ruleset(call: Call, **body: Unpack[Ruleset]) -> Reply:
         _refuse_what_costs(body)
         found = find(call)
-        found.update(body)
+        found.update(_stamped(call, body))
         return success(found)
 
 
 def _entrypoint(call: Call) -> Record | None:
     """The zone's one ruleset."""
-    zone_id, there = zone_of(call)["id"], call.state["rulesets"].values()
-    return next((each for each in there if each["zone_id"] == zone_id), None)
+    zone_of(call)
+    return next(iter(call.state["rulesets"].values()), None)
+
+
+def _stamped(call: Call, ruleset: Ruleset) -> Record:
+    stamp = {"version": "1", "last_updated": timestamp(call.now)}
+    return {**ruleset, **stamp, "rules": [rule | stamp for rule in ruleset.get("rules", [])]}
 
 
 def _refuse_what_costs(ruleset: Ruleset) -> None:

@@ -51,14 +51,12 @@ def declare(app: App) -> None:
         record = {
             "id": str(signed.serial_number),
             "certificate": signed.public_bytes(Encoding.PEM).decode(),
-            "csr": csr,
             "hostnames": hostnames,
             "request_type": request_type,
-            "requested_validity": days,
             "expires_on": f"{end:%Y-%m-%d %H:%M:%S} +0000 UTC",
         }
         call.state["certificates"][record["id"]] = record
-        return success(record)
+        return success(record | {"csr": csr, "requested_validity": days})  # never told again
 
     @app.route("GET", "/certificates", query={"zone_id", *PAGES})
     def list_certificates(call: Call) -> Reply:

@@ -58,6 +58,7 @@ def normalise(body: Mapping[str, Any], zone: str) -> Record:
         "content": body["content"] if type_ == "CNAME" else _address(type_, body["content"]),
         "proxied": proxied,
         "ttl": AUTOMATIC if proxied else int(ttl),
+        "proxiable": True,
         "settings": {},
         "meta": {},
         "comment": body.get("comment") or None,
@@ -98,9 +99,9 @@ def declare(app: App) -> None:
 
     @app.route("GET", PATH, query={"name.exact", "type", *PAGES, *_SHADOW})
     def list_records(call: Call) -> Reply:
-        wanted = {"zone_id": zone_of(call)["id"]}
-        for name in {"name.exact", "type"} & call.args.keys():
-            wanted[name.removesuffix(".exact")] = call.args[name]
+        zone_of(call)
+        names = {"name.exact", "type"} & call.args.keys()
+        wanted = {name.removesuffix(".exact"): call.args[name] for name in names}
         there = call.state["records"].values()
         return page(call, [each for each in there if wanted.items() <= each.items()])
 
@@ -117,7 +118,7 @@ def declare(app: App) -> None:
                 _refuse_beside(new, other)
         first = old or {"id": uuid.uuid4().hex, "created_on": now}
         about = {"id": first["id"], "created_on": first["created_on"], "modified_on": now}
-        call.state["records"][first["id"]] = new | about | {"zone_id": zone["id"]}
+        call.state["records"][first["id"]] = new | about
         return new | about
 
     @app.route("POST", PATH, query=_SHADOW, ignored=_IGNORED)

@@ -25,7 +25,10 @@ SETTINGS: Final[dict[str, tuple[str | int, ...]]] = {
 
 def seed(state: State, zone_id: str, name: str) -> None:
     """Adds a zone, or does nothing when it is there."""
-    state["zones"].setdefault(zone_id, {"id": zone_id, "name": name, "status": "active"})
+    zone: Record = {"id": zone_id, "name": name, "name_servers": [], "development_mode": 0}
+    zone |= {part: {} for part in ("account", "meta", "owner", "plan")}
+    zone |= dict.fromkeys(("created_on", "modified_on"), timestamp(0))
+    state["zones"].setdefault(zone_id, zone)
     unchanged = {"editable": True, "modified_on": None}
     new = {name: {"id": name, "value": values[0], **unchanged} for name, values in SETTINGS.items()}
     state["settings"].setdefault(zone_id, new)
@@ -69,7 +72,9 @@ def one_of(
     def delete(call: Call) -> Reply:
         find(call)
         del call.state[kind][call.matched["id"]]
-        return success({"id": call.matched["id"]})
+        if kind == "rulesets":
+            return Reply()
+        return success({"id": call.matched["id"]}, 202 if kind == "access_apps" else 200)
 
     return find
 

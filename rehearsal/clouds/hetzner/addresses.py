@@ -22,7 +22,7 @@ def create(cloud: Cloud, call: Call, version: Version, location: str, **about: A
     )
     place = pick(LOCATIONS, location, "location")
     about |= {"type": version, "ip": str(ip), "location": place, "protection": {"delete": False}}
-    return cloud.add(call, "primary_ips", **about)
+    return cloud.add(call, "primary_ips", blocked=False, dns_ptr=[], **about)
 
 
 def shown(call: Call, address: Record) -> Record:

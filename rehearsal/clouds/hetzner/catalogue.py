@@ -16,9 +16,9 @@ Record = dict[str, Any]
 ZONE: Final = "eu-central"
 """The network zone of all locations here."""
 LOCATIONS: Final[list[Record]] = [
-    {"id": 1, "name": "fsn1", "network_zone": ZONE},
-    {"id": 2, "name": "nbg1", "network_zone": ZONE},
-    {"id": 3, "name": "hel1", "network_zone": ZONE},
+    {"id": id_, "name": name, "description": name, "network_zone": ZONE}
+    | {"city": name, "country": "DE", "latitude": 50.0, "longitude": 12.0}
+    for id_, name in enumerate(("fsn1", "nbg1", "hel1"), start=1)
 ]
 IMAGES: Final[list[Record]] = [
     {
@@ -28,6 +28,9 @@ IMAGES: Final[list[Record]] = [
         "type": "system",
         "status": "available",
         "created": "2025-01-15T06:00:00+00:00",
+        **{"description": "Ubuntu", "os_flavor": "ubuntu", "os_version": "24.04", "disk_size": 5},
+        **dict.fromkeys(("image_size", "created_from", "bound_to", "deprecated", "deleted")),
+        **{"protection": {"delete": False}, "labels": {}},
     }
 ]
 
@@ -38,7 +41,32 @@ _SERVER_TYPES: Final = (
     (116, "cx43", 8, 16.0, 160, 9.49),
     (110, "cpx32", 4, 8.0, 160, 10.99),
     (97, "ccx23", 4, 16.0, 160, 24.49),
+    (105, "cx32", 4, 8.0, 80, 6.80),
 )
+_ENDS: Final = {"announced": "2025-10-16T00:00:00Z", "unavailable_after": "2099-01-01T00:00:00Z"}
+
+
+def _prices(month: float, **more: Any) -> list[Record]:
+    both = {"price_monthly": _price(month), "price_hourly": _price(month / 624)}
+    return [{"location": place["name"], **both, **more} for place in LOCATIONS]
+
+
+def _price(net: float) -> Record:
+    return {"net": f"{net:.4f}", "gross": f"{net * 1.19:.4f}"}
+
+
+def pricing() -> Record:
+    return {
+        "currency": "EUR",
+        "vat_rate": "19.00",
+        "server_types": [
+            {k: each[k] for k in ("id", "name", "prices")} for each in server_types(())
+        ],
+        "primary_ips": [{"type": "ipv4", "prices": _prices(0.5)}],
+        **{"floating_ips": [], "load_balancer_types": [], "server_backup": {"percentage": "20"}},
+        **{name: {"price_per_gb_month": _price(0.04)} for name in ("image", "volume")},
+        "floating_ip": {"price_monthly": _price(3)},
+    }
 
 
 def server_types(sold_out: Collection[str]) -> list[Record]:
@@ -51,19 +79,16 @@ def server_types(sold_out: Collection[str]) -> list[Record]:
             "memory": memory,
             "disk": disk,
             "architecture": "x86",
-            "prices": [
-                {"location": place["name"], "price_monthly": {"net": f"{price:.2f}"}}
-                for place in LOCATIONS
-            ],
+            **{"description": name.upper(), "storage_type": "local", "cpu_type": "shared"},
+            "prices": _prices(price, included_traffic=20 << 40, price_per_tb_traffic=_price(1)),
             "deprecated": False,
-            "deprecation": None,
             "locations": [
                 {
                     "id": place["id"],
                     "name": place["name"],
                     "available": f"{name}@{place['name']}" not in sold_out,
                     "recommended": f"{name}@{place['name']}" not in sold_out,
-                    "deprecation": None,
+                    "deprecation": _ENDS if name == "cx32" else None,
                 }
                 for place in LOCATIONS
             ],

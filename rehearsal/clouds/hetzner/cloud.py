@@ -72,8 +72,7 @@ def get(state: State, kind: str, id_: int) -> Record:
 
 
 def listed(kind: str, found: Iterable[Record], call: Call) -> Reply:
-    """What has all that is asked for. Whatever order and page that is, they all come at once, by
-    their ids: there are few, and no client minds."""
+    """One page of the things that fit the query."""
     asked = {name: call.args.getlist(name) for name in call.args}
     terms = [term for term in call.args.get("label_selector", "").split(",") if term]
     if not all("=" in term for term in terms):  # the vendor knows more
@@ -85,8 +84,17 @@ def listed(kind: str, found: Iterable[Record], call: Call) -> Reply:
         if all(str(one[name]) in asked[name] for name in asked.keys() & one.keys())
         and labels <= one.get("labels", {}).items()
     ]
-    pages = {"page": 1, "per_page": 50, "next_page": None}
-    return Reply({kind: fitting, "meta": {"pagination": pages}})
+    fitting.sort(key=lambda one: one["id"], reverse="id:desc" in asked.get("sort", ()))
+    page, size = call.args.get("page", 1, int), min(call.args.get("per_page", 25, int), 50)
+    last = max(1, -(-len(fitting) // size))
+    pages: Record = {
+        "page": page,
+        "per_page": size,
+        "last_page": last,
+        "total_entries": len(fitting),
+    }
+    pages |= {"previous_page": page - 1 or None, "next_page": page + 1 if page < last else None}
+    return Reply({kind: fitting[(page - 1) * size : page * size], "meta": {"pagination": pages}})
 
 
 def actions(call: Call) -> list[Record]:
@@ -204,6 +212,8 @@ class Cloud:
         def change_protection(call: Call, **wanted: Unpack[Protection]) -> Reply:
             record = self.unlocked(call, kind)
             _refuse_unknown(wanted, record["protection"])
+            if kind == "primary_ips" and not wanted:
+                raise invalid("delete", "is required")
             record["protection"] |= wanted
             if len({*record["protection"].values()}) > 1:
                 raise invalid("rebuild", "delete and rebuild protection must have the same value")

@@ -9,20 +9,32 @@ from typing import Any, Final
 
 from rehearsal.clouds.http import Call, Refusal
 
-_STATUS: Final = {
-    "unauthorized": 401,
-    "not_found": 404,
-    "uniqueness_error": 409,
-    "resource_unavailable": 412,
-    "locked": 423,
-    "protected": 423,
-    "service_error": 500,
+_CODES: Final = {
+    400: "json_error",
+    401: "unauthorized token_readonly",
+    403: "forbidden maintenance resource_limit_exceeded",
+    404: "not_found",
+    405: "method_not_allowed",
+    409: "uniqueness_error conflict",
+    410: "deprecated_api_endpoint",
+    412: "resource_unavailable",
+    422: "invalid_input service_error unsupported_error",
+    423: "locked protected",
+    429: "rate_limit_exceeded",
+    500: "server_error",
+    503: "unavailable",
+    504: "timeout",
+}
+REFUSALS: Final = {
+    code: Refusal(status, code, code.replace("_", " "))
+    for status, codes in _CODES.items()
+    for code in codes.split()
 }
 
 
 def refuse(code: str, message: str, details: Mapping[str, Any] | None = None) -> Refusal:
     """A refusal by its code; operation-specific codes (`server_not_stopped`, …) come with 422."""
-    return Refusal(_STATUS.get(code, 422), code, message, details)
+    return Refusal(REFUSALS[code].status if code in REFUSALS else 422, code, message, details)
 
 
 def invalid(field: str, reason: str) -> Refusal:

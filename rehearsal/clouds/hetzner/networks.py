@@ -63,7 +63,10 @@ def declare(cloud: Cloud) -> None:
             server["private_net"].remove(attached)
             cloud.tell_update(call, server)
 
-    cloud.collection("networks", leave)
+    def shown(call: Call, network: Record) -> Record:
+        return network | {"servers": [server["id"] for server, _ in members(call.state, network)]}
+
+    cloud.collection("networks", leave, shown)
 
     @app.route("POST", "/networks")
     def create_network(
@@ -76,7 +79,7 @@ def declare(cloud: Cloud) -> None:
         if ip_range.prefixlen > 24:
             raise invalid("ip_range", "must be /24 or larger")
         about = {"ip_range": str(ip_range), "expose_routes_to_vswitch": expose_routes_to_vswitch}
-        more = {"subnets": [], "protection": {"delete": False}}
+        more = {"subnets": [], "routes": [], "servers": [], "protection": {"delete": False}}
         return Reply({"network": cloud.add(call, "networks", name, labels, **about, **more)}, 201)
 
     @app.route("POST", "/networks/<int:id>/actions/add_subnet")

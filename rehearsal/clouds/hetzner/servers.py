@@ -1,4 +1,4 @@
-"""Servers: create, power, type, rebuild, delete, and the two ways to lose one. What they are made
+"""Servers: create, power, rebuild, delete, and the two ways to lose one. What they are made
 of: ssh keys, placement groups, server types, locations and images."""
 
 from collections.abc import Callable, Sequence
@@ -11,7 +11,14 @@ from pydantic import Field
 from typing_extensions import TypedDict
 
 from rehearsal.clouds.hetzner import addresses
-from rehearsal.clouds.hetzner.catalogue import IMAGES, LOCATIONS, Record, pick, server_types
+from rehearsal.clouds.hetzner.catalogue import (
+    IMAGES,
+    LOCATIONS,
+    Record,
+    pick,
+    pricing,
+    server_types,
+)
 from rehearsal.clouds.hetzner.cloud import LIST_QUERY, Cloud, Labels, actions, get, is_busy, listed
 from rehearsal.clouds.hetzner.dialect import invalid, refuse
 from rehearsal.clouds.http import Call, Reply, State
@@ -47,6 +54,9 @@ def _shown(call: Call, server: Record) -> Record:
         "status": "running" if server["power"] == "on" else "off",
         "locked": is_busy(call, "servers", server),
         "public_net": public,
+        "rescue_enabled": False,
+        **dict.fromkeys(("iso", "backup_window")),
+        **dict.fromkeys(("outgoing_traffic", "ingoing_traffic", "included_traffic"), 0),
         "server_type": pick(server_types(state["sold_out"]), server["server_type"], ""),
         "placement_group": group and _with_servers(call, group),
     }
@@ -175,22 +185,6 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
     power("reboot", "reboot_server", again)
     power("reset", "reset_server", again)
 
-    @app.route("POST", "/servers/<int:id>/actions/change_type")
-    def change_type(call: Call, server_type: IdOrName, upgrade_disk: bool) -> Reply:
-        server = cloud.unlocked(call, "servers")
-        wanted = _orderable(call.state, server_type, server["location"]["name"])
-        if server["power"] == "on":
-            raise refuse("server_not_stopped", "server is not stopped")
-        if wanted["disk"] < server["primary_disk_size"]:
-            raise refuse("invalid_server_type", "disk of the server type is too small")
-        server["server_type"] = wanted["name"]
-        if upgrade_disk:
-            server["primary_disk_size"] = wanted["disk"]
-        # As documented: "this copies the content of its disk, and starts it again". The plugin
-        # (terraform-provider-hcloud, resourceServerUpdate) counts on it: it powers off only.
-        power_on(call, server)
-        return cloud.acted(call, "change_server_type", server=server)
-
     @app.route("POST", "/servers/<int:id>/actions/rebuild")
     def rebuild(call: Call, image: IdOrName, user_data: UserData | None = None) -> Reply:
         server = cloud.unlocked(call, "servers")
@@ -258,6 +252,7 @@ def _declare_what_they_are_made_of(cloud: Cloud) -> None:
         group = cloud.add(call, "placement_groups", name, labels, type=type)
         return Reply({"placement_group": _with_servers(call, group), "action": None}, 201)
 
+    app.route("GET", "/pricing")(lambda _call: Reply({"pricing": pricing()}))
     cloud.readable("actions", actions)
     cloud.readable("server_types", lambda call: server_types(call.state["sold_out"]))
     cloud.readable("locations", lambda _call: LOCATIONS)

@@ -1,0 +1,95 @@
+# From the types of Cloudflare's Python client 5.9. A certificate is read without its request and validity.
+# For each operation that we use: the fields that are sent, and the status with the fields that come back.
+# `name?` may be missing. `name=shape` is an object, or a list of objects, with the fields of that shape.
+operations:
+  GET /zones:
+    200: success errors messages result_info result=zone
+  GET /ips:
+    200: success errors messages result=ips
+  GET /zones/{id}/settings/{id}:
+    200: success errors messages result=setting
+  PATCH /zones/{id}/settings/{id}:
+    sent: value? enabled?
+    200: success errors messages result=setting
+  GET /zones/{id}/dns_records:
+    200: success errors messages result_info result=record
+  POST /zones/{id}/dns_records:
+    sent: name ttl type comment? content? private_routing? proxied? settings? tags?
+    200: success errors messages result=record
+  GET /zones/{id}/dns_records/{id}:
+    200: success errors messages result=record
+  PUT /zones/{id}/dns_records/{id}:
+    sent: name ttl type comment? content? private_routing? proxied? settings? tags?
+    200: success errors messages result=record
+  DELETE /zones/{id}/dns_records/{id}:
+    200: success errors messages result=deleted
+  POST /zones/{id}/dns_records/batch:
+    sent: include_shadow_metadata? deletes? patches?=patches posts? puts?
+    200: success errors messages result=batch
+  POST /certificates:
+    sent: csr hostnames request_type requested_validity?
+    200: success errors messages result=new_certificate
+  GET /certificates:
+    200: success errors messages result_info result=certificate
+  GET /certificates/{id}:
+    200: success errors messages result=certificate
+  DELETE /certificates/{id}:
+    200: success errors messages result=deleted
+  POST /zones/{id}/rulesets:
+    sent: dry_run? description? kind? name? phase? rules?=rules_2
+    200: success errors messages result=ruleset
+  GET /zones/{id}/rulesets/{id}:
+    200: success errors messages result=ruleset
+  GET /zones/{id}/rulesets/phases/http_ratelimit/entrypoint:
+    200: success errors messages result=ruleset
+  PUT /zones/{id}/rulesets/{id}:
+    sent: dry_run? description? kind? name? phase? rules?=rules_2
+    200: success errors messages result=ruleset
+  DELETE /zones/{id}/rulesets/{id}:
+    204: ""
+  POST /zones/{id}/access/apps:
+    sent: domain type allow_authenticate_via_warp? allow_iframe? allowed_idps? app_launcher_visible?
+      auto_redirect_to_identity? cors_headers? custom_deny_message? custom_deny_url? custom_non_identity_deny_url?
+      custom_pages? destinations? eager_redirect_cookie_setting? enable_binding_cookie? http_only_cookie_attribute?
+      logo_url? mfa_config? name? oauth_configuration? options_preflight_bypass? path_cookie_attribute? policies?
+      read_service_tokens_from_header? same_site_cookie_attribute? scim_config? self_hosted_domains?
+      service_auth_401_redirect? session_duration? skip_interstitial? tags? use_clientless_isolation_app_launcher_url?
+    201: success errors messages result=application
+  PUT /zones/{id}/access/apps/{id}:
+    sent: domain type allow_authenticate_via_warp? allow_iframe? allowed_idps? app_launcher_visible?
+      auto_redirect_to_identity? cors_headers? custom_deny_message? custom_deny_url? custom_non_identity_deny_url?
+      custom_pages? destinations? eager_redirect_cookie_setting? enable_binding_cookie? http_only_cookie_attribute?
+      logo_url? mfa_config? name? oauth_configuration? options_preflight_bypass? path_cookie_attribute? policies?
+      read_service_tokens_from_header? same_site_cookie_attribute? scim_config? self_hosted_domains?
+      service_auth_401_redirect? session_duration? skip_interstitial? tags? use_clientless_isolation_app_launcher_url?
+    200: success errors messages result=application
+  GET /zones/{id}/access/apps:
+    200: success errors messages result_info result=application
+  GET /zones/{id}/access/apps/{id}:
+    200: success errors messages result=application
+  DELETE /zones/{id}/access/apps/{id}:
+    202: success errors messages result=deleted
+shapes:
+  rules: last_updated version id? action? action_parameters? categories? description? enabled?
+    exposed_credential_check? expression? logging? ratelimit? ref?
+  rules_2: id? action? action_parameters? description? enabled? exposed_credential_check? expression? logging?
+    ratelimit? ref?
+  deleted: id?
+  zone: id account activated_on? created_on development_mode meta modified_on name name_servers original_dnshost?
+    original_name_servers? original_registrar? owner plan cname_suffix? paused? permissions? status? tenant?
+    tenant_unit? type? vanity_name_servers? verification_key?
+  ips: etag? ipv4_cidrs? ipv6_cidrs?
+  setting: id value editable? modified_on?
+  record: name ttl type comment? content? private_routing? proxied? settings? tags? id created_on meta modified_on
+    proxiable comment_modified_on? tags_modified_on?
+  patches: name ttl type comment? content? private_routing? proxied? settings? tags? id
+  batch: deletes? patches?=record posts? puts?
+  new_certificate: csr hostnames request_type requested_validity id? certificate? expires_on?
+  certificate: hostnames request_type id? certificate? expires_on?
+  ruleset: id kind last_updated name phase rules=rules version description?
+  application: domain type id? allow_authenticate_via_warp? allow_iframe? allowed_idps? app_launcher_visible? aud?
+    auto_redirect_to_identity? cors_headers? custom_deny_message? custom_deny_url? custom_non_identity_deny_url?
+    custom_pages? destinations? eager_redirect_cookie_setting? enable_binding_cookie? http_only_cookie_attribute?
+    logo_url? mfa_config? name? oauth_configuration? options_preflight_bypass? path_cookie_attribute? policies?
+    read_service_tokens_from_header? same_site_cookie_attribute? scim_config? self_hosted_domains?
+    service_auth_401_redirect? session_duration? skip_interstitial? tags? use_clientless_isolation_app_launcher_url?

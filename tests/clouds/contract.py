@@ -1,0 +1,71 @@
+"""Holds every request that a stand-in takes, and its answer, against the vendor's contract."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from rehearsal.clouds.http import App, Call, Refusal, Reply
+
+
+class Contract:
+    def __init__(self, vendor: str, app: App) -> None:
+        written = yaml.safe_load(Path(__file__).with_name(f"{vendor}.yaml").read_text())
+        self._operations, self._shapes = written["operations"], written["shapes"]
+        self.unused = set(self._operations)
+        self.faults: set[str] = set()
+        self._root, self._answer = app.root, app.answer
+        app.answer = self._checked  # type: ignore[method-assign]
+
+    def _checked(self, call: Call) -> Reply:
+        if not call.path.startswith(self._root):
+            return self._answer(call)
+        path = re.sub(r"(?<=/)[0-9a-f-]+(?=/|$)|(?<=settings/)\w+", "{id}", call.path)
+        name = f"{call.method} {path.removeprefix(self._root)}"
+        operation, body = self._operations.get(name, {}), json.loads(call.get_data() or "{}")
+        sent = operation.get("sent", "")
+        faults = [*self._taken_though_wrong(call, body, sent)] if sent else []
+        reply = self._answer(call)
+        faults += self._compare(body, sent, "sent")
+        if reply.status_code in operation:
+            faults += self._compare(
+                json.loads(reply.data or "{}"), operation[reply.status_code], "got"
+            )
+        else:
+            faults.append(f"the status {reply.status_code} is unknown")
+        self.faults |= {f"{name}: {each}" for each in faults}
+        self.unused.discard(name)
+        return reply
+
+    def _compare(self, value: Any, shape: str, where: str) -> Iterator[str]:
+        fields = re.findall(r"(\w+)(\??)=?(\w*)", shape)
+        for thing in value if isinstance(value, list) else [value]:
+            for name in thing.keys() - {name for name, _, _ in fields}:
+                yield f"{where}.{name} is unknown"
+            for name, optional, inner in fields:
+                if name not in thing and not optional:
+                    yield f"{where}.{name} is missing"
+                elif inner and thing.get(name) is not None:
+                    yield from self._compare(thing[name], self._shapes[inner], f"{where}.{name}")
+
+    def _taken_though_wrong(self, call: Call, body: dict[str, Any], sent: str) -> Iterator[str]:
+        """Tries the same request with an invented field, and without each required one."""
+        wrong = {"an invented field": body | {"colour": "red"}}
+        for name in (each.partition("=")[0] for each in sent.split() if "?" not in each):
+            wrong[f"no {name}"] = {key: body[key] for key in body if key != name}
+        login = {"Authorization": call.headers["Authorization"]}
+        for what, other in wrong.items():
+            trial = Call(
+                Call.from_values(call.path, method=call.method, headers=login, json=other).environ
+            )
+            trial.now, trial.effects = call.now, []
+            try:
+                self._answer(trial)
+            except Refusal:
+                continue
+            yield f"it takes {what}"

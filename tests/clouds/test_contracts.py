@@ -1,0 +1,51 @@
+"""The life of a production at both vendors, with answers exactly as they are documented."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from honeydue.cloudflare.client import Cloudflare
+from honeydue.hetzner.client import Hetzner
+from ops.common.state import complete_state
+from ops.rebuild import forget
+from rehearsal.standins import ZONES
+from tests.clouds.contract import Contract
+from tests.faults.lab import Lab
+
+
+def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) -> None:
+    lab = Lab(tmp_path)
+    contracts = Contract("hetzner", lab.hetzner.app), Contract("cloudflare", lab.cloudflare.app)
+    with (lab.program / "__main__.py").open("a") as program:
+        program.write("edge.send_users(nodes.servers, after=nodes)\n")
+    with lab.serving():
+        stack = lab.stack
+        stack.set("honeydue:dns.adminEmails", ["me@honeydue.test"])
+        stack.preview()
+        stack.up(message="first")
+        state = stack.export()
+        forget(state, "hcloud:", "cloudflare:")
+        stack.replace_state(state)
+        complete_state(stack)
+        assert not lab.differences()
+
+        hetzner, cloudflare = Hetzner("h" * 64), Cloudflare("c" * 40, *ZONES)
+        server = hetzner.all("servers")[0]
+        for order in ("poweroff", "poweron", "reboot", "reset"):
+            hetzner.act("servers", server, order)
+        hetzner.protect("servers", server, on=False)
+        hetzner.act("servers", server, "rebuild", image="ubuntu-24.04", user_data="#cloud-config")
+        hetzner.call("GET", f"/servers/{server['id']}/actions?sort=id:desc")
+        cloudflare.rename([(cloudflare.records()[0], f"waiting.{min(cloudflare.zones())}")])
+
+        stack.set("honeydue:dns.adminEmails", ["you@honeydue.test"])
+        stack.set("honeydue:dns.clientLimit", 50)
+        stack.set("honeydue:operator.sshCidrs", [])
+        stack.set("honeydue:protect", "false")
+        for command in (("up", "--refresh"), ("destroy",)):
+            code, said = lab.pulumi(*command, "--yes", "--skip-preview")
+            assert code == 0, said
+        assert not lab.differences()
+    for contract in contracts:
+        assert sorted(contract.faults) == []
+        assert sorted(contract.unused) == []

@@ -1,0 +1,131 @@
+"""What the operator reads when a vendor refuses, and which requests are sent again."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import httpx
+import pytest
+from werkzeug.wrappers import Request, Response
+
+from honeydue import registry
+from honeydue.cloudflare.client import Cloudflare
+from honeydue.errors import OpsError
+from honeydue.hetzner.client import Hetzner
+from honeydue.https import stopped_by_cloudflare
+from ops.common import urls
+from rehearsal.clouds import cloudflare
+from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
+from rehearsal.clouds.hetzner.dialect import REFUSALS as OF_HETZNER
+from rehearsal.clouds.http import Listener
+from rehearsal.standins import ZONES
+from tests.clouds.faults import Fault, inject
+from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
+
+# Code → words of the fix, and the methods that are sent again.
+HETZNER: Final = {
+    "json_error": ("correct that", ""),
+    "unauthorized": ("set --secret honeydue:hcloudToken", ""),
+    "token_readonly": ("Read & Write", ""),
+    "forbidden": ("your role", ""),
+    "maintenance": ("status.hetzner.com", ""),
+    "resource_limit_exceeded": ("under Limits", ""),
+    "not_found": ("ops status", ""),
+    "method_not_allowed": ("correct that", ""),
+    "uniqueness_error": ("ops repair", ""),
+    "conflict": ("the same again", "GET POST"),
+    "deprecated_api_endpoint": ("make update", ""),
+    "resource_unavailable": ("try again later", ""),
+    "invalid_input": ("correct that", ""),
+    "service_error": ("try again later", ""),
+    "unsupported_error": ("correct that", ""),
+    "locked": ("other action", "GET POST"),
+    "protected": ("lift the protection", ""),
+    "rate_limit_exceeded": ("in ten minutes", "GET POST"),
+    "server_error": ("try again later", "GET"),
+    "unavailable": ("try again later", "GET"),
+    "timeout": ("try again later", "GET"),
+}
+CLOUDFLARE: Final = {
+    "forbidden": ("give the token DNS Edit", False),
+    "resource_limit_exceeded": ("correct that", False),
+    "rate_limit_exceeded": ("in five minutes", True),
+    "bad_gateway": ("cloudflarestatus.com", True),
+    "unavailable": ("cloudflarestatus.com", True),
+}
+
+
+@pytest.fixture
+def slept(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    found: list[float] = []
+    monkeypatch.setattr("time.sleep", found.append)
+    return found
+
+
+@pytest.fixture
+def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Running]:
+    with running(tmp_path) as found:
+        monkeypatch.setenv("HCLOUD_ENDPOINT", found.endpoint)
+        yield found
+
+
+@pytest.mark.parametrize("code", OF_HETZNER)
+def test_hetzner_refuses(hetzner: Running, slept: list[float], code: str) -> None:
+    fix, repeated = HETZNER[code]
+    for method in ("GET", "POST"):
+        slept.clear()
+        hetzner.operate("PUT", f"/refuse/{code}?request=*&times=6")
+        with pytest.raises(OpsError, match=OF_HETZNER[code].message) as refused:
+            Hetzner(TOKEN).call(method, "/servers")
+        assert fix in refused.value.fix
+        assert TOKEN not in str(refused.value)
+        assert len(slept) == (5 if method in repeated else 0)
+
+
+@pytest.mark.usefixtures("slept")
+def test_an_order_whose_answer_is_lost_is_not_given_twice(hetzner: Running) -> None:
+    server = hetzner.ask("POST", "/servers", {"name": "honeydue-1", **BASE})[1]["server"]
+    inject(hetzner.cloud.app, Fault("drop_after_change"))
+    with pytest.raises(OpsError, match="reboot"):
+        Hetzner(TOKEN).act("servers", server, "reboot")
+    assert hetzner.datacenter.reboot.call_count == 1
+
+
+def test_a_list_has_all_its_pages(hetzner: Running) -> None:
+    for number in range(51):
+        hetzner.ask("POST", "/firewalls", {"name": str(number)})
+    assert len(Hetzner(TOKEN).all("firewalls")) == 51
+
+
+@pytest.mark.parametrize("code", OF_CLOUDFLARE)
+def test_cloudflare_refuses(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slept: list[float], code: str
+) -> None:
+    cloud = cloudflare.Cloudflare(tmp_path / "cloudflare.json", None, ZONES)
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
+    cloud.app.refuse(code, "POST */dns_records/*", times=99)
+    with pytest.raises(OpsError, match=OF_CLOUDFLARE[code].message) as refused:
+        Cloudflare("c" * 40, *ZONES).rename([({"id": "1", "type": "A", "ttl": 1}, "api")])
+    fix, repeated = CLOUDFLARE[code]
+    assert fix in refused.value.fix
+    assert bool(slept) == repeated
+
+
+@pytest.mark.parametrize(
+    "answer", [Response("", 403, {"cf-mitigated": "challenge"}), Response("error code: 1010", 403)]
+)
+def test_cloudflares_own_refusal_is_not_the_applications_or_the_registrys(
+    answer: Response, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    url = Listener(Request.application(lambda _: answer)).start().url
+    (api,) = urls.check({"api": url})
+    assert (api.wrong, "Cloudflare" in api.blocked) == ("", True)
+    monkeypatch.setenv("HONEYDUE_REGISTRY", url)
+    assert registry.may(registry.Login("gitea", "me", "token"), "admin", "write") is None
+
+
+def test_a_login_of_cloudflares_is_not_taken_for_the_admin_panel() -> None:
+    login = httpx.Request("GET", "https://me.cloudflareaccess.com/cdn-cgi/access/login/x")
+    assert "apiCidrs" in stopped_by_cloudflare(httpx.Response(200, request=login))
