@@ -114,7 +114,9 @@ class Kubernetes:
         silent = []
         for name in sorted(self.servers, key=lambda each: each != self.answering):
             answer = self.ask_one(self.servers[name], method, where, body)
-            if 0 < answer.status < 500:
+            # A manager without etcd answers 429. To an eviction, 429 is the budget's "not now".
+            unable = answer.status == 429 and not where.endswith("/eviction")
+            if 0 < answer.status < 500 and not unable:
                 self.answering = name
                 return answer
             silent.append(f"{name}: {answer.status or answer.text}")
