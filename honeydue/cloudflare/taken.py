@@ -23,10 +23,9 @@ Record = tuple[str, str, str]  # name, type, content
 def show(settings: Settings, records: Sequence[CloudflareResource]) -> None:
     """Asks when one of `records` is new. Raises RunError for another stack's host."""
     ids = pulumi.Output.all(*(record.id for record in records))
-    known = ids.is_known()
 
     async def ask(_: object) -> Any:
-        if await known:
+        if await ids.is_known():
             return
         try:
             ours = {

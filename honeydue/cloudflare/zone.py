@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -11,6 +12,7 @@ from typing import Final
 import pulumi
 import pulumi_tls as tls
 
+from honeydue import state
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.moving import other_hosts
 from honeydue.cloudflare.vendor import CloudflareResource
@@ -62,9 +64,6 @@ class Zone(pulumi.ComponentResource):
         super().__init__("honeydue:cloudflare:Zone", name, None, opts)
         self._name, self._args = name, args
         self.origin = None if args.dns.ssl == "flexible" else self._origin(name, args.dns)
-        options = pulumi.ResourceHookOptions(on_dry_run=True)
-        hook = pulumi.ResourceHook("other-hosts", self._warn_of_other_hosts, options)
-        self._hooks = pulumi.ResourceHookBinding(before_create=[hook], before_update=[hook])
         if self.origin or not args.moving:
             # Cloudflare shows the nodes a client certificate, the same for all its customers.
             self._setting("tls_client_auth", "on")
@@ -80,16 +79,22 @@ class Zone(pulumi.ComponentResource):
         """Tells Cloudflare how to speak to the nodes, once they answer that way (`after`)."""
         return self._setting("ssl", self._args.dns.ssl, after)
 
-    async def _warn_of_other_hosts(self, setting: pulumi.ResourceHookArgs) -> None:
-        if pulumi.runtime.is_dry_run() and setting.new_inputs:
-            cloudflare = Cloudflare(self._args.token, self._args.dns.zone_id, retries=1)
-            change = setting.new_inputs["settingId"], setting.new_inputs["value"]
-            if warning := await asyncio.to_thread(side_effect, cloudflare, self._args.dns, *change):
-                pulumi.log.warn(warning)
+    async def _warn_of_other_hosts(self, setting: str, value: str | int) -> None:
+        """Asks Cloudflare only about a setting that this run would change."""
+        with suppress(Exception):  # the SDK raises no other
+            for _, outputs in await state.resources():
+                if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
+                    return
+        dns = self._args.dns
+        cloudflare = Cloudflare(self._args.token, dns.zone_id, retries=1)
+        if warning := await asyncio.to_thread(side_effect, cloudflare, dns, setting, value):
+            pulumi.log.warn(warning)
 
     def _setting(
         self, setting: str, value: str | int, *after: pulumi.Resource
     ) -> CloudflareResource:
+        if pulumi.runtime.is_dry_run():
+            pulumi.Output.from_input(self._warn_of_other_hosts(setting, value))
         # Deleting a zone setting does nothing at Cloudflare: the last value stays.
         return CloudflareResource(
             "ZoneSetting",
@@ -97,7 +102,7 @@ class Zone(pulumi.ComponentResource):
             zone_id=self._args.dns.zone_id,
             setting_id=setting,
             value=value,
-            opts=pulumi.ResourceOptions(parent=self, depends_on=after, hooks=self._hooks),
+            opts=pulumi.ResourceOptions(parent=self, depends_on=after),
         )
 
     def _origin(self, name: str, dns: Dns) -> OriginPair:
