@@ -2,7 +2,7 @@
 
 `load()` reads them from `Pulumi.<stack>.yaml` (there in camelCase, under `honeydue:`) and reports
 everything that is wrong at once. A check of two settings stands at the later one, and runs only
-when the earlier one is valid.
+when the earlier one is valid. A secret's `description` says where a new one comes from.
 """
 
 from __future__ import annotations
@@ -265,12 +265,16 @@ class DatabaseBackups(_Section):
 
     endpoint: Annotated[str, AfterValidator(checks.host_and_port)]  # s3.us-west-004.backblazeb2.com
     region: S3Region
-    access_key: Secret
-    secret_key: Secret
+    access_key: Secret = Field(description="the id of a new key, at the bucket's vendor")
+    secret_key: Secret = Field(description="that key")
     bucket: Annotated[str, AfterValidator(checks.bucket)]
-    password: BackupPassword = Field(examples=["openssl rand -base64 48"])  # restic's: opens them
+    password: BackupPassword = Field(
+        examples=["openssl rand -base64 48"],
+        description="a random one. Take a new bucket with it: the old backups keep the old one",
+    )
     # The database itself (host or host:port), when DB_HOST is a pooler.
     host: Annotated[str, AfterValidator(checks.host_and_port)] | None = None
+    session_pooler: YesOrNo = False  # you know that this host gives each client its own session
 
     def restic(self, folder: str) -> dict[str, str]:
         """The variables that restic needs. `folder`: of this stack, in the bucket."""
@@ -298,7 +302,7 @@ class RegistryAuth(_Section):
 
     address: Annotated[str, AfterValidator(checks.registry)]  # gitea.treytartt.com
     username: UserName
-    password: Secret  # a token with read:package
+    password: Secret = Field(description="Gitea: a token with read:package")
 
     @property
     def login(self) -> Login:
@@ -308,7 +312,7 @@ class RegistryAuth(_Section):
 
 class Registry(_Section):
     namespace: Namespace  # admin
-    token: Secret  # with write:package, for builds
+    token: Secret = Field(description="Gitea: a token with write:package")
 
 
 class Images(_Section):
@@ -326,7 +330,7 @@ class App(_Section):
     # The checkout: absolute, or relative to this repository. Read only when a release is built.
     path: Folder = Field(examples=["../honeyDueAPI-go"])
     # How long api may start. It migrates the database first, and is killed when it takes longer.
-    boot_minutes: WholeNumber = Field(default=BOOT_MINUTES, ge=BOOT_MINUTES, le=1440)
+    boot_minutes: WholeNumber = Field(default=BOOT_MINUTES, ge=4, le=1440)
     # Secrets that api and worker read as a file. The variable of that name holds its path.
     files: tuple[str, ...] = ()
 
@@ -343,8 +347,8 @@ class Move(_Section):
 
 class Settings(_Section):
     stack: str = Field(alias="pulumi:stack")
-    hcloud_token: HcloudToken
-    cloudflare_token: CloudflareToken
+    hcloud_token: HcloudToken = Field(description="Hetzner: your project, Security, API tokens")
+    cloudflare_token: CloudflareToken = Field(description="Cloudflare: your profile, API tokens")
     protect: YesOrNo = True  # False, then `up`, is the documented first half of `destroy`
     move: Move | None = None
     # Fingerprints of the variables that ran in the old cluster. No rule refuses these values.
@@ -364,7 +368,7 @@ class Settings(_Section):
     # Who has a kubeconfig. Another number makes a new one, and the old one opens nothing any more.
     kubeconfigs: dict[Person, WholeNumber] = {}  # the operator always has one
     environment: dict[str, str]  # the application's variables: become the ConfigMaps
-    secrets: dict[str, SecretStr]  # its secrets: become the Secret
+    secrets: dict[str, SecretStr] = Field(description="each one where it came from")
 
     @field_validator("kubeconfigs")
     @classmethod

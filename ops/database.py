@@ -15,14 +15,16 @@ import typer
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import is_true, name_of
+from honeydue.kubernetes.database import logins
 from ops.cli import Commands, Here, Yes
 from ops.common.backups import BACKUP, BOOK, snapshots
 from ops.common.stack import Stack
-from ops.common.terminal import ago, confirmed, table
+from ops.common.terminal import Clock, ago, confirmed, table
 
 FIXES: Final = (
     ("password authentication failed", "correct POSTGRES_PASSWORD in honeydue:secrets"),
-    ("is a pooler", "set honeydue:database.backups.host to the database itself, then: pulumi up"),
+    ("is a pooler", f"name the database itself: {BOOK}#set-it-up"),
+    ("hides rows", "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS"),
     ("a migration waited", "run the same again when the release is out"),
     ("server version mismatch", "make update, then: pulumi up"),
     ("permission denied to create database", "on the server: ALTER ROLE … CREATEDB"),
@@ -94,10 +96,15 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
         print("This job runs already.")
         return _follow(cluster, name)
     cluster.delete("Job", name)
+    # The cluster's Secrets may have yesterday's password, so this job gets those of the settings.
+    for secret, login in logins(stack.settings()).items():
+        cluster.delete("Secret", f"{secret}-{verb}")
+        cluster.create("Secret", f"{secret}-{verb}", stringData=login | variables)
     spec = cron_job["spec"]["jobTemplate"]["spec"]
     pod = spec["template"]["spec"]
     for container in (*pod["initContainers"], *pod["containers"]):
-        container["env"] += [{"name": key, "value": variables[key]} for key in variables]
+        for source in container.get("envFrom", ()):
+            source["secretRef"]["name"] += f"-{verb}"
     spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
     cluster.create("Job", name, spec=spec)
     return _follow(cluster, name)
@@ -105,7 +112,7 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
 
 def _follow(cluster: Cluster, name: str) -> str:
     """Says when each step begins."""
-    began, steps = time.monotonic(), list[str]()
+    clock, began, steps = Clock(), time.monotonic(), list[str]()
     while True:
         job = cluster.find("Job", name)
         pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
@@ -114,7 +121,10 @@ def _follow(cluster: Cluster, name: str) -> str:
                 for each in pod["status"].get(kind, ()):
                     if "waiting" not in each["state"] and each["name"] not in steps:
                         steps.append(each["name"])
-                        print(f"{time.monotonic() - began:6.0f} s  {steps[-1]}", flush=True)
+                        clock.say_once(f"database: {steps[-1]}")
+        if not pods and any(each["status"].get("active") for each in cluster.all("Job")):
+            began = time.monotonic()
+            clock.say_once("waiting until another backup or test has ended")
         if is_true(job, "Complete"):
             return "".join(cluster.log(name_of(pods[0]), container=step) for step in steps).strip()
         if not steps and (is_true(job, "Failed") or time.monotonic() - began > 120):

@@ -24,14 +24,16 @@ TAG_ANNOTATION: Final = "honeydue.com/image-tag"  # of a Deployment: the commit 
 
 SERVING: Final = "honeydue-serving"
 BACKGROUND: Final = "honeydue-background"
+BACKUP: Final = "honeydue-backup"
 PRIORITIES: Final[Mapping[str, tuple[int, str]]] = {
     # Both far below system-cluster-critical (2,000,000,000): Traefik and DNS go first.
     SERVING: (100_000, "What users wait for: the API and the Redis that it needs"),
     BACKGROUND: (10_000, "What can wait while a node is missing: worker and admin panel"),
+    BACKUP: (1_000, "Writes to the database's backups: one pod at a time"),
 }
 
 PROBE_SECONDS: Final = 5  # period of the startup and readiness probes
-BOOT_MINUTES: Final = 4  # api's longest start, unless honeydue:app.bootMinutes is set
+BOOT_MINUTES: Final = 8  # api's longest start: twice the measured one (honeydue:app.bootMinutes)
 ROLLOUT_SECONDS: Final = 600  # a rollout without progress for so long has failed
 # Pulumi's plugin does not stop when Kubernetes gives up: it waits this much longer.
 _WAIT_LONGER: Final = 120
@@ -241,9 +243,6 @@ def deployment(
             "annotations": {
                 "kubernetes.io/change-cause": image,
                 TAG_ANNOTATION: tag,
-                # `up` takes back what `kubectl scale` or `kubectl edit` has changed; without this,
-                # it would end with a conflict.
-                "pulumi.com/patchForce": "true",
             },
         },
         "spec": {
@@ -278,10 +277,9 @@ def service(workload: Workload, *, namespace: Text) -> Manifest:
 
 
 def _strategy(workload: Workload) -> Manifest:
-    # Not Recreate for a singleton: that waits for ever for a pod on a lost node.
-    surge = 0 if workload.singleton else 1
-    limits = {"maxUnavailable": 1 - surge, "maxSurge": surge}
-    return {"type": "RollingUpdate", "rollingUpdate": limits}
+    if workload.singleton:  # a rolling update does not wait for a pod that is still ending
+        return {"type": "Recreate"}
+    return {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}}
 
 
 def _mount(pod: Manifest, volume: Manifest, folder: str, files: Mapping[str, str]) -> None:

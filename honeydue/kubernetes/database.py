@@ -14,6 +14,7 @@ import pulumi
 
 from honeydue.kubernetes.catalogue import (
     BACKGROUND,
+    BACKUP,
     CONTAINER_SECURITY,
     DATABASE,
     Manifest,
@@ -65,8 +66,8 @@ class Database(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:kubernetes:Database", name, None, opts)
         self.register_outputs({})
-        settings, backups = args.settings, args.settings.database.backups
-        if not backups:
+        settings = args.settings
+        if not settings.database.backups:
             return
         child = pulumi.ResourceOptions(
             parent=self,
@@ -76,49 +77,54 @@ class Database(pulumi.ComponentResource):
         )
 
         def metadata(name: str) -> Manifest:
-            return {
-                "name": name,
-                "namespace": args.namespace.namespace,
-                "labels": labels(DATABASE),
-            }
+            return {"name": name, "namespace": args.namespace.namespace, "labels": labels(DATABASE)}
 
         KubernetesObject(
             "core/v1:ConfigMap",
             f"{name}-files",
             metadata=metadata("database-files"),
-            data={SCRIPT.name: SCRIPT.read_text(), "ca.pem": settings.database.ca or ""},
+            data={SCRIPT.name: SCRIPT.read_text()},
             opts=child,
         )
-        bucket = backups.restic(settings.cluster_identifier)
-        for secret, variables in {"login": _login(settings), "bucket": bucket}.items():
+        for secret, variables in logins(settings).items():
             Secret(
-                f"{name}-{secret}",
-                metadata=metadata(f"database-{secret}"),
+                secret,
+                metadata=metadata(secret),
                 type="Opaque",
                 data={key: pulumi.Output.secret(encoded(each)) for key, each in variables.items()},
                 opts=child,
             )
+        # A lease: the API server admits one such pod at a time, so restic's other locks are dead.
+        writers = {"scopeName": "PriorityClass", "operator": "In", "values": [BACKUP]}
+        one = {"hard": {"pods": "1"}, "scopeSelector": {"matchExpressions": [writers]}}
+        KubernetesObject(
+            "core/v1:ResourceQuota", name, metadata=metadata(name), spec=one, opts=child
+        )
         for job, (schedule, steps) in JOBS.items():
             spec = _cron_job(schedule, [_container(step) for step in steps])
             KubernetesObject("batch/v1:CronJob", job, metadata=metadata(job), spec=spec, opts=child)
 
 
-def _login(settings: Settings) -> dict[str, str]:
-    """For libpq (postgresql.org/docs/current/libpq-envars.html)."""
+def logins(settings: Settings) -> dict[str, dict[str, str]]:
+    """Name of a Secret → its variables, for libpq and for restic."""
     database, backups = settings.environment, settings.database.backups
-    host, _, port = ((backups and backups.host) or database["DB_HOST"]).partition(":")
-    # PostgreSQL's image has those that sign public certificates. `require` would check them, too.
+    assert backups
+    host, _, port = (backups.host or database["DB_HOST"]).partition(":")
+    # PostgreSQL's image has the public authorities. With `require`, libpq would check them too.
     public = "/etc/ssl/certs/ca-certificates.crt" if database["DB_SSLMODE"] != "require" else ""
-    return {
+    login = {
         "PGHOST": host,
         "PGPORT": port or database["DB_PORT"],
         "PGDATABASE": database["POSTGRES_DB"],
         "PGUSER": database["POSTGRES_USER"],
         "PGPASSWORD": settings.secrets["POSTGRES_PASSWORD"].get_secret_value(),
         "PGSSLMODE": database["DB_SSLMODE"],
-        "PGSSLROOTCERT": "/files/ca.pem" if settings.database.ca else public,
+        "PGSSLROOTCERT": "ca.pem" if settings.database.ca else public,
         "PGCONNECT_TIMEOUT": "10",
+        "CA": settings.database.ca or "",
+        "SESSION_POOLER": "true" if backups.session_pooler else "",
     }
+    return {"database-login": login, "database-bucket": backups.restic(settings.cluster_identifier)}
 
 
 def _container(step: str) -> Manifest:
@@ -142,7 +148,7 @@ def _cron_job(schedule: str, containers: list[Manifest]) -> Manifest:
     pod = {
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
-        "priorityClassName": BACKGROUND,
+        "priorityClassName": BACKUP if schedule else BACKGROUND,  # a restore only reads
         "securityContext": pod_security(user=USER, group=USER),
         "initContainers": containers[:-1],  # one after the other
         "containers": containers[-1:],

@@ -12,14 +12,24 @@
 # shellcheck disable=SC3040
 set -euo pipefail
 cd "$HOME"
+printf %s "${CA-}" > ca.pem
+
+# Only process 1 gets Kubernetes' SIGTERM. It passes it on, and the step ends after its program.
+if [ $$ = 1 ]; then
+  trap 'trap "" TERM; kill 0; wait; exit 143' TERM
+  busybox sh "$0" "$@" &
+  wait $!
+  exit
+fi
+trap 'exit 143' TERM
 
 ask() { psql --no-psqlrc --quiet --tuples-only --no-align --set=ON_ERROR_STOP=1 "$@"; }
 
-# The SQL of the entries that the file $1 lists. Two settings of its head would fail: older servers
+# The SQL of one section of the dump. Two settings of its head would fail: older servers
 # lack transaction_timeout, and with an empty search path a generated column's function may not find
 # what it calls. From there on `cat` passes everything on: users' data is never searched or changed.
 sql() {
-  pg_restore --no-owner --no-privileges --use-list="$1" --file=- database | {
+  pg_restore --no-owner --no-privileges --section="$1" --file=- database | {
     while IFS= read -r line; do
       case $line in
         *transaction_timeout* | *search_path*) ;;
@@ -31,32 +41,23 @@ sql() {
   }
 }
 
-# Extensions come first, and each may fail: vendors have some of their own. Only what needs a missing
-# one fails later.
+# Every row has to come back. A vendor's extension, publication or role may not, and is listed.
 fill() {
-  vendors='^[0-9]+; [0-9]+ [0-9]+ (SCHEMA|EXTENSION|COMMENT) - '
-  pg_restore --list database > all
-  grep -E "$vendors" all > first || true
-  grep -vE "$vendors" all > rest
-  sql first | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0
-  sql rest | ask --dbname="$1" --output=/dev/null
+  sql pre-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --echo-errors
+  sql data | ask --dbname="$1" --output=/dev/null
+  sql post-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --echo-errors
 }
 
 case $1 in
   dump)
-    # A pooler in transaction mode gives one server process to two connections at once. pg_dump would
-    # leave its empty search path there, to the application's next query.
-    pooled=$(
-      ask << 'SQL'
-SELECT pg_backend_pid() AS first \gset
-\set second `psql --no-psqlrc -Atc 'SELECT pg_backend_pid()'`
-SELECT :first = :second OR :first <> pg_backend_pid();
-SQL
-    )
-    if [ "$pooled" = t ]; then
-      echo "$PGHOST is a pooler in transaction mode" >&2
-      exit 1
+    # A pooler would give pg_dump's empty search path to the application's next query. It shows by
+    # the process id that it tells at the login, which is not the server's.
+    ask --command='\conninfo' --command="SELECT 'Backend PID', pg_backend_pid()" > login
+    if [ -z "${SESSION_POOLER-}" ] && [ -z "$(sort login | uniq -d)" ]; then
+      echo "$PGHOST is a pooler" && exit 1
     fi
+    ask --command="SELECT format('%s hides rows from the role %s', oid::regclass, current_user)
+      FROM pg_class WHERE row_security_active(oid)" | { ! grep .; }
     ask --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
     # Uncompressed, so that restic finds what has not changed since yesterday.
     PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \
@@ -71,16 +72,16 @@ SQL
     wait $!
     ;;
   store)
-    restic cat config > /dev/null || [ $? != 10 ] || restic init # 10: there is no repository yet
-    restic unlock --quiet # after a pod that was killed
+    restic cat config --no-lock > /dev/null || [ $? != 10 ] || restic init # 10: there is none yet
+    restic unlock --quiet --remove-all # this pod holds the lease (database.py)
     restic backup --quiet --stdin --stdin-filename=database --tag="$(cat size)" < database
     restic forget --quiet --group-by=paths --keep-daily=14 --keep-weekly=8 --keep-monthly=12 --prune
     echo "stored: $(cat size)"
     ;;
   fetch)
-    restic dump --path=/database "${SNAPSHOT:-latest}" /database > database
-    if [ "$(restic snapshots --quiet --path=/rows)" ]; then
-      restic dump --path=/rows latest /rows > rows
+    restic dump --no-lock --path=/database "${SNAPSHOT:-latest}" /database > database
+    if [ "$(restic snapshots --no-lock --quiet --path=/rows)" ]; then
+      restic dump --no-lock --path=/rows latest /rows > rows
     fi
     ;;
   test)
@@ -98,7 +99,7 @@ SQL
     touch rows
     mv rows before
     echo "SELECT format('SELECT %L, count(*) FROM %s', relid::regclass, relid::regclass)
-      FROM pg_stat_user_tables \\gexec" | ask --dbname=restored > rows
+      FROM pg_stat_user_tables \\gexec" | ask --dbname=restored --username=postgres > rows
     awk -F '|' '{ rows += $2 } END { print "restored " NR " tables with " rows " rows"; exit !NR }' rows
     awk -F '|' 'NR == FNR { now[$1] = $2; next }
       !($1 in now) { print $1 " is gone" }
@@ -106,6 +107,7 @@ SQL
     ' rows before | tee lost
     ;;
   record)
+    restic unlock --quiet --remove-all
     restic check --quiet
     restic backup --quiet --stdin --stdin-filename=rows --tag="$(cat lost)" < rows
     ;;
@@ -116,7 +118,8 @@ SQL
     trap 'dropdb "$INTO"' EXIT # what is half done must not look whole
     fill "$INTO"
     trap - EXIT
-    echo "$INTO on $PGHOST is complete. Nothing uses it yet. To move the application over:"
+    echo "$INTO on $PGHOST has all rows. Each ERROR above, if any, is something else that it lacks."
+    echo "Nothing uses it yet. To move the application over:"
     setting="  pulumi config set --path honeydue:environment"
     [ -z "${SERVER-}" ] || printf '%s\n' "$setting.DB_HOST $PGHOST" "$setting.DB_PORT $PGPORT"
     echo "$setting.POSTGRES_DB $INTO"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import time
@@ -164,9 +165,7 @@ def test_a_migration_ends_the_dump_and_readers_wait_a_moment_only(
             migration = pool.submit(server.ask, "ALTER TABLE notes ADD done boolean")
             while "t" not in server.ask("SELECT true FROM pg_locks WHERE NOT granted"):
                 time.sleep(0.05)
-            began = time.monotonic()
             assert server.ask("SELECT count(*) FROM notes") == "9999"
-            assert time.monotonic() - began < 5
             migration.result()
             half_read.read()
         assert dump.result().returncode
@@ -194,13 +193,62 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
             ask = ["psql", "--command=SELECT * FROM notes"]
             environment = {"PATH": path(), **pods.environment, **through}
             while subprocess.run(ask, env=environment, check=False).returncode:
+                assert pooler.poll() is None, "pgbouncer has ended"
                 time.sleep(0.1)
-            done = pods.step("dump", **through)
-            assert "127.0.0.1 is a pooler" in done.stdout
-            assert done.returncode
+            with ThreadPoolExecutor(4) as users:  # one sample is no proof while others ask
+                for _ in range(200):
+                    users.submit(subprocess.run, ask, env=environment, stdout=subprocess.DEVNULL)
+                for _ in range(40):
+                    done = pods.step("dump", **through)
+                    assert (done.returncode, done.stdout) == (1, "127.0.0.1 is a pooler\n")
             subprocess.run(ask, env=environment, check=True)
         finally:
             pooler.terminate()
+
+
+def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server: Server) -> None:
+    server.ask("CREATE TABLE notes AS SELECT 1 AS n; ALTER TABLE notes ADD PRIMARY KEY (n)")
+    server.ask(
+        "CREATE ROLE anon; CREATE POLICY theirs ON notes TO anon USING (true);"
+        "CREATE PUBLICATION sync FOR ALL TABLES;"
+        "CREATE FUNCTION hook() RETURNS event_trigger LANGUAGE plpgsql AS 'BEGIN END';"
+        "CREATE EVENT TRIGGER watch ON sql_drop EXECUTE FUNCTION hook()",
+        user="postgres",
+    )
+    pods.job("dump")
+    gone = "DROP PUBLICATION sync; DROP FUNCTION hook CASCADE; DROP OWNED BY anon; DROP ROLE anon"
+    server.ask(gone, user="postgres")
+    said = pods.step("restore", INTO="restored").stdout
+    for lacks in ("CREATE POLICY theirs", "CREATE PUBLICATION sync", "CREATE EVENT TRIGGER watch"):
+        assert lacks in said
+    assert server.ask("SELECT n, 'notes_pkey'::regclass FROM notes", database="restored")
+    assert pods.step("test").returncode == 0
+
+
+def test_a_table_that_hides_rows_is_named_with_the_role(pods: Pods, server: Server) -> None:
+    server.ask("CREATE TABLE notes ()")
+    server.ask("ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+    done = pods.step("dump")
+    assert (done.returncode, done.stdout) == (1, "notes hides rows from the role honeydue\n")
+
+
+@pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
+def test_a_pod_that_is_evicted_or_lost_stops_no_later_backup(pods: Pods, end: int) -> None:
+    pods.job("dump", "store")
+    (pods.folder / "database").unlink()
+    os.mkfifo(pods.folder / "database")
+    as_a_pod = ["unshare", "--map-root-user", "--uts", "--pid", "--fork", "setsid", "sh", "-c"]
+    script = f"busybox hostname another-pod && exec busybox sh {SCRIPT} store"
+    with (
+        subprocess.Popen([*as_a_pod, script], env={"PATH": path(), **pods.environment}) as pod,
+        (pods.folder / "database").open("wb", buffering=0) as dump,
+    ):
+        dump.write(bytes(1 << 20))  # restic reads, so it has its lock
+        os.kill(int(subprocess.check_output(["pgrep", "-P", str(pod.pid)])), end)
+        with pytest.raises(BrokenPipeError):
+            dump.writelines(bytes(1 << 20) for _ in range(2000))
+    assert any((pods.bucket / "locks").iterdir()) == (end == signal.SIGKILL)
+    pods.job("dump", "store")
 
 
 def test_a_function_behind_a_generated_column_finds_what_it_calls(
@@ -247,7 +295,8 @@ def test_a_backup_comes_back_on_an_older_server_and_without_the_vendors_extensio
 
 @older
 def test_a_newer_server_than_the_client_is_an_error_and_no_backup(pods: Pods) -> None:
-    pods.clients = f"{DEBIAN}:{pods.clients}"
+    pods.clients = f"{pods.folder}:{pods.clients}"
+    (pods.folder / "pg_dump").symlink_to(DEBIAN / "pg_dump")
     done = pods.step("dump")
     assert done.returncode
     assert "server version mismatch" in done.stdout

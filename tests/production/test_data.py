@@ -7,7 +7,9 @@ import shlex
 
 import pytest
 
+from rehearsal import images
 from rehearsal.database import NAME, Server
+from rehearsal.home import Home
 from tests.production.operator import OPS, Operator
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
@@ -36,3 +38,30 @@ def test_deleted_data_comes_back_beside_the_living_database(operator: Operator) 
     operator.must(*change[:-1], NAME)
     operator.up()
     assert operator.changes() == {}
+
+
+def test_the_backup_before_a_migration_has_the_new_password(operator: Operator) -> None:
+    server, rules = Server(operator.home / "database"), operator.home / "database/data/pg_hba.conf"
+    server.admin(f"ALTER ROLE {NAME} PASSWORD 'changed-this-morning'")
+    rules.write_text("local all postgres trust\nlocal all all scram-sha-256\n")
+    server.admin("SELECT pg_reload_conf()")
+    setting = ("--secret", "--path", "honeydue:secrets.POSTGRES_PASSWORD")
+    operator.must("pulumi", "config", "set", *setting, typed="changed-this-morning")
+    (operator.home / "app/migration.sql").touch()
+    images.commit(Home(operator.home), "A migration")
+    answer = operator.run(*OPS, "deploy", "--yes")
+    rules.write_text("local all all trust\n")
+    server.admin("SELECT pg_reload_conf()")
+    assert answer.code == 0, answer.text
+    assert "database: store" in answer.out
+
+
+def test_one_backup_runs_at_a_time(operator: Operator) -> None:
+    kubectl = ("kubectl", "-n", "honeydue")
+    for name in ("first", "second"):
+        operator.must(*kubectl, "create", "job", name, "--from=cronjob/database-backup")
+    assert "stored" in operator.must(*DATABASE, "backup")
+    operator.must(
+        *kubectl, "wait", "job", "first", "second", "--for=condition=Complete", "--timeout=5m"
+    )
+    assert "exceeded quota" in operator.must(*kubectl, "get", "events")
