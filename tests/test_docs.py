@@ -13,10 +13,12 @@ from typing import Any, Final, get_args, get_origin
 
 import pytest
 
+from honeydue.problems import fields, is_secret
 from honeydue.settings import Settings
 from ops import cli
 from ops.common.stack import Stack
 from rehearsal.cli import parser
+from tests.golden import agrees
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 WRITTEN_BY_MAKE: Final = {"faults.md", "benchmarks.md", "drill.md"}
@@ -144,3 +146,15 @@ def test_every_setting_exists(page: Path) -> None:
             if get_origin(kind) is dict:
                 break
             model = next((each for each in get_args(kind) if hasattr(each, "model_fields")), kind)
+
+
+def test_the_page_for_a_theft_lists_every_secret_of_the_settings() -> None:
+    """GOLDEN=write writes the table."""
+    rows = ""
+    for place, field in fields(Settings).items():
+        if is_secret(field) and place != ("inherited",):  # that opens nothing
+            assert field.description, place
+            name = ".".join(map(str, place)).replace("Auth.", "Auth[0].")
+            rows += f"| `{name if ':' in name else f'honeydue:{name}'}` | {field.description} |\n"
+    page = ROOT / "docs/stolen-laptop.md"
+    agrees(page, re.sub(r"(?m)(^\| `.*\n)+", rows, page.read_text()))

@@ -36,6 +36,8 @@ TYPED: Final = {
     "pulumi config set --secret honeydue:cloudflareToken": token_hex(32),
     "pulumi config set --secret --path honeydue:registry.token": "another-registry-token",
     "pulumi config set --secret --path 'docker:registryAuth[0].password'": "another-pull-token",
+    "pulumi config set --secret --path honeydue:database.backups.accessKey": "another-key-id",
+    "pulumi config set --secret --path honeydue:database.backups.secretKey": "another-key",
 }
 
 
@@ -46,8 +48,6 @@ def follow(operator: Operator, line: str, home: Path) -> None:
         words += ["--yes", "--skip-preview"]
     if line.startswith("python -m ops"):
         words = [*OPS, *words[3:], "--yes", "--stack=rehearsal"]
-    if "|" in line:
-        words = ["sh", "-c", line]
     if words[0] == "make":  # it would set up the virtualenv, when the list of packages is newer
         words += ["-o", ".venv/.set-up"]
         # Not for the verbs: it would be another person's, who may not go on with a killed one.
