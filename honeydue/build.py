@@ -13,6 +13,7 @@ So no secret is on a command line or on the disk.
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
 import re
@@ -21,8 +22,9 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -94,6 +96,23 @@ def main(release: str, prefix: str, app: str, *digests: str) -> dict[str, Any]:
             "release a commit: python -m ops deploy",
         )
     print(f"building {release}", *left_out(app), sep="\n", file=sys.stderr, flush=True)
+    with alone():
+        return {"images": build_and_scan(release, prefix, app), "built": time.time()}
+
+
+@contextmanager
+def alone() -> Iterator[None]:
+    """One build at a time on this machine. The build of a killed `pulumi up` may still run."""
+    with Path(tempfile.gettempdir(), f"honeydue-build-{os.getuid()}.lock").open("a") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            print("waiting until another build has ended", file=sys.stderr, flush=True)
+            fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def build_and_scan(release: str, prefix: str, app: str) -> dict[str, str]:
     choose_builder()
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
         context = export(app, release, Path(folder))
@@ -103,7 +122,7 @@ def main(release: str, prefix: str, app: str, *digests: str) -> dict[str, Any]:
     for image in images.values():  # one after the other: trivy locks its cache
         print(f"scanning {image}", file=sys.stderr, flush=True)
         scan(image)
-    return {"images": images, "built": time.time()}
+    return images
 
 
 def named(prefix: str, digests: Iterable[str]) -> dict[str, str]:

@@ -5,15 +5,16 @@ It ends the killed run, completes Pulumi's state (ops/common/state.py), and appl
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 from honeydue.errors import OpsError
 from ops.cli import Commands, Here, Yes
 from ops.common.losses import Losses
 from ops.common.maintenance import refuse_during_maintenance
-from ops.common.operation import end_killed, unlock
+from ops.common.operation import alone, answers, end_killed, unlock
 from ops.common.rollout import DEPLOYMENT
 from ops.common.settings import unfinished_move
+from ops.common.stack import Stack
 from ops.common.state import complete_state
 from ops.common.terminal import confirmed
 
@@ -28,6 +29,12 @@ def repair(stack: Here, *, yes: Yes = False) -> bool:
         raise OpsError(f"this is more than a killed command: {losses}", "python -m ops status")
     if not unlock(stack, yes=yes) or not end_killed(stack, yes=yes):
         return False
+    # A repair may be what brings a silent cluster back.
+    with alone(stack, "repair") if answers(stack) else nullcontext():
+        return _complete(stack, yes=yes)
+
+
+def _complete(stack: Stack, *, yes: bool) -> bool:
     complete_state(stack)
     services = [each["urn"] for each in stack.export()["resources"] if each["type"] == DEPLOYMENT]
     if services:

@@ -98,6 +98,10 @@ class Nodes(pulumi.ComponentResource):
 async def _is_founded(settings: Settings, project: pulumi.Output[Any], access: Access) -> bool:
     """Not by `apply`: what the answer was made of would count as an input of each server."""
     nodes = await access.nodes.future() or {}  # unknown in the first preview
+    for node in nodes.values():
+        if not node.ready:
+            why = "If the worker's pod is there, no new worker starts before that node is back"
+            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: python -m ops status")
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(settings.k3s).version)
     return await joining.begin(
         settings, await project.future(), await access.cluster.future(), nodes

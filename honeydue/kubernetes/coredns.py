@@ -23,8 +23,6 @@ class CoreDns(pulumi.ComponentResource):
                 "name": "coredns",
                 "namespace": "kube-system",
                 "annotations": {
-                    # The default of 1 counts as K3s' own choice; no one else sets it.
-                    "pulumi.com/patchForce": "true",
                     # A lost node may keep the second pod waiting; that must not stop an `up`.
                     "pulumi.com/skipAwait": "true",
                 },

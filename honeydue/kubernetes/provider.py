@@ -77,10 +77,9 @@ def inside(
     `deleted_with` are the nodes. `pulumi destroy` deletes them, and need not delete the objects one
     by one before. That would also wait for ever for the pods of a lost node.
 
-    The plugin would make up another field manager at each create, and keep it in the state. What a
-    killed `up` or a lost state has left would be taken over all the same, but then with two
-    managers: the next change of a field would be a conflict with the first one, and a field that
-    the program drops would stay for ever (fieldManagerName in provider/pkg/provider/provider.go).
+    All objects get the same field manager. The plugin would make one up at each create. An object
+    that is taken over after a killed `up` would then have two, and a field that the program drops
+    would stay for ever (fieldManagerName in provider/pkg/provider/provider.go).
     """
     return pulumi.ResourceOptions(
         providers=[*others, provider], transformations=[_owned], deleted_with=deleted_with
@@ -93,6 +92,11 @@ def _owned(
     if not args.type_.startswith("kubernetes:"):
         return None
     metadata = cast("dict[str, Any]", args.props["metadata"])  # as this program writes them
-    annotations = {**metadata.get("annotations", {}), "pulumi.com/patchFieldManager": FIELD_OWNER}
+    annotations = {
+        **metadata.get("annotations", {}),
+        "pulumi.com/patchFieldManager": FIELD_OWNER,
+        # Otherwise a field that somebody has set with kubectl would stop every later `up`.
+        "pulumi.com/patchForce": "true",
+    }
     props = {**args.props, "metadata": {**metadata, "annotations": annotations}}
     return pulumi.ResourceTransformationResult(props=props, opts=args.opts)

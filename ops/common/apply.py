@@ -19,7 +19,7 @@ from ops.common.errors import UpdateError
 from ops.common.history import UNDO, Release, way_back
 from ops.common.operation import alone, unlock
 from ops.common.plan import Plan
-from ops.common.rollout import DEPLOYMENT, Rollout
+from ops.common.rollout import DEPLOYMENT, Rollout, refuse_beside_a_lost_worker
 from ops.common.settings import IMAGES, Change, prune, take_back, write
 from ops.common.stack import Stack
 from ops.common.state import complete_state
@@ -104,6 +104,7 @@ class Attempt:
 
     def run(self) -> Outcome:
         order, good = self._order, self._plan.good if self._order.roll_back else None
+        refuse_beside_a_lost_worker(self._cluster)
         order.first(self._plan)
         # Pulumi's history keeps the digests that run now, for a rollback.
         write(self._draft, {**_digests(self._stack), **order.change})

@@ -61,12 +61,14 @@ def current(cluster: Cluster) -> Operation | None:
     return Operation(**json.loads(found["data"]["by"]), since=since)
 
 
+def answers(stack: Stack) -> bool:
+    """False without a cluster that could keep the lock."""
+    return bool(stack.outputs()) and stack.connect().ask("GET", "/readyz").ok
+
+
 @contextmanager
 def alone(stack: Stack, title: str) -> Iterator[None]:
     """Refuses while another command changes production."""
-    if not stack.outputs():  # there is no cluster yet, and Pulumi's own lock is enough
-        yield
-        return
     cluster = stack.connect()
     _begin(cluster, title)
     try:

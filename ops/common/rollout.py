@@ -12,6 +12,7 @@ from pulumi.automation.events import EngineEvent
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.catalogue import NAME
 from honeydue.kubernetes.client import Object, dig, is_true, name_of
 from ops.common import canary
 from ops.common.diagnosis import KINDS, Finding, diagnose
@@ -95,6 +96,18 @@ class Rollout:
         if not self.failed:  # at a second interrupt, Pulumi would not write down its state
             self.failed = why
             self._stack.interrupt()
+
+
+def refuse_beside_a_lost_worker(cluster: Cluster) -> None:
+    """A new worker waits until the old one has ended, and a lost node never says so."""
+    lost = {name_of(node) for node in cluster.all("Node") if not is_true(node, "Ready")}
+    for pod in cluster.all("Pod", labelSelector=f"{NAME}=worker"):
+        if (node := pod["spec"].get("nodeName")) in lost:
+            raise OpsError(
+                f"{node} is not Ready and still has a pod of the worker, so no new one could start",
+                "python -m ops status\n       If you cannot wait, and that server is off or gone: "
+                f"kubectl -n honeydue delete pod {name_of(pod)} --force",
+            )
 
 
 def _revision(pod: Object) -> str:

@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from honeydue.errors import OpsError
 from ops.common import plan, urls
 from ops.common.errors import LockedError, UpdateError
 from ops.common.settings import difference
@@ -18,6 +19,8 @@ from ops.common.stack import Stack
 from ops.deploy import deploy
 from ops.rollback import rollback
 from tests.ops.production import Production
+from tests.ops.test_status import node
+from tests.program.world import pod
 
 _UP = Stack.up
 
@@ -131,6 +134,16 @@ def test_an_edit_during_a_rollout_stays_and_is_not_deployed(
     assert production.running == production.release == ("bbbbbbb" if good else "aaaaaaa")
     assert production.port == "587"
     assert 'EMAIL_PORT: "2525"' in production.settings
+
+
+def test_a_release_names_the_lost_node_that_a_new_worker_would_wait_for(
+    production: Production,
+) -> None:
+    production.objects(node("honeydue-2", "Unknown"))
+    production.cluster.pods = [pod("w", "honeydue-2", **{"app.kubernetes.io/name": "worker"})]
+    with pytest.raises(OpsError, match="honeydue-2 is not Ready"):
+        deploy(production.stack, "bbbbbbb", yes=True)
+    assert production.running == "aaaaaaa"
 
 
 def _locked(stack: Stack, **_: Any) -> None:

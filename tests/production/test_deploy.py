@@ -45,3 +45,14 @@ def test_a_service_that_crashes_is_not_waited_for_and_its_settings_are_taken_bac
     assert "environment.EMAIL_PORT" in answer.text
     assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
     assert operator.changes() == {}
+
+
+def test_a_secret_that_was_set_by_hand_takes_a_new_token(operator: Operator) -> None:
+    create = (
+        "create secret docker-registry gitea-credentials --docker-username=a --docker-password=b"
+    )
+    by_hand = f"kubectl -n honeydue {create} --dry-run=client -o yaml | kubectl apply -f -"
+    operator.must("sh", "-c", by_hand)
+    operator.must(*SET, "--secret", "docker:registryAuth[0].password", typed="a-newer-token")
+    operator.up()
+    operator.must("pulumi", "preview", "--refresh", "--expect-no-changes")

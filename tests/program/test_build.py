@@ -12,6 +12,7 @@ import subprocess
 import sys
 import textwrap
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, Final
 
@@ -240,3 +241,13 @@ def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(world: World) 
     (world.app / "Dockerfile").write_text("FROM scratch AS admin\nARG NEXT_PUBLIC_API_URL\n")
     world.images(world.commit())
     assert "--build-arg=NEXT_PUBLIC_API_URL=https://api-staging.test" in world.calls[-4]
+
+
+def test_a_build_waits_for_the_one_that_a_killed_run_has_left(world: World) -> None:
+    cache = world.folder / "cache-is-locked"  # as trivy does
+    (world.folder / "bin/trivy").write_text(
+        f"#!/bin/sh\nmkdir {cache} && sleep 0.3 && rmdir {cache}"
+    )
+    with ThreadPoolExecutor() as pool:
+        first, second = pool.map(world.images, ["", ""])
+    assert first == second
