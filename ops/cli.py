@@ -15,8 +15,8 @@ from typing import Annotated, Any, Final, TypeVar
 import typer
 
 from honeydue.errors import NoAnswerError, OpsError
-from ops.common import passphrase
-from ops.common.stack import Stack
+from ops.pulumi import passphrase
+from ops.pulumi.stack import Stack
 
 PROJECT: Final = Path(__file__).parents[1] / "pyproject.toml"
 VERBS: Final = {

@@ -17,9 +17,9 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import is_true, name_of
 from honeydue.kubernetes.database import logins
 from ops.cli import Commands, Here, Yes
-from ops.common.backups import BACKUP, BOOK, snapshots
-from ops.common.stack import Stack
-from ops.common.terminal import Clock, ago, confirmed, table
+from ops.pulumi.stack import Stack
+from ops.terminal import Clock, ago, confirmed, table
+from ops.vendors.backups import BACKUP, BOOK, snapshots
 
 FIXES: Final = (
     ("password authentication failed", "correct POSTGRES_PASSWORD in honeydue:secrets"),

@@ -1,7 +1,7 @@
 """`python -m ops deploy [COMMIT]`: production gets a commit of the application, and the settings.
 
 `pulumi up` builds the images of a new commit, and rolls the services whose image or settings
-changed: api first, the others when it is healthy. ops/common/apply.py says what happens after a
+changed: api first, the others when it is healthy. ops/release/apply.py says what happens after a
 failure.
 """
 
@@ -16,11 +16,11 @@ from honeydue import build
 from honeydue.errors import OpsError
 from ops import database
 from ops.cli import Commands, DryRun, Here, Yes
-from ops.common.apply import Order, Outcome, apply
-from ops.common.commits import Checkout
-from ops.common.plan import Plan
-from ops.common.settings import RELEASE
-from ops.common.terminal import confirmed, paint
+from ops.pulumi.settings import RELEASE
+from ops.release.apply import Order, Outcome, apply
+from ops.release.commits import Checkout
+from ops.release.plan import Plan
+from ops.terminal import confirmed, paint
 
 app = Commands()
 

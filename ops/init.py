@@ -33,15 +33,16 @@ from honeydue.cloudflare.moving import side_of
 from honeydue.errors import OpsError, RefusedError
 from honeydue.hetzner.client import Hetzner
 from ops.cli import Commands, Here
-from ops.common import k3s, passphrase
-from ops.common.commits import Checkout
-from ops.common.errors import PassphraseError
-from ops.common.settings import K3S, MOVE, RELEASE, value
-from ops.common.settings import SECRETS as SECRETS_SETTING
-from ops.common.stack import Stack
-from ops.common.terminal import ask, choose
+from ops.errors import PassphraseError
 from ops.moving.running import old_cluster
 from ops.moving.take_over import TakeOver
+from ops.pulumi import passphrase
+from ops.pulumi.settings import K3S, MOVE, RELEASE, value
+from ops.pulumi.settings import SECRETS as SECRETS_SETTING
+from ops.pulumi.stack import Stack
+from ops.release.commits import Checkout
+from ops.terminal import ask, choose
+from ops.vendors import k3s
 
 MISSING: Final = "CHANGE_ME"
 MOVING_IN: Final = "docs/moving-in.md"

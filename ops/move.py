@@ -25,14 +25,14 @@ from honeydue.kubernetes.client import is_true, name_of
 from honeydue.patience import Patience
 from honeydue.settings import Dns
 from ops.cli import Commands, Here, Yes
-from ops.common import urls
-from ops.common.apply import Outcome
-from ops.common.operation import alone, unlock
-from ops.common.settings import MOVE
-from ops.common.stack import Stack
-from ops.common.terminal import confirmed, paint, phase
+from ops.cluster import urls
+from ops.cluster.operation import alone, unlock
 from ops.moving.queue import Queue
 from ops.moving.running import Process, old_cluster, pods_of, routes
+from ops.pulumi.settings import MOVE
+from ops.pulumi.stack import Stack
+from ops.release.apply import Outcome
+from ops.terminal import confirmed, paint, phase
 
 QUIET_MINUTES: Final = range(1, 55)  # reminders are due at the full hour
 

@@ -30,14 +30,14 @@ from honeydue.patience import Patience
 from honeydue.versions import NODE_IMAGE
 from ops import rebuild
 from ops.cli import Commands, Here, Yes
-from ops.common import k3s
-from ops.common.losses import Losses
-from ops.common.maintenance import PLAN, Plan, begin, refuse_second, unfinished
-from ops.common.operation import alone, end_killed
-from ops.common.settings import K3S
-from ops.common.stack import Stack
-from ops.common.terminal import ago, confirmed, paint, phase, table
-from ops.common.vendors import Vendors
+from ops.cluster.losses import Losses
+from ops.cluster.maintenance import PLAN, Plan, begin, refuse_second, unfinished
+from ops.cluster.operation import alone, end_killed
+from ops.pulumi.settings import K3S
+from ops.pulumi.stack import Stack
+from ops.terminal import ago, confirmed, paint, phase, table
+from ops.vendors import k3s
+from ops.vendors.inventory import Vendors
 
 WORK: Final = {
     "rebuild": ("rebuilt: the same server, a new system", "5 min"),

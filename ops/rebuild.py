@@ -23,16 +23,17 @@ from honeydue.patience import Patience
 from honeydue.release import build_environment, wanted
 from honeydue.settings import Settings
 from ops.cli import Commands, Here, Yes
-from ops.common import k3s, urls
-from ops.common.errors import UpdateError
-from ops.common.losses import KEYS, Losses
-from ops.common.maintenance import refuse_during_maintenance
-from ops.common.operation import unlock
-from ops.common.rollout import DEPLOYMENT
-from ops.common.settings import IMAGES, write
-from ops.common.stack import Exported, Stack, variables
-from ops.common.state import complete_state, drop_dead_links
-from ops.common.terminal import Clock, aligned, confirmed, paint
+from ops.cluster import urls
+from ops.cluster.losses import KEYS, Losses
+from ops.cluster.maintenance import refuse_during_maintenance
+from ops.cluster.operation import unlock
+from ops.errors import UpdateError
+from ops.pulumi.settings import IMAGES, write
+from ops.pulumi.stack import Exported, Stack, variables
+from ops.pulumi.state import complete_state, drop_dead_links
+from ops.release.rollout import DEPLOYMENT
+from ops.terminal import Clock, aligned, confirmed, paint
+from ops.vendors import k3s
 
 SERVER: Final = "hcloud:index/server:Server"
 OBJECTS: Final = "kubernetes:"

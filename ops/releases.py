@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ops.cli import Commands, Here
-from ops.common.history import releases
-from ops.common.terminal import ago, paint, table
+from ops.pulumi.history import releases
+from ops.terminal import ago, paint, table
 
 _COLORS = {"succeeded": "green", "in-progress": "yellow"}
 app = Commands()

@@ -1,6 +1,6 @@
 """`python -m ops repair`: completes a run that was killed, or that lost a vendor's answer.
 
-It ends the killed run, completes Pulumi's state (ops/common/state.py), and applies what is missing.
+It ends the killed run, completes Pulumi's state (ops/pulumi/state.py), and applies what is missing.
 """
 
 from __future__ import annotations
@@ -9,14 +9,14 @@ from contextlib import nullcontext, suppress
 
 from honeydue.errors import OpsError
 from ops.cli import Commands, Here, Yes
-from ops.common.losses import Losses
-from ops.common.maintenance import refuse_during_maintenance
-from ops.common.operation import alone, answers, end_killed, unlock
-from ops.common.rollout import DEPLOYMENT
-from ops.common.settings import unfinished_move
-from ops.common.stack import Stack
-from ops.common.state import complete_state
-from ops.common.terminal import confirmed
+from ops.cluster.losses import Losses
+from ops.cluster.maintenance import refuse_during_maintenance
+from ops.cluster.operation import alone, answers, end_killed, unlock
+from ops.pulumi.settings import unfinished_move
+from ops.pulumi.stack import Stack
+from ops.pulumi.state import complete_state
+from ops.release.rollout import DEPLOYMENT
+from ops.terminal import confirmed
 
 app = Commands()
 

@@ -12,8 +12,7 @@ import typer
 
 from honeydue.errors import OpsError
 from ops.cli import Commands, DryRun, Here, Yes
-from ops.common.apply import Order, Outcome, apply
-from ops.common.history import (
+from ops.pulumi.history import (
     ROLL_BACK,
     UNDO,
     Release,
@@ -23,8 +22,9 @@ from ops.common.history import (
     running,
     way_back,
 )
-from ops.common.settings import RELEASE, Change, difference, is_login
-from ops.common.stack import keep
+from ops.pulumi.settings import RELEASE, Change, difference, is_login
+from ops.pulumi.stack import keep
+from ops.release.apply import Order, Outcome, apply
 
 app = Commands()
 

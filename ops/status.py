@@ -5,7 +5,7 @@ from __future__ import annotations
 import typer
 
 from ops.cli import Commands, Here, check_this_machine
-from ops.common.health import read, screen
+from ops.cluster.health import read, screen
 
 app = Commands(first=check_this_machine)
 

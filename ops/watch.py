@@ -17,9 +17,9 @@ import typer
 
 from honeydue.errors import OpsError
 from ops.cli import Commands
-from ops.common.health import read, screen
-from ops.common.stack import Stack
-from ops.common.terminal import plain
+from ops.cluster.health import read, screen
+from ops.pulumi.stack import Stack
+from ops.terminal import plain
 
 PING_URL: Final = "HEALTHCHECKS_PING_URL"
 AGAIN: Final = 60.0  # seconds until a second look: most hiccups are over then

@@ -16,7 +16,7 @@ import pytest
 from honeydue.problems import fields, is_secret
 from honeydue.settings import Settings
 from ops import cli
-from ops.common.stack import Stack
+from ops.pulumi.stack import Stack
 from rehearsal.cli import parser
 from tests.golden import agrees
 

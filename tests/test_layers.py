@@ -54,13 +54,15 @@ def test_the_rehearsal_learns_nothing_from_what_it_is_to_check() -> None:
     assert [each for each in imports("rehearsal") if each[1] in ("honeydue", "ops")] == []
 
 
-def test_what_the_verbs_share_needs_no_verb() -> None:
+@pytest.mark.parametrize("folder", ["pulumi", "cluster", "release", "vendors"])
+def test_what_the_verbs_share_needs_no_verb(folder: str) -> None:
+    verbs = {f"ops.{file.stem}" for file in ROOT.glob("ops/*.py")}
+    verbs -= {"ops.terminal", "ops.errors", "ops.programs"}
     upward = [
         f"{file}: {node.module}"
-        for file, node in nodes("ops/common")
+        for file, node in nodes(f"ops/{folder}")
         if isinstance(node, ast.ImportFrom)
-        and (node.module or "").startswith("ops")
-        and not (node.module or "").startswith("ops.common")
+        and verbs & {node.module, *(f"{node.module}.{each.name}" for each in node.names)}
     ]
     assert upward == []
 

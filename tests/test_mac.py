@@ -15,9 +15,9 @@ import pytest
 
 from honeydue import build
 from honeydue.errors import OpsError
-from ops.common.commits import Checkout
-from ops.common.stack import Stack
 from ops.moving.running import old_cluster
+from ops.pulumi.stack import Stack
+from ops.release.commits import Checkout
 from rehearsal.container import SCRIPT
 from tests.test_docs import PAGES, ROOT, messages
 

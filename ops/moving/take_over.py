@@ -14,9 +14,9 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import dig, name_of
 from honeydue.kubernetes.hashing import content_hash
-from ops.common.terminal import choose
 from ops.moving.queue import Queue
 from ops.moving.running import Process, routes
+from ops.terminal import choose
 
 _IMAGE: Final = re.compile(r"([^/]+)/(.+)/([^/:@]+)-api(?::([^@]+))?(?:@.*)?")
 _PLAIN: Final = {each.name for each in ENVIRONMENT}

@@ -20,7 +20,7 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
-from ops.common.stack import Stack
+from ops.pulumi.stack import Stack
 from rehearsal import images, serve
 from rehearsal.environment import STACK, environment
 from rehearsal.home import Home

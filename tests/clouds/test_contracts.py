@@ -6,7 +6,7 @@ from pathlib import Path
 
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.hetzner.client import Hetzner
-from ops.common.state import complete_state
+from ops.pulumi.state import complete_state
 from ops.rebuild import forget
 from rehearsal.standins import ZONES
 from tests.clouds.contract import Contract

@@ -15,7 +15,7 @@ from honeydue.cloudflare.client import Cloudflare
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.https import stopped_by_cloudflare
-from ops.common import urls
+from ops.cluster import urls
 from rehearsal.clouds import cloudflare
 from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
 from rehearsal.clouds.hetzner.dialect import REFUSALS as OF_HETZNER

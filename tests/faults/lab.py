@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
-from ops.common.stack import Stack
-from ops.common.state import complete_state
+from ops.pulumi.stack import Stack
+from ops.pulumi.state import complete_state
 from rehearsal.clouds.cloudflare import Cloudflare
 from rehearsal.clouds.hetzner import Hetzner
 from rehearsal.clouds.hetzner.cloud import KINDS

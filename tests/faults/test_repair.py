@@ -9,8 +9,8 @@ import httpx
 import pytest
 
 from honeydue.errors import OpsError
-from ops.common.stack import Stack
-from ops.common.state import complete_state
+from ops.pulumi.stack import Stack
+from ops.pulumi.state import complete_state
 from ops.rebuild import forget
 from rehearsal.environment import STACK
 from tests.faults.lab import TROUBLES, Lab

@@ -8,8 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from ops.common import registry, stack, urls
-from ops.common.losses import Losses
+from ops.cluster import urls
+from ops.cluster.losses import Losses
+from ops.pulumi import stack
+from ops.vendors import registry
 from rehearsal.home import Home
 from rehearsal.tools import pulumi
 from tests.ops.production import Production, environment

@@ -18,7 +18,7 @@ from typing import Any
 
 from werkzeug.wrappers import Response
 
-from ops.common.stack import Stack
+from ops.pulumi.stack import Stack
 from rehearsal.clouds.http import Listener
 from tests.program.world import World
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 
-from ops.common import canary, traffic
+from ops.cluster import traffic
+from ops.release import canary
 
 
 def test_a_pod_has_only_its_own_errors_and_times() -> None:

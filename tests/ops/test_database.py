@@ -17,7 +17,7 @@ import pytest
 from honeydue.errors import OpsError
 from honeydue.settings import DatabaseBackups
 from ops import database
-from ops.common import backups
+from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import cache, kubernetes
 

@@ -12,11 +12,12 @@ from typing import Any
 import pytest
 
 from honeydue.errors import OpsError
-from ops.common import plan, urls
-from ops.common.errors import LockedError, UpdateError
-from ops.common.settings import difference
-from ops.common.stack import Stack
+from ops.cluster import urls
 from ops.deploy import deploy
+from ops.errors import LockedError, UpdateError
+from ops.pulumi.settings import difference
+from ops.pulumi.stack import Stack
+from ops.release import plan
 from ops.rollback import rollback
 from tests.ops.production import Production
 from tests.ops.test_status import node

@@ -10,8 +10,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from ops.common.diagnosis import diagnose
-from ops.common.health import explain
+from ops.cluster.diagnosis import diagnose
+from ops.cluster.health import explain
 from tests.golden import agrees
 
 GOLDEN = Path(__file__).with_name("diagnosis.txt")

@@ -14,8 +14,8 @@ import pytest
 from honeydue.errors import OpsError
 from honeydue.registry import Login
 from ops import init
-from ops.common import passphrase
-from ops.common.stack import Stack
+from ops.pulumi import passphrase
+from ops.pulumi.stack import Stack
 from rehearsal import images
 from rehearsal.clouds.cloudflare import Cloudflare
 from rehearsal.clouds.hetzner import Hetzner

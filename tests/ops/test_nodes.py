@@ -14,10 +14,10 @@ import pytest
 from honeydue.errors import OpsError
 from honeydue.k3s.upgrade import CARRIED
 from ops import nodes
-from ops.common.losses import Losses
-from ops.common.maintenance import begin, unfinished
-from ops.common.stack import Stack
+from ops.cluster.losses import Losses
+from ops.cluster.maintenance import begin, unfinished
 from ops.nodes import Maintenance, replace, restart, upgrade
+from ops.pulumi.stack import Stack
 from rehearsal.clouds.k3s import RELEASES
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
 from tests.program.world import HEALTHY, SILENT, World, node, pod

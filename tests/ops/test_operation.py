@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from honeydue.errors import OpsError
-from ops.common.operation import NAME, alone, current
+from ops.cluster.operation import NAME, alone, current
 from ops.deploy import deploy
 from tests.ops.production import Production
 

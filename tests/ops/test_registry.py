@@ -13,7 +13,7 @@ import pytest
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import encoded
 from honeydue.registry import Login
-from ops.common import registry
+from ops.vendors import registry
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import Registry
 

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from honeydue.errors import OpsError
-from ops.common.stack import Exported
-from ops.common.state import put
+from ops.pulumi.stack import Exported
+from ops.pulumi.state import put
 from ops.repair import repair
 from tests.ops.production import Production
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from honeydue.errors import OpsError
-from ops.common.stack import Stack
+from ops.pulumi.stack import Stack
 from tests.ops.production import Production
 
 

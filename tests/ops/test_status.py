@@ -9,8 +9,8 @@ import pytest
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import TAG_ANNOTATION
-from ops.common import checks, health
-from ops.common.losses import Losses
+from ops.cluster import checks, health
+from ops.cluster.losses import Losses
 from tests.clouds.hetzner_cloud import BASE, TOKEN, running
 from tests.ops.production import Production
 from tests.ops.test_diagnosis import crash

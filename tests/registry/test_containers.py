@@ -19,7 +19,7 @@ from honeydue.kubernetes.catalogue import (
     encoded,
 )
 from honeydue.registry import Login
-from ops.common.diagnosis import diagnose
+from ops.cluster.diagnosis import diagnose
 from rehearsal.cluster.clients import Api
 from rehearsal.cluster.datacenter import Cluster
 from rehearsal.home import EXAMPLE, Home

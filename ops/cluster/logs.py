@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final
 
 from honeydue.k3s.cluster import Cluster
-from ops.common.terminal import harmless
+from ops.terminal import harmless
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret

@@ -13,13 +13,13 @@ from honeydue import stacks
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.client import Object
-from ops.common import urls
-from ops.common.diagnosis import KINDS
-from ops.common.history import Release, releases
-from ops.common.losses import Losses
-from ops.common.maintenance import Plan, unfinished
-from ops.common.operation import Operation, current
-from ops.common.stack import Stack
+from ops.cluster import urls
+from ops.cluster.diagnosis import KINDS
+from ops.cluster.losses import Losses
+from ops.cluster.maintenance import Plan, unfinished
+from ops.cluster.operation import Operation, current
+from ops.pulumi.history import Release, releases
+from ops.pulumi.stack import Stack
 
 
 @dataclass

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from honeydue.build import INHERITED
 from honeydue.errors import OpsError
-from ops.common.programs import run
-from ops.common.stack import Stack
-from ops.common.terminal import harmless
+from ops.programs import run
+from ops.pulumi.stack import Stack
+from ops.terminal import harmless
 
 
 class Checkout:

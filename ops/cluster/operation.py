@@ -20,9 +20,9 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from ops.common.programs import run
-from ops.common.stack import Stack
-from ops.common.terminal import ago, confirmed
+from ops.programs import run
+from ops.pulumi.stack import Stack
+from ops.terminal import ago, confirmed
 
 NAME: Final = "operation"
 

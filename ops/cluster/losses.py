@@ -8,7 +8,7 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
-from ops.common.stack import Stack
+from ops.pulumi.stack import Stack
 
 KEYS: Final = ("tls:", "random:")
 """How the types of the cluster's keys begin."""

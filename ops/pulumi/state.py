@@ -13,8 +13,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from honeydue.errors import OpsError
-from ops.common.stack import Exported, Stack
-from ops.common.vendors import Vendors
+from ops.pulumi.stack import Exported, Stack
+from ops.vendors.inventory import Vendors
 
 Resource = dict[str, Any]
 """An entry of the state."""

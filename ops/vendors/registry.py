@@ -13,8 +13,8 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import PULL_SECRET
 from honeydue.kubernetes.client import dig
 from honeydue.registry import Login, RegistryError
-from ops.common.history import releases
-from ops.common.stack import Stack
+from ops.pulumi.history import releases
+from ops.pulumi.stack import Stack
 
 KEPT: Final = 30  # releases
 _IMAGE: Final = re.compile(r'"([^"]+@sha256:[0-9a-f]{64})"')

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from typing import Final
 
 from honeydue.errors import OpsError
-from ops.common.commits import Checkout
-from ops.common.history import Release, last_good, releases
-from ops.common.settings import RELEASE, SECRETS, Change, difference
-from ops.common.stack import Stack, Step
-from ops.common.terminal import confirmed, say
+from ops.pulumi.history import Release, last_good, releases
+from ops.pulumi.settings import RELEASE, SECRETS, Change, difference
+from ops.pulumi.stack import Stack, Step
+from ops.release.commits import Checkout
+from ops.terminal import confirmed, say
 
 _NEVER_LOST: Final = ("hcloud:", "cloudflare:", "tls:", "random:")
 """Servers, addresses, records and keys: no release replaces them."""

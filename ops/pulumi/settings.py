@@ -10,9 +10,9 @@ from typing import Any, Final
 
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import dig, name_of
-from ops.common.diagnosis import moment
-from ops.common.stack import Stack, keep
-from ops.common.terminal import say
+from ops.cluster.diagnosis import moment
+from ops.pulumi.stack import Stack, keep
+from ops.terminal import say
 
 RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"

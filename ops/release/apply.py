@@ -14,16 +14,17 @@ from enum import IntEnum
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from ops.common import registry, traffic, urls
-from ops.common.errors import UpdateError
-from ops.common.history import UNDO, Release, way_back
-from ops.common.operation import alone, unlock
-from ops.common.plan import Plan
-from ops.common.rollout import DEPLOYMENT, Rollout, refuse_beside_a_lost_worker
-from ops.common.settings import IMAGES, Change, prune, take_back, write
-from ops.common.stack import Stack
-from ops.common.state import complete_state
-from ops.common.terminal import Clock, harmless, say
+from ops.cluster import traffic, urls
+from ops.cluster.operation import alone, unlock
+from ops.errors import UpdateError
+from ops.pulumi.history import UNDO, Release, way_back
+from ops.pulumi.settings import IMAGES, Change, prune, take_back, write
+from ops.pulumi.stack import Stack
+from ops.pulumi.state import complete_state
+from ops.release.plan import Plan
+from ops.release.rollout import DEPLOYMENT, Rollout, refuse_beside_a_lost_worker
+from ops.terminal import Clock, harmless, say
+from ops.vendors import registry
 
 
 class Outcome(IntEnum):

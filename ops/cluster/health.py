@@ -11,12 +11,12 @@ from typing import Final, Literal
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import TAG_ANNOTATION
 from honeydue.kubernetes.client import Object, dig, name_of
-from ops.common import checks, urls
-from ops.common.checks import Fact, Line
-from ops.common.diagnosis import Finding
-from ops.common.stack import Stack
-from ops.common.terminal import aligned, harmless, paint
-from ops.common.world import World, look
+from ops.cluster import checks, urls
+from ops.cluster.checks import Fact, Line
+from ops.cluster.diagnosis import Finding
+from ops.cluster.world import World, look
+from ops.pulumi.stack import Stack
+from ops.terminal import aligned, harmless, paint
 
 SERVICES: Final = ("api", "worker", "admin", "redis", "traefik")
 

@@ -12,7 +12,7 @@ from cryptography import x509
 
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
 from honeydue.k3s.cluster import Cluster
-from ops.common.diagnosis import Finding
+from ops.cluster.diagnosis import Finding
 
 SOON: Final = timedelta(days=60)
 URGENT: Final = timedelta(days=14)

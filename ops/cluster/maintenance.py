@@ -10,8 +10,8 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from ops.common.stack import Stack
-from ops.common.terminal import ago
+from ops.pulumi.stack import Stack
+from ops.terminal import ago
 
 PLAN: Final = ("ConfigMap", "node-maintenance", "kube-system")
 

@@ -12,8 +12,8 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import GATEKEEPER, TAG_ANNOTATION
 from honeydue.kubernetes.client import dig
-from ops.common.settings import IMAGES, RELEASE, Change, difference
-from ops.common.stack import Stack
+from ops.pulumi.settings import IMAGES, RELEASE, Change, difference
+from ops.pulumi.stack import Stack
 
 UNDO: Final = "undo "
 ROLL_BACK: Final = "roll back to "

@@ -15,8 +15,8 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import GATEKEEPER, NAME
 from honeydue.kubernetes.client import dig, is_true
-from ops.common import traffic
-from ops.common.terminal import table
+from ops.cluster import traffic
+from ops.terminal import table
 
 _DEPLOYMENT: Final = ("Deployment", GATEKEEPER)
 _HASH: Final = ("metadata", "labels", "pod-template-hash")

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from honeydue.kubernetes.catalogue import NAME
 from honeydue.kubernetes.client import NAMESPACE, Object, condition, dig, is_true, name_of
-from ops.common.terminal import duration
+from ops.terminal import duration
 
 KINDS: Final = ("Node", "Pod", "Event", "Deployment", "ReplicaSet")
 """The objects that `diagnose` reads."""

@@ -14,7 +14,7 @@ from typing import Any, Final
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.catalogue import REDIS
 from honeydue.kubernetes.client import dig
-from ops.common.diagnosis import Finding
+from ops.cluster.diagnosis import Finding
 
 # Where a node ends pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85

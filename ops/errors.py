@@ -12,7 +12,7 @@ from semver import VersionInfo
 
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.programs import install
-from ops.common import passphrase
+from ops.pulumi import passphrase
 
 # Older ones do not know `replacement_trigger`, or could replace a server by mistake.
 OLDEST_CLI: Final = VersionInfo(3, 226, 0)

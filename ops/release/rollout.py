@@ -14,11 +14,11 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import NAME
 from honeydue.kubernetes.client import Object, dig, is_true, name_of
-from ops.common import canary
-from ops.common.diagnosis import KINDS, Finding, diagnose
-from ops.common.logs import last_words, masking
-from ops.common.stack import Stack
-from ops.common.terminal import Clock, say
+from ops.cluster.diagnosis import KINDS, Finding, diagnose
+from ops.cluster.logs import last_words, masking
+from ops.pulumi.stack import Stack
+from ops.release import canary
+from ops.terminal import Clock, say
 
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
 _EVERY: Final = 3.0  # seconds

@@ -13,7 +13,7 @@ from honeydue.errors import NoAnswerError, OpsError
 from honeydue.https import HEADERS
 from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, minor, numbers
 from honeydue.versions import K3S_NEWEST_ON, SUPPORTED_UNTIL
-from ops.common.terminal import say
+from ops.terminal import say
 
 
 def newest(channel: str, *known: K3s) -> K3s:

@@ -18,7 +18,7 @@ import httpx
 
 from honeydue.https import HEADERS, stopped_by_cloudflare
 from honeydue.kubernetes.catalogue import WORKLOADS
-from ops.common.terminal import aligned, paint
+from ops.terminal import aligned, paint
 
 PATIENCE: Final = 30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
 _PAUSE: Final = 3.0

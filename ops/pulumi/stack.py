@@ -41,7 +41,7 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.problems import SettingsError
 from honeydue.programs import environment
 from honeydue.settings import Settings, parse
-from ops.common.errors import (
+from ops.errors import (
     OLDEST_CLI,
     LockedError,
     UpdateError,
@@ -49,7 +49,7 @@ from ops.common.errors import (
     explained,
     without_marks,
 )
-from ops.common.programs import run
+from ops.programs import run
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
 DEFAULT: Final = "prod"

@@ -14,9 +14,9 @@ from typing import Any, Final
 from honeydue.errors import OpsError
 from honeydue.programs import environment, install
 from honeydue.settings import DatabaseBackups
-from ops.common.diagnosis import Finding
-from ops.common.stack import Stack
-from ops.common.terminal import ago
+from ops.cluster.diagnosis import Finding
+from ops.pulumi.stack import Stack
+from ops.terminal import ago
 
 BOOK: Final = "docs/book/14-the-data.md"
 PATIENCE: Final = 20  # seconds until the bucket answers

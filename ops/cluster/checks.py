@@ -18,14 +18,15 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.catalogue import NAME
 from honeydue.kubernetes.client import dig, name_of
-from ops.common import backups, certificates, registry, traffic, usage
-from ops.common.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
-from ops.common.history import good_before, last_good
-from ops.common.logs import last_words, masking
-from ops.common.rollout import DEPLOYMENT
-from ops.common.settings import MOVE, unfinished_move
-from ops.common.terminal import ago
-from ops.common.world import World
+from ops.cluster import certificates, traffic, usage
+from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
+from ops.cluster.logs import last_words, masking
+from ops.cluster.world import World
+from ops.pulumi.history import good_before, last_good
+from ops.pulumi.settings import MOVE, unfinished_move
+from ops.release.rollout import DEPLOYMENT
+from ops.terminal import ago
+from ops.vendors import backups, registry
 
 REBUILD: Final = "python -m ops rebuild"
 REFRESH: Final = "pulumi up --refresh"

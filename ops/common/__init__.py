@@ -1,1 +1,0 @@
-"""What several verbs need: the stack, the cluster, the vendors, the terminal."""

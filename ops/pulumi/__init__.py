@@ -1,0 +1,1 @@
+"""Pulumi's stack: its settings, state, history and passphrase."""
