@@ -6,8 +6,9 @@ import asyncio
 import os
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import pulumi
 import pulumi_tls as tls
@@ -79,7 +80,7 @@ class Zone(pulumi.ComponentResource):
         """Tells Cloudflare how to speak to the nodes, once they answer that way (`after`)."""
         return self._setting("ssl", self._args.dns.ssl, after)
 
-    async def _warn_of_other_hosts(self, setting: str, value: str | int) -> None:
+    async def _warn_of_other_hosts(self, setting: str, value: str | int) -> Any:
         """Asks Cloudflare only about a setting that this run would change."""
         with suppress(Exception):  # the SDK raises no other
             for _, outputs in await state.resources():
@@ -94,7 +95,7 @@ class Zone(pulumi.ComponentResource):
         self, setting: str, value: str | int, *after: pulumi.Resource
     ) -> CloudflareResource:
         if pulumi.runtime.is_dry_run():
-            pulumi.Output.from_input(self._warn_of_other_hosts(setting, value))
+            pulumi.Output.from_input(setting).apply(partial(self._warn_of_other_hosts, value=value))
         # Deleting a zone setting does nothing at Cloudflare: the last value stays.
         return CloudflareResource(
             "ZoneSetting",

@@ -57,7 +57,7 @@ case $1 in
       echo "$PGHOST is a pooler" && exit 1
     fi
     ask --command="SELECT format('%s hides rows from the role %s', oid::regclass, current_user)
-      FROM pg_class WHERE row_security_active(oid)" | { ! grep .; }
+      FROM pg_class WHERE row_security_active(oid)" | awk '{ print } END { exit NR > 0 }'
     ask --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
     # Uncompressed, so that restic finds what has not changed since yesterday.
     PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from honeydue.cloudflare.zone import Zone
 from honeydue.errors import NoAnswerError
 from honeydue.hetzner import joining, nodes
 from honeydue.k3s import access
@@ -27,7 +28,7 @@ class Silent(Cluster):
         return Answer(0, "no answer")
 
 
-async def nothing(*_: object) -> dict[str, Any]:
+async def nothing(*_: object, **__: object) -> dict[str, Any]:
     return {}
 
 
@@ -38,6 +39,7 @@ def _nothing_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(nodes, "_project", nothing)
     monkeypatch.setattr(joining, "wait", nothing)
     monkeypatch.setattr(chart_job, "wait", nothing)
+    monkeypatch.setattr(Zone, "_warn_of_other_hosts", nothing)
 
 
 @pytest.fixture

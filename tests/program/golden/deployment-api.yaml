@@ -14,7 +14,7 @@ metadata:
   namespace: honeydue
 spec:
   minReadySeconds: 5
-  progressDeadlineSeconds: 600
+  progressDeadlineSeconds: 840
   replicas: 3
   revisionHistoryLimit: 10
   selector:
@@ -82,7 +82,7 @@ spec:
             - ALL
           readOnlyRootFilesystem: true
         startupProbe:
-          failureThreshold: 48
+          failureThreshold: 96
           httpGet:
             httpHeaders:
             - name: Host

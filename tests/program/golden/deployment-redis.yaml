@@ -3,6 +3,7 @@ kind: Deployment
 metadata:
   annotations:
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
+    pulumi.com/patchForce: 'true'
   labels:
     app.kubernetes.io/managed-by: pulumi
     app.kubernetes.io/name: redis
