@@ -14,16 +14,19 @@ ON       = $(if $(STACK),--stack $(STACK))
 help: ## what there is to do
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-setup: $(STAMP) ## the virtualenv with everything in it
+setup: $(VENV)/.operator ## the virtualenv, with the packages that an operator needs
 
+# The rehearsal and the tests add their packages to the same virtualenv.
+$(VENV)/.operator: requirements-ops.lock
 $(STAMP): requirements-rehearsal.lock
+$(VENV)/.operator $(STAMP):
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 	  echo "error: Python 3.11 or newer is needed"; \
 	  echo "  fix: on a Mac: brew install python; on Linux: apt install python3-venv; if you have one: make PYTHON=python3.12 $(MAKECMDGOALS)"; \
 	  exit 1; }
 	@echo "setting up $(VENV) (once, about a minute)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(BIN)/pip install --quiet --disable-pip-version-check --require-hashes -r requirements-rehearsal.lock
+	@$(BIN)/pip install --quiet --disable-pip-version-check --require-hashes -r $^
 	@touch $@
 
 update: $(STAMP) ## newer packages, images, Pulumi for the runner and actions, with their checksums; shows what changes
