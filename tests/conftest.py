@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from typing import Any
 
 import pytest
-from hypothesis import settings
 from xdist.scheduler import LoadScopeScheduling
 
 from tests.registry.forge import forge, forge_home
@@ -18,13 +16,6 @@ __all__ = ["forge", "forge_home"]
 # A shell without job control starts what goes to the background with Ctrl-C ignored, and children
 # inherit that: tests of Ctrl-C would wait for what never comes.
 signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-# The same examples in each run, and no limit on the time of one (0.2 s, which any stall exceeds): a
-# run is judged by what is in it. HYPOTHESIS_PROFILE=default looks for new ones.
-settings.register_profile("repeatable", deadline=None, derandomize=True, max_examples=30)
-if os.environ.get("HYPOTHESIS_PROFILE") is None:
-    settings.load_profile("repeatable")
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -21,7 +21,7 @@ from rehearsal.cli import parser
 from tests.golden import agrees
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-WRITTEN_BY_MAKE: Final = {"faults.md", "benchmarks.md", "drill.md"}
+WRITTEN_BY_MAKE: Final = {"benchmarks.md", "drill.md"}
 PAGES: Final = [
     ROOT / "README.md",
     ROOT / "CHANGELOG.md",
@@ -62,13 +62,6 @@ def test_ops_takes_every_command_line(page: Path, monkeypatch: pytest.MonkeyPatc
             command = command.commands[words.pop(0)]
         if words:  # a verb alone may only be mentioned
             command.make_context("ops", words)  # raises for what it does not know
-
-
-def test_each_trouble_that_was_met_names_a_test_that_exists() -> None:
-    table = (ROOT / "docs" / "faults.md").read_text().partition("\n## ")[2]
-    named = re.findall(r"`([a-z/_]+\.py)` \|$", table, re.MULTILINE)
-    assert len(named) == table.count("\n| ") - 1  # each row but the head
-    assert [name for name in named if not (ROOT / "tests" / name).is_file()] == []
 
 
 def messages(source: Path) -> Iterator[str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -92,3 +93,11 @@ def test_what_is_installed_is_what_is_required(name: str) -> None:
 
     lock = (ROOT / f"requirements-{name}.lock").read_text()
     assert required(f"requirements-{name}.txt") <= {*re.findall(r"(?m)^(\S+==[^\s;]+)", lock)}
+
+
+def test_no_private_key_is_committed_outside_of_the_tests() -> None:
+    """As PEM, or in base64 as a kubeconfig has it. A made-up key is too short to count."""
+    key = re.compile(rb"PRIVATE KEY-----\s+[A-Za-z0-9+/]{64}|key-data: *LS0t")
+    names = subprocess.check_output(["git", "ls-files", ":!tests"], cwd=ROOT, text=True)
+    files = [ROOT / name for name in names.splitlines()]
+    assert [each for each in files if each.is_file() and key.search(each.read_bytes())] == []

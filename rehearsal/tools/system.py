@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from typing import Final
 
 PACKAGES: Final = {
-    # `python -m ops` wants curl and openssl, the database's backups run in busybox's shell, and
+    # Downloads need curl, nodes openssl, the database's backups run in busybox's shell, and
     # `python -m rehearsal old` has a Redis.
     "rehearsal": {
         "git": "git",
@@ -24,7 +24,7 @@ PACKAGES: Final = {
         "busybox": "busybox-static",
         "redis-server": "redis-server",
     },
-    "tests": {"shellcheck": "shellcheck", "chromium": "chromium", "pgbouncer": "pgbouncer"},
+    "tests": {"shellcheck": "shellcheck", "pgbouncer": "pgbouncer"},
     # The first four run build steps and containers, and Gitea's database is in C.
     "images": {
         "runc": "runc",

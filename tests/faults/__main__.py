@@ -1,4 +1,4 @@
-"""`make faults`: every trouble at every kind of step. docs/faults.md has what it found.
+"""`make faults`: every trouble at every kind of step.
 
 python -m tests.faults [NUMBER…]       only these troubles, as TROUBLES has them
 """

@@ -166,7 +166,7 @@ class Operator:
 
     def kubectl(self, kubeconfig: str, *words: str) -> Answer:
         """As somebody with this kubeconfig."""
-        file = self.checkout / "kubeconfig"
+        file = self.home / "somebodys-kubeconfig"
         file.write_text(kubeconfig)
         return self.run("kubectl", f"--kubeconfig={file}", *words)
 
