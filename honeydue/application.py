@@ -34,7 +34,7 @@ class Variable:
     services: tuple[Service, ...] = _BOTH
     required: bool = True
     source: str = ""
-    """Of a secret: the shell's words that bring its value."""
+    """The shell's words that supply a secret's value."""
 
 
 _switch = one_of("true", "false")

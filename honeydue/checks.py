@@ -32,7 +32,7 @@ _PLACEHOLDER = re.compile(
 
 
 def plain(value: str) -> str:
-    """What is true of every value: written on purpose, and no placeholder."""
+    """Checks that a value was written on purpose, and is no placeholder."""
     # A PEM is the only value of several lines.
     line = value.replace("\n", "") if value.startswith("-----BEGIN") else value
     if not line.strip():

@@ -30,7 +30,7 @@ _EVERY: Final = (
     r"PATH|HOME|USER|LOGNAME|SHELL|TERM|TZ|LANG|LC_\w+|TMPDIR|XDG_\w+|DBUS_SESSION_BUS_ADDRESS|"
     r"SSL_CERT_\w+|(?i:\w+_PROXY)"
 )
-"""What every program needs. Variables that begin with its own name, it gets too."""
+"""The variables that every program gets, besides those that begin with its own name."""
 _LOGIN: Final = r"REGISTRY_AUTH_FILE|DOCKER_CONFIG|GNUPGHOME|PASSWORD_STORE_DIR"
 """Where a login to a registry may be; the last two are for docker's helper `pass`."""
 _ALSO: Final = {
@@ -43,7 +43,6 @@ _ALSO: Final = {
 
 
 def environment(program: str, **more: str) -> dict[str, str]:
-    """What `program` gets of this process's variables, and `more`: the secret that is meant for
-    it."""
+    """The environment for `program`: the variables that it needs, and `more`."""
     names = re.compile(rf"{_EVERY}|{program.upper()}_\w+|{_ALSO.get(program, '')}")
     return {name: value for name, value in os.environ.items() if names.fullmatch(name)} | more

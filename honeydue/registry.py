@@ -52,7 +52,7 @@ class Login:
         return self.answers("HEAD", f"/v2/{name}/manifests/{digest}")
 
     def answers(self, method: str, path: str) -> bool:
-        """False: the registry does not have it."""
+        """Returns False when the registry does not have this path."""
         return self.ask(method, path).is_success
 
     def ask(self, method: str, path: str) -> httpx.Response:

@@ -72,8 +72,8 @@ class Release(pulumi.ComponentResource):
         self.register_outputs({"images": self.images})
 
     async def _as_served(self, printed: dict[str, Any]) -> dict[str, str]:
-        """Asks the registry for what this very run has built and pushed. Pulumi's docker plugin
-        ends the whole `up` when it finds no Docker, so no other run may start it."""
+        """After a build, checks that the registry serves the pushed digests. Only then, because
+        Pulumi's docker plugin fails without Docker."""
         images: dict[str, str] = printed["images"]
         if printed["built"] > self._began and docker_is_here():
             import pulumi_docker as docker  # noqa: PLC0415 - for builds alone

@@ -153,7 +153,7 @@ class Operator(_Section):
         return cidrs
 
 
-class Node(_Section):
+class NodeSettings(_Section):
     """One server. Its number (`honeydue-2` → 2) gives its private address: host 10 + number."""
 
     name: NodeName
@@ -168,34 +168,36 @@ class Node(_Section):
         return int(self.name.rpartition("-")[2])
 
 
-class Cluster(_Section):
+class ClusterSettings(_Section):
     # Servers, network and images are named after it. Each stack needs its own.
     name: ClusterName
     location: Location = "nbg1"
-    nodes: tuple[Node, ...] = (
-        Node(name="honeydue-1"),
-        Node(name="honeydue-2"),
-        Node(name="honeydue-3"),
+    nodes: tuple[NodeSettings, ...] = (
+        NodeSettings(name="honeydue-1"),
+        NodeSettings(name="honeydue-2"),
+        NodeSettings(name="honeydue-3"),
     )
 
     @field_validator("nodes")
     @classmethod
-    def _one_cluster(cls, nodes: tuple[Node, ...], earlier: ValidationInfo) -> tuple[Node, ...]:
+    def _one_cluster(
+        cls, nodes: tuple[NodeSettings, ...], earlier: ValidationInfo
+    ) -> tuple[NodeSettings, ...]:
         if sum(node.role == "manager" for node in nodes) not in (1, 3, 5, 7):
             raise ValueError("must have 1, 3, 5 or 7 managers: etcd needs a majority")
         refuse(*_node_errors(nodes, earlier.data))
         return nodes
 
     @property
-    def managers(self) -> tuple[Node, ...]:
+    def managers(self) -> tuple[NodeSettings, ...]:
         return tuple(node for node in self.nodes if node.role == "manager")
 
     @property
-    def founder(self) -> Node:
+    def founder(self) -> NodeSettings:
         """The one node that may found the cluster, when no peer answers it."""
         return self.managers[0]
 
-    def private_ip(self, node: Node) -> IPv4Address:
+    def private_ip(self, node: NodeSettings) -> IPv4Address:
         """`honeydue-1` has 10.10.1.11."""
         return networks.NODES[10 + node.number]
 
@@ -203,11 +205,11 @@ class Cluster(_Section):
     def network_zone(self) -> str:
         return ZONES[self.location]
 
-    def location_of(self, node: Node) -> str:
+    def location_of(self, node: NodeSettings) -> str:
         return node.location or self.location
 
 
-def _node_errors(nodes: tuple[Node, ...], cluster: Mapping[str, Any]) -> Iterator[Error]:
+def _node_errors(nodes: tuple[NodeSettings, ...], cluster: Mapping[str, Any]) -> Iterator[Error]:
     """`cluster` holds those of its settings that are right by themselves."""
     names = [node.name for node in nodes]
     for i, node in enumerate(nodes):
@@ -354,7 +356,7 @@ class Settings(_Section):
     # Fingerprints of the variables that ran in the old cluster. No rule refuses these values.
     inherited: SecretStr = SecretStr("")
     operator: Operator
-    cluster: Cluster
+    cluster: ClusterSettings
     # What new nodes install. `init` and `nodes upgrade` write it.
     k3s: K3sRelease = Field(default=versions.K3S, alias="k3s")
     dns: Dns
@@ -420,7 +422,7 @@ class Settings(_Section):
 
     @property
     def labels(self) -> dict[str, str]:
-        """What every Hetzner resource carries, to know it from others in the project."""
+        """The labels that mark a Hetzner resource as this stack's."""
         return {"cluster": self.cluster.name, "stack": self.stack, "managed-by": "pulumi"}
 
     @property

@@ -1,4 +1,4 @@
-"""What Pulumi's state has of this very stack, as a running program can ask the engine."""
+"""Reads this stack's own outputs and resources from Pulumi while the program runs."""
 
 from __future__ import annotations
 

@@ -94,7 +94,7 @@ def check(stack: Stack) -> None:
 
 
 def check_this_machine(stack: Stack) -> None:
-    """The same for a verb that still has something to say when the backend is silent."""
+    """Checks the laptop without the backend, for a verb that works while the backend is down."""
     with suppress(NoAnswerError):
         check(stack)
 

@@ -1,4 +1,4 @@
-"""What Pulumi says when it fails, as errors with a fix."""
+"""Turns Pulumi's failures into errors with a fix."""
 
 from __future__ import annotations
 

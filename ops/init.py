@@ -373,7 +373,7 @@ def _content(check: Check) -> Check:
 
 
 def own_address() -> str:
-    """As Cloudflare sees it. By IPv4, since the nodes' API servers are reached by that."""
+    """This machine's public IPv4 address. The API servers are reached by IPv4."""
 
     def check(address: str) -> str:
         return str(checks.operator_network(address if "/" in address else f"{address}/32"))

@@ -342,7 +342,7 @@ class Maintenance:
 
 
 def newest_kernel(log: str) -> str:
-    """By a dpkg.log; "" when it names none."""
+    """The newest kernel in a dpkg.log. Empty when the log names none."""
     installed = re.findall(r" status installed linux-image-(\d\S*?)(?::\w+)? ", log)
     return str((installed or [""])[-1])
 

@@ -19,10 +19,10 @@ class DnsArgs:
     """Public host → DNS name of its records: the same name, or `standby-…` until `ops move`."""
     addresses: Sequence[NodeAddress]
     servers: Mapping[str, pulumi.Resource]
-    """By the node's name."""
+    """Node name → its server."""
     stack: str
     after: Sequence[pulumi.Input[pulumi.Resource]]
-    """What must be there before users come."""
+    """The resources that must exist before users come."""
 
 
 class Dns(pulumi.ComponentResource):

@@ -1,4 +1,4 @@
-"""What Cloudflare has of production: the zone's TLS settings and the DNS records."""
+"""Production at Cloudflare: the zone's TLS settings and the DNS records."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class EdgeArgs:
 class Edge(pulumi.ComponentResource):
     zone: Zone
     urls: dict[str, str]
-    """By what they are for: api, admin, landing."""
+    """The public URLs of api, admin and landing."""
 
     def __init__(
         self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None

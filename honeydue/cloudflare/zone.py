@@ -44,7 +44,7 @@ class ZoneArgs:
 
 @dataclass(frozen=True, kw_only=True)
 class OriginPair:
-    """What the nodes present to Cloudflare in `strict` mode; both PEM, the key secret."""
+    """The nodes' certificate for Cloudflare, and its secret key. Both are PEM."""
 
     certificate: pulumi.Output[str]
     private_key: pulumi.Output[str]

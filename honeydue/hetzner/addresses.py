@@ -14,7 +14,7 @@ from ipaddress import IPv6Address
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.settings import Cluster
+from honeydue.settings import ClusterSettings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -30,7 +30,7 @@ class NodeAddress:
 
 @dataclass(frozen=True, kw_only=True)
 class AddressesArgs:
-    cluster: Cluster
+    cluster: ClusterSettings
     labels: Mapping[str, str]
     protect: bool
 

@@ -35,7 +35,7 @@ FIXES: Final = {
 ACTION_SECONDS: Final = 600  # a rebuild may take minutes
 
 Thing = Mapping[str, Any]
-"""As the API shows it."""
+"""A resource, as Hetzner's API returns it."""
 
 
 class Hetzner:

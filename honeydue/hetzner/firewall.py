@@ -70,7 +70,7 @@ class FirewallArgs:
     cloudflare_cidrs: pulumi.Input[Sequence[str]]
     labels: Mapping[str, str]
     name: str
-    """As Hetzner shows it; unique in the project."""
+    """The firewall's name at Hetzner. It is unique in the project."""
 
 
 class Firewall(pulumi.ComponentResource):

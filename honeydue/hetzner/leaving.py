@@ -16,15 +16,15 @@ import pulumi
 from honeydue.errors import NodeError
 from honeydue.hetzner.client import Hetzner
 from honeydue.k3s.access import Access
-from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, Cluster, Node, without
+from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, Cluster, Node, quorum_problem
 from honeydue.patience import Patience
 from honeydue.settings import Settings
 
 
 class Leaving:
     hooks: pulumi.ResourceHookBinding | None = None
-    """Of each server. None without honeydue:protect: `pulumi destroy` runs no hooks, and refuses a
-    resource that has some."""
+    """The hooks of each server. None without honeydue:protect, because `pulumi destroy` refuses a
+    resource that has hooks."""
 
     def __init__(self, settings: Settings, hetzner: Hetzner, access: Access) -> None:
         self._cluster, self._hetzner, self._access = settings.cluster, hetzner, access
@@ -58,7 +58,7 @@ class Leaving:
             for node in self._cluster.managers
         }
         then = {each: node for each, node in {**new, **nodes}.items() if each not in self._gone}
-        if why := without(then, name, leaves=True):
+        if why := quorum_problem(then, name, leaves=True):
             raise NodeError(f"{name} cannot leave: {why}\n  fix: python -m ops status")
 
     def _take_out(self, name: str, cluster: Cluster) -> None:

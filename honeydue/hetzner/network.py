@@ -9,12 +9,12 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from honeydue import networks
-from honeydue.settings import Cluster
+from honeydue.settings import ClusterSettings
 
 
 @dataclass(frozen=True, kw_only=True)
 class NetworkArgs:
-    cluster: Cluster
+    cluster: ClusterSettings
     labels: Mapping[str, str]
     protect: bool
 

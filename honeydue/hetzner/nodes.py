@@ -36,7 +36,7 @@ class NodesArgs:
 
 class Nodes(pulumi.ComponentResource):
     servers: Mapping[str, hcloud.Server]
-    """By the node's name."""
+    """Node name → its server."""
     ready: pulumi.Input[Sequence[pulumi.Resource]]
     """The servers. `up` has them when the new ones are nodes of the cluster."""
 

@@ -1,4 +1,4 @@
-"""What a preview refuses to do to the nodes, and what it warns of."""
+"""A preview's checks of the servers: its refusals and its warnings."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def changed(settings: Settings, project: Mapping[str, Thing]) -> Iterator[str]:
 
 
 def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> Iterator[str]:
-    """What Hetzner cannot create today, and what can be had instead. `wanted`: node → its server
+    """Names the server types that are sold out, and the alternatives. `wanted`: node → its server
     type and location."""
     for name, (server_type, location) in wanted.items():
         there = _available(types, location)
@@ -121,6 +121,6 @@ def _price(kind: Thing, location: str) -> float:
 
 
 def _available(types: Sequence[Thing], location: str) -> dict[str, Any]:
-    """By name, the cheapest first."""
+    """The names of the available types, the cheapest first."""
     by_price = sorted(types, key=lambda kind: _price(kind, location))
     return {kind["name"]: kind for kind in by_price if _offer(kind, location).get("available")}

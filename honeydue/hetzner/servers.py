@@ -15,12 +15,12 @@ from honeydue.k3s import cloud_init
 from honeydue.k3s.pki import Pki, node_password
 from honeydue.k3s.upgrade import K3s
 from honeydue.registry import Login
-from honeydue.settings import Cluster, Node
+from honeydue.settings import ClusterSettings, NodeSettings
 
 
 @dataclass(frozen=True, kw_only=True)
 class ServersArgs:
-    cluster: Cluster
+    cluster: ClusterSettings
     k3s: K3s
     labels: dict[str, str]
     network: Network
@@ -119,14 +119,14 @@ class Servers(pulumi.ComponentResource):
         self.register_outputs({"userData": user_data})
 
 
-def _group(node: Node) -> str:
+def _group(node: NodeSettings) -> str:
     """The end of its placement group's name. A group holds ten servers. A node's number never
     changes, and so neither does its group."""
     group = (node.number - 1) // 10 + 1
     return f"-{group}" if group > 1 else ""
 
 
-def _user_data(node: Node, address: NodeAddress, args: ServersArgs) -> pulumi.Output[str]:
+def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> pulumi.Output[str]:
     """Secret, because it holds the cluster's keys and Pulumi keeps it in the state.
 
     It has this node's public addresses only. With those of all nodes, replacing one address would
@@ -149,7 +149,7 @@ def _user_data(node: Node, address: NodeAddress, args: ServersArgs) -> pulumi.Ou
 
 
 def _boot(
-    node: Node,
+    node: NodeSettings,
     args: ServersArgs,
     *,
     files: Mapping[str, str],

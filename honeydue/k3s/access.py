@@ -14,7 +14,7 @@ from honeydue.hetzner.addresses import NodeAddress
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.k3s.pki import Pki
-from honeydue.settings import Cluster as Settings
+from honeydue.settings import ClusterSettings
 
 
 class Access:
@@ -22,14 +22,16 @@ class Access:
 
     cluster: pulumi.Output[Cluster]
     nodes: pulumi.Output[Mapping[str, Node]]
-    """What the cluster had when this run began; {} when it does not answer."""
+    """The cluster's nodes when this run began. Empty when it does not answer."""
     admin: pulumi.Output[str]
     """The kubeconfig of the verbs. No rule in the cluster can refuse it."""
     context: pulumi.Output[str]
     """The kubeconfig of Pulumi's provider. It names only one manager, so adding a node does not
     change the provider."""
 
-    def __init__(self, settings: Settings, addresses: Sequence[NodeAddress], pki: Pki) -> None:
+    def __init__(
+        self, settings: ClusterSettings, addresses: Sequence[NodeAddress], pki: Pki
+    ) -> None:
         managers = [node.name for node in settings.managers]
         public = {node.name: node.ipv4 for node in addresses if node.name in managers}
         servers: pulumi.Output[Any] = pulumi.Output.from_input(_known(public))

@@ -46,10 +46,11 @@ class Node:
     boot: str = ""  # another one after each start of the machine
 
 
-def without(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str:
-    """Why etcd cannot do without this manager; "": it can, or this is a worker.
+def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str:
+    """Says why this manager has to stay, so that etcd keeps its majority. Empty: it may go.
 
-    `leaves`: it is no member afterwards. Otherwise it comes back, and is a dead one meanwhile.
+    `leaves`: it is removed from etcd for good. Otherwise it only restarts, and counts as a dead
+    member until then.
     """
     if name not in nodes or not nodes[name].manager:
         return ""
@@ -108,7 +109,7 @@ class Cluster(Kubernetes):
         return nodes
 
     def missing(self, names: Collection[str]) -> list[str]:
-        """What these nodes lack until `up` may go on."""
+        """The reasons why `up` still has to wait for these nodes."""
         try:
             nodes = self.nodes()
         except NoAnswerError as error:
@@ -118,7 +119,7 @@ class Cluster(Kubernetes):
         return [f"{name}: {problem}" for name, problem in problems.items() if problem]
 
     def unready_pods(self, name: str) -> list[str]:
-        """Of those that every node has, such as Traefik's."""
+        """Looks only at the pods that every node has, such as Traefik's."""
         return [
             f"{name_of(pod)} is not ready"
             for pod in self._pods(name)
@@ -148,7 +149,7 @@ class Cluster(Kubernetes):
         """Waits for the others, which may be starting. Raises NodeError."""
 
         def why_not() -> list[str]:
-            why = without(self.nodes(), name, leaves=leaves)
+            why = quorum_problem(self.nodes(), name, leaves=leaves)
             return [why] if why else []
 
         _wait(patience, f"{name} is needed", why_not)

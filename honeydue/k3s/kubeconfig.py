@@ -14,7 +14,7 @@ PERSON: Final = r"[a-z][a-z0-9-]{0,30}"
 
 
 def group(person: str, public_key: str) -> str:
-    """Of one key alone: `honeydue:anna:5d41402abc4b2a76`."""
+    """The group that only this key belongs to: `honeydue:anna:5d41402abc4b2a76`."""
     return f"honeydue:{person}:{hashlib.sha256(public_key.encode()).hexdigest()[:16]}"
 
 

@@ -1,4 +1,4 @@
-"""What may run: the cluster's own refusal of every image that is not the program's."""
+"""Makes the cluster refuse every image that this program does not name."""
 
 from __future__ import annotations
 

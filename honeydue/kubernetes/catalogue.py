@@ -365,5 +365,5 @@ def _pod(
 
 
 def encoded(text: str) -> str:
-    """As a Secret's `data` holds it."""
+    """Encodes a value for a Secret's `data`."""
     return base64.b64encode(text.encode()).decode()

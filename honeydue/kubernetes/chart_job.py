@@ -53,7 +53,7 @@ def wait_with(patience: Patience, cluster: Cluster, values: str) -> None:
 
 
 def last_words(cluster: Cluster) -> str:
-    """What the job's newest pod says."""
+    """The end of the log of the job's newest pod."""
     answer = cluster.ask("GET", PODS)
     pods = answer.json["items"] if answer.ok else []
     if not pods:

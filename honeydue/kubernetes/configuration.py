@@ -1,4 +1,4 @@
-"""What the application reads: objects named by their content (docs/decisions.md)."""
+"""The application's ConfigMaps and Secrets, named by their content (docs/decisions.md)."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ TRAEFIK_SECONDS: Final = 5  # until every node has read a changed object; Traefi
 
 
 class Origin(Protocol):
-    """What the nodes present to Cloudflare in `strict` mode: certificate and key, both PEM."""
+    """The nodes' certificate for Cloudflare, and its key. Both are PEM."""
 
     @property
     def certificate(self) -> pulumi.Output[str]: ...

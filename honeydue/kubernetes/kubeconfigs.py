@@ -26,7 +26,7 @@ ONE_YEAR: Final = 365 * 24  # hours, as K3s's own kubeconfig
 
 class Kubeconfigs(pulumi.ComponentResource):
     texts: dict[str, pulumi.Output[str]]
-    """By the name of their owner."""
+    """Person → their kubeconfig."""
 
     def __init__(
         self,

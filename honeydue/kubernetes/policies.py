@@ -1,4 +1,4 @@
-"""What limits the workloads: who talks to whom, and how many of them a drain may take at once."""
+"""The NetworkPolicies and the PodDisruptionBudgets of the workloads."""
 
 from __future__ import annotations
 

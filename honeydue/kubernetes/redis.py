@@ -31,7 +31,7 @@ class Redis(pulumi.ComponentResource):
     """The Deployment with its configuration and password."""
 
     secrets: dict[str, pulumi.Output[str]]
-    """What its clients' environment needs: REDIS_URL, password included, and REDIS_PASSWORD."""
+    """The variables for Redis's clients: REDIS_URL, with the password, and REDIS_PASSWORD."""
 
     def __init__(
         self, name: str, args: RedisArgs, opts: pulumi.ResourceOptions | None = None

@@ -15,10 +15,8 @@ GRACE_SECONDS: Final = UPLOAD_SECONDS + 60
 """How long a pod that ends may go on with the requests that it has. With nothing to do it ends at
 once."""
 TRAEFIK_DRAIN_SECONDS: Final = 60
-"""The same for Traefik, whose port is closed meanwhile. A connection that comes in the moment in
-which it ends is never answered, and Traefik waits for it to the end of this time. So it is short,
-and three times as long as an upload of 20 s. Longer ones have the minutes in which `python -m ops
-nodes` empties a node, before it ends the node's Traefik."""
+"""How long Traefik may finish its requests when it ends. Keep it short: its port is closed
+meanwhile. Long uploads have ended before, while `ops nodes` emptied the node."""
 
 TRAEFIK_IDLE_SECONDS: Final = 960
 """Cloudflare closes after 900:

@@ -34,7 +34,7 @@ def check(cluster: Cluster) -> Iterator[Finding]:
 
 
 def end(server: str) -> datetime | None:
-    """Of the certificate that "https://203.0.113.7:6443" shows; None: it does not answer."""
+    """The end date of this server's certificate. None when the server does not answer."""
     address = urlsplit(server)
     try:
         shown = ssl.get_server_certificate((address.hostname or "", address.port or 443), timeout=3)

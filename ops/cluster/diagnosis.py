@@ -216,7 +216,7 @@ class _Pod:
         return self._finding(symptom, said, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
 
     def _by(self, rules: Sequence[Rule], symptom: str, said: str, otherwise: str) -> Finding:
-        """By the first rule that matches."""
+        """Applies the first rule that matches."""
         describe = Rule("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
         rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, said))
         return self._finding(symptom, said, rule.cause, rule.fix, permanent=rule.permanent)

@@ -109,7 +109,7 @@ def screen(status: Status) -> str:
 
 
 def explain(finding: Finding) -> str:
-    """What is wrong, why, and the line that fixes it."""
+    """Formats a finding: the problem, its cause and its fix."""
     lines = [("said", finding.said), *(("log", f"| {line}") for line in finding.log)]
     lines += [("cause", finding.cause), ("fix", finding.fix)]
     indented = [f"    {name:<6} {harmless(text)}" for name, text in lines if text]

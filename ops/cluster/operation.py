@@ -136,7 +136,7 @@ def unlock(stack: Stack, *, yes: bool) -> bool:
 
 
 def _process_here(holder: str) -> str:
-    """Of `anna@laptop (pid 123)`, if this is that laptop; else ""."""
+    """The process id in `anna@laptop (pid 123)`. Empty on any other machine."""
     found = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
     return found[2] if found and found[1] == socket.gethostname() else ""
 

@@ -67,7 +67,7 @@ class Process:
         return kubectl(self.cluster, "exec", "--stdin", *where, "--", *command, typed=typed)
 
     def variables(self) -> dict[str, str]:
-        """Those that the pod declares, with the values that its process has."""
+        """The variables that the pod declares, with the values that its process has."""
         # The first file has what Kubernetes gave it, the second what a start script made of that.
         done = self.run("cat", "/proc/self/environ", "/proc/1/environ")
         if not done.stdout:

@@ -78,7 +78,7 @@ def good_before(found: Sequence[Release], config: Change) -> Release | None:
 
 
 def find(found: Sequence[Release], wanted: str) -> Release:
-    """By its commit, short or whole."""
+    """Finds a release by its commit, short or whole."""
     for each in sorted(found, key=lambda each: each.result != "succeeded"):
         if len(wanted) >= 7 and each.commit.startswith(wanted[:7]):
             return each

@@ -92,7 +92,7 @@ class Stack:
         self.folder = folder
         self.file = folder / f"Pulumi.{name}.yaml"
         self.warnings: list[str] = []
-        """Those of quiet runs."""
+        """The warnings that quiet runs did not print."""
         # Each costs a process of Pulumi that decrypts for a second, and the verbs ask these often.
         self._config: dict[str, Any] | None = None
         self._outputs: dict[str, Any] = {}
@@ -135,7 +135,7 @@ class Stack:
     # What the stack would do, and what it does
 
     def preview(self, *, quiet: bool = False) -> list[Step]:
-        """What `up` would do; unchanged resources are among the steps (`op` is "same")."""
+        """The steps that `up` would take. An unchanged resource has the `op` "same"."""
         steps: list[Step] = []
 
         def collect(event: events.EngineEvent) -> None:

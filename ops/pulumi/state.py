@@ -50,8 +50,8 @@ def complete_state(stack: Stack) -> None:
 
 
 def _missing(stack: Stack, vendors: Vendors, killed: Sequence[Resource]) -> list[Resource]:
-    """What exists at a vendor, and would be created. `killed`: with the inputs that the vendor has
-    had, which may not be those of today's settings."""
+    """Resources that `up` would create although the vendor has them. `killed`: interrupted
+    creations, with the settings of that run."""
     state = stack.export()
     planned = {resource["urn"]: resource for resource in stack.planned()}
     created = planned | {resource["urn"]: resource for resource in killed}
@@ -68,7 +68,7 @@ def _missing(stack: Stack, vendors: Vendors, killed: Sequence[Resource]) -> list
 
 
 def _has_all_inputs(resource: Resource, planned: Collection[str]) -> bool:
-    """False while one of them comes from a resource that does not exist yet."""
+    """Returns False while an input comes from a resource that does not exist yet."""
     sources = resource.get("propertyDependencies") or {}
     return not any(urn in planned for urns in sources.values() for urn in urns)
 
@@ -153,7 +153,7 @@ def _refresh(stack: Stack, state: Exported) -> None:
 
 
 def _secret(text: str) -> dict[str, str]:
-    """As `pulumi stack import` takes it, which encrypts it."""
+    """Marks a value as a secret, so that `pulumi stack import` encrypts it."""
     return {
         "4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270",
         "plaintext": json.dumps(text),

@@ -1,4 +1,4 @@
-"""What a release would change, in words, and the question whether it should."""
+"""Describes the changes of a release, and asks the operator to agree."""
 
 from __future__ import annotations
 

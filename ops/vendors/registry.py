@@ -1,4 +1,4 @@
-"""What the registry holds: images that are missing there, and old ones that nobody needs."""
+"""Finds images that the registry lacks, and old images that nobody needs."""
 
 from __future__ import annotations
 

@@ -7,13 +7,13 @@ from concurrent.futures import ThreadPoolExecutor
 
 from rehearsal import serve
 from rehearsal.clouds.machines import Machine
-from rehearsal.cluster.node import Node
+from rehearsal.cluster.node import K3sNode
 from rehearsal.cluster.worker import Worker
 from rehearsal.home import Home, replace_file
 from rehearsal.kubelet.addresses import Kubelets, Start
 
 
-class Cluster:
+class Datacenter:
     """Implements `rehearsal.clouds.machines.Datacenter`. Every call returns at once; work goes on
     in threads. Which servers are on is the stand-in's knowledge: after a restart it starts them
     again, and a node finds its disk as it was."""
@@ -24,8 +24,8 @@ class Cluster:
         """What runs in place of an image, by its name without the tag."""
         self._kubelets: dict[int, Kubelets] = {}
         self._lock = threading.RLock()
-        self._nodes: dict[int, Node] = {}
-        self._leaving: list[Node] = []
+        self._nodes: dict[int, K3sNode] = {}
+        self._leaving: list[K3sNode] = []
         self._destroyed: set[int] = set()
         self._background = ThreadPoolExecutor(32, "datacenter")
         self._closed = False
@@ -39,7 +39,7 @@ class Cluster:
             if machine.id in self._nodes:
                 self.update(machine)
                 return
-            kind = Worker if "/k3s agent\n" in machine.user_data else Node
+            kind = Worker if "/k3s agent\n" in machine.user_data else K3sNode
             node = kind(machine, self._home.nodes / str(machine.id), self._home.logs, self)
             self._nodes[machine.id] = node.start()
 
@@ -84,19 +84,19 @@ class Cluster:
     def _wipe(self, server_id: int) -> None:
         shutil.rmtree(self._home.nodes / str(server_id), ignore_errors=True)
 
-    def nodes(self) -> list[Node]:
+    def nodes(self) -> list[K3sNode]:
         """Those that are powered on."""
         with self._lock:
             return list(self._nodes.values())
 
     # --- what a node finds around it ---
 
-    def neighbours(self, node: Node) -> list[Node]:
+    def neighbours(self, node: K3sNode) -> list[K3sNode]:
         """The other powered-on nodes of the same private network."""
         network = node.machine.network_id
         return [n for n in self.nodes() if n is not node and n.machine.network_id == network]
 
-    def kubelets(self, node: Node) -> Kubelets:
+    def kubelets(self, node: K3sNode) -> Kubelets:
         """Of its private network. Two clusters may use the same addresses, each in its own."""
         with self._lock:
             network = node.machine.network_id or 0
@@ -109,7 +109,7 @@ class Cluster:
         port = serve.place(self._home).registry
         return f"127.0.0.1:{port}" if port else ""
 
-    def publish(self, node: Node, kubeconfig: bytes) -> None:
+    def publish(self, node: K3sNode, kubeconfig: bytes) -> None:
         """For the operator, as K3s writes /etc/rancher/k3s/k3s.yaml. Of several clusters it is the
         first one's."""
         file = self._home.kubeconfig

@@ -5,7 +5,7 @@
       a living peer?       join it
       the founder?         found, when nobody with etcd data is on its way up
       else                 wait
-    → etcd → API server → Node object → controllers, kubelet
+    → etcd → API server → K3sNode object → controllers, kubelet
 
 Each step is a line on the node's console, `console.log` in its folder.
 """
@@ -45,14 +45,14 @@ class PoweredOff(Exception):  # noqa: N818 - the way out of the boot, not an err
 class Around(Protocol):
     """What a node finds around it; rehearsal/cluster/datacenter.py has it."""
 
-    def neighbours(self, node: Node) -> list[Node]: ...
-    def kubelets(self, node: Node) -> Kubelets: ...
+    def neighbours(self, node: K3sNode) -> list[K3sNode]: ...
+    def kubelets(self, node: K3sNode) -> Kubelets: ...
     def images_server(self) -> str: ...
-    def publish(self, node: Node, kubeconfig: bytes) -> None: ...
+    def publish(self, node: K3sNode, kubeconfig: bytes) -> None: ...
     def all_gone(self) -> bool: ...
 
 
-class Node:
+class K3sNode:
     """One server that is powered on. `start` once; then `stop` for good. Whoever changes `machine`
     changes its hardware."""
 
@@ -74,7 +74,7 @@ class Node:
 
     # --- from outside ---
 
-    def start(self) -> Node:
+    def start(self) -> K3sNode:
         self._thread.start()
         return self
 
@@ -251,7 +251,7 @@ class Node:
             self.say("no peer answers and this is the founder: founding")
             self._run_etcd(member, cluster)
 
-    def _find_peer(self) -> Node | None:
+    def _find_peer(self) -> K3sNode | None:
         """A neighbour whose API server answers with this cluster's CA; None: found a cluster."""
         while True:
             neighbours = self._around.neighbours(self)
@@ -270,7 +270,7 @@ class Node:
             self.say(f"waiting for {whom} to answer")
             self._pause()
 
-    def _check_with(self, peer: Node) -> None:
+    def _check_with(self, peer: K3sNode) -> None:
         """What K3s's supervisor on the peer would refuse."""
         for key in CRITICAL:
             if getattr(peer.config, key) != getattr(self.config, key):
@@ -281,7 +281,7 @@ class Node:
 
     # --- etcd ---
 
-    def _become_learner(self, peer: Node) -> dict[str, str]:
+    def _become_learner(self, peer: K3sNode) -> dict[str, str]:
         """The other members' peer URLs by name. etcd takes one learner at a time: two joining nodes
         take turns, as with K3s."""
         name, url = self._k3s.node_name, self._layout.peer_url()
@@ -368,7 +368,7 @@ class Node:
                     self._around.publish(self, commands.kubeconfig(self._layout, "client-admin"))
                     helm.reconcile(api)
 
-    def _managers(self) -> list[Node]:
+    def _managers(self) -> list[K3sNode]:
         return [node for node in self._around.neighbours(self) if node.layout]
 
     def _drop_departed_members(self) -> None:

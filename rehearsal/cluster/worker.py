@@ -13,11 +13,11 @@ from rehearsal.cluster.boot import AgentConfig
 from rehearsal.cluster.certificates import issue
 from rehearsal.cluster.clients import Api, tls_context
 from rehearsal.cluster.commands import API_PORT
-from rehearsal.cluster.node import HOUSEKEEPING, Node
+from rehearsal.cluster.node import HOUSEKEEPING, K3sNode
 
 
-class Worker(Node):
-    _manager: Node | None = None
+class Worker(K3sNode):
+    _manager: K3sNode | None = None
     """Whose API server it uses."""
 
     def api(self) -> Api | None:
@@ -42,7 +42,7 @@ class Worker(Node):
                 assert self._kubelet  # it runs
                 self._kubelet.turn_to(replace(self._kubelet.api, host=manager.address))
 
-    def _find_manager(self) -> Node:
+    def _find_manager(self) -> K3sNode:
         """One that answers."""
         while True:
             for manager in self._managers():
@@ -51,7 +51,7 @@ class Worker(Node):
             self.say("waiting for a manager to answer")
             self._pause()
 
-    def _is_known_to(self, manager: Node) -> bool:
+    def _is_known_to(self, manager: K3sNode) -> bool:
         """K3s's supervisor asks the API server whose token this is, and takes every bootstrap token
         (k3s-io/k3s, pkg/server/handlers/router.go)."""
         trust = ssl.create_default_context(cafile=str(self.disk.path(f"{boot.TLS}/server-ca.crt")))
@@ -66,7 +66,7 @@ class Worker(Node):
                 return False
         return answer.is_success and "system:bootstrappers" in answer.text
 
-    def _get_certificates(self, manager: Node) -> None:
+    def _get_certificates(self, manager: K3sNode) -> None:
         name, theirs = self._k3s.node_name, manager.pair
         self.disk.write(f"{boot.TLS}/client-ca.crt", theirs("client-ca").crt.read_bytes())
         serving, client = self.pair("serving-kubelet"), self.pair("client-kubelet")

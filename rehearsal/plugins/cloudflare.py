@@ -27,7 +27,7 @@ from rehearsal.plugins.rest import camel, endpoint, snake
 TOKEN: Final = re.compile(r"[0-9A-Za-z\-_]{40,80}")
 
 
-class Api:
+class CloudflareApi:
     def __init__(self, token: str) -> None:
         url = endpoint("CLOUDFLARE_BASE_URL")
         # A create whose answer is lost would be asked for again, also after Pulumi was killed.
@@ -56,39 +56,39 @@ class ApiObject(Resource):
     def body(self, inputs: Properties) -> Properties:
         return {name: inputs[name] for name in inputs if f"{{{name}}}" not in self.path}
 
-    def create(self, api: Api, step: Step) -> tuple[str, Properties]:
+    def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
         made = api.ask("post", self.at(step.new), self.body(step.new))
         return made["id"], made | step.new
 
-    def read(self, api: Api, step: Step) -> Properties:
+    def read(self, api: CloudflareApi, step: Step) -> Properties:
         found = dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))
         for rule in found.get("rules", ()):  # Cloudflare's own additions are no change
             del rule["version"], rule["lastUpdated"]
         return found
 
-    def update(self, api: Api, step: Step) -> Properties:
+    def update(self, api: CloudflareApi, step: Step) -> Properties:
         return (
             dict(api.ask("put", f"{self.at(step.new)}/{step.id}", self.body(step.new))) | step.new
         )
 
-    def delete(self, api: Api, step: Step) -> None:
+    def delete(self, api: CloudflareApi, step: Step) -> None:
         api.ask("delete", f"{self.at(step.outputs)}/{step.id}")
 
 
 class Setting(ApiObject):
     """What every zone has: it is changed, and never made or deleted."""
 
-    def create(self, api: Api, step: Step) -> tuple[str, Properties]:
+    def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
         found = api.ask("patch", self.at(step.new), self.body(step.new))
         return found["id"], found
 
-    def read(self, api: Api, step: Step) -> Properties:
+    def read(self, api: CloudflareApi, step: Step) -> Properties:
         return dict(api.ask("get", self.at(step.outputs)))
 
-    def update(self, api: Api, step: Step) -> Properties:
+    def update(self, api: CloudflareApi, step: Step) -> Properties:
         return self.create(api, step)[1]
 
-    def delete(self, api: Api, step: Step) -> None: ...
+    def delete(self, api: CloudflareApi, step: Step) -> None: ...
 
 
 class CloudflareProvider(Provider):
@@ -129,7 +129,7 @@ class CloudflareProvider(Provider):
                 "the Cloudflare token must have 40 to 80 letters, digits, hyphens or underscores; "
                 "set it again: pulumi config set --secret honeydue:cloudflareToken"
             )
-        self.api = Api(token)
+        self.api = CloudflareApi(token)
 
     def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
         if token != "cloudflare:index/getIpRanges:getIpRanges":

@@ -28,7 +28,7 @@ from rehearsal.plugins.rest import camel, endpoint, snake
 Record = dict[str, Any]
 
 
-class Api:
+class HetznerApi:
     def __init__(self, token: str) -> None:
         url = endpoint("HCLOUD_ENDPOINT")
         self._client = Client(token, url, timeout=60, poll_interval=0.2)
@@ -62,7 +62,7 @@ class ApiObject(Resource):
         fields = {name: inputs[name] for name in inputs if not name.endswith("Protection")}
         return dict(snake(fields))
 
-    def finish(self, api: Api, at: str, old: Properties, new: Properties) -> None:
+    def finish(self, api: HetznerApi, at: str, old: Properties, new: Properties) -> None:
         """What the API has actions for. `old` is empty when it was just made."""
         guards = [name for name in self.changes if name.endswith("Protection")]
         if any(bool(old.get(name)) != bool(new.get(name)) for name in guards):
@@ -76,7 +76,7 @@ class ApiObject(Resource):
         guards = {f"{what}_protection": on for what, on in record.get("protection", {}).items()}
         return dict(camel(record | names | guards))
 
-    def create(self, api: Api, step: Step) -> tuple[str, Properties]:
+    def create(self, api: HetznerApi, step: Step) -> tuple[str, Properties]:
         answer = api.ask("POST", f"/{self.path}", self.body(step.new))
         id_ = str(answer[self.path[:-1]]["id"])
         try:
@@ -86,13 +86,13 @@ class ApiObject(Resource):
         except Exception as error:
             raise HalfMadeError(error, id_, step.new) from None
 
-    def _get(self, api: Api, id_: str) -> Properties:
+    def _get(self, api: HetznerApi, id_: str) -> Properties:
         return self.properties(api.ask("GET", f"/{self.path}/{id_}")[self.path[:-1]])
 
-    def read(self, api: Api, step: Step) -> Properties:
+    def read(self, api: HetznerApi, step: Step) -> Properties:
         return self._get(api, step.id)
 
-    def update(self, api: Api, step: Step) -> Properties:
+    def update(self, api: HetznerApi, step: Step) -> Properties:
         at = f"/{self.path}/{step.id}"
         fields = {"name", "labels", "autoDelete"}.intersection(step.changed)
         if fields:
@@ -100,7 +100,7 @@ class ApiObject(Resource):
         self.finish(api, at, step.old, step.new)
         return self._get(api, step.id)
 
-    def delete(self, api: Api, step: Step) -> None:
+    def delete(self, api: HetznerApi, step: Step) -> None:
         try:
             api.wait(api.ask("DELETE", f"/{self.path}/{step.id}"))
         except NotFoundError:
@@ -115,7 +115,7 @@ class PrimaryIp(ApiObject):
 
 
 class Firewall(ApiObject):
-    def finish(self, api: Api, at: str, old: Properties, new: Properties) -> None:
+    def finish(self, api: HetznerApi, at: str, old: Properties, new: Properties) -> None:
         if old and old["rules"] != new["rules"]:
             api.act(at, "set_rules", {"rules": snake(new["rules"])})
 
@@ -140,7 +140,7 @@ class Server(ApiObject):
             },
         }
 
-    def finish(self, api: Api, at: str, old: Properties, new: Properties) -> None:
+    def finish(self, api: HetznerApi, at: str, old: Properties, new: Properties) -> None:
         for name in ("serverType", "firewallIds", "publicNets", "placementGroupId"):
             if old and old[name] != new[name]:
                 raise ProviderError(f"the rehearsal's plugin does not change a server's {name}")
@@ -167,20 +167,20 @@ class Server(ApiObject):
 class Subnet(Resource):
     """A part of its network; its id is `<network id>-<ip range>`."""
 
-    def create(self, api: Api, step: Step) -> tuple[str, Properties]:
+    def create(self, api: HetznerApi, step: Step) -> tuple[str, Properties]:
         network, fields = step.new["networkId"], ("type", "ipRange", "networkZone")
         body = snake({name: step.new[name] for name in fields})
         api.act(f"/networks/{network}", "add_subnet", body)
         return f"{network}-{body['ip_range']}", {}
 
-    def read(self, api: Api, step: Step) -> Properties:
+    def read(self, api: HetznerApi, step: Step) -> Properties:
         network, _, ip_range = step.id.partition("-")
         subnets = api.ask("GET", f"/networks/{network}")["network"]["subnets"]
         if ip_range not in {subnet["ip_range"] for subnet in subnets}:
             raise NotFoundError(f"network {network} has no subnet {ip_range}")
         return step.outputs
 
-    def delete(self, api: Api, step: Step) -> None:
+    def delete(self, api: HetznerApi, step: Step) -> None:
         network, _, ip_range = step.id.partition("-")
         api.act(f"/networks/{network}", "delete_subnet", {"ip_range": ip_range})
 
@@ -228,4 +228,4 @@ class HcloudProvider(Provider):
                 f"the Hetzner Cloud token has {len(token)} characters, not 64; set it again: "
                 "pulumi config set --secret honeydue:hcloudToken"
             )
-        self.api = Api(token)
+        self.api = HetznerApi(token)

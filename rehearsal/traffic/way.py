@@ -13,8 +13,8 @@ from rehearsal.clouds.http import Listener, Store
 from rehearsal.cluster import commands, helm
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.cluster.commands import CRED
-from rehearsal.cluster.datacenter import Cluster
-from rehearsal.cluster.node import Node
+from rehearsal.cluster.datacenter import Datacenter
+from rehearsal.cluster.node import K3sNode
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
 from rehearsal.tools import kubernetes
@@ -31,7 +31,7 @@ class Way:
     127.<block>.0.0/16; `store`: of Cloudflare's stand-in."""
 
     def __init__(
-        self, home: Home, *, port: int, block: int, store: Store, cluster: Cluster
+        self, home: Home, *, port: int, block: int, store: Store, cluster: Datacenter
     ) -> None:
         self._cluster = cluster
         self.elsewhere: dict[Address, Address] = {}
@@ -59,7 +59,7 @@ class Way:
                 return found or (address, port)
         return self.elsewhere.get((address, port), (address, port))
 
-    def _manager(self, kubelets: Kubelets) -> Node:
+    def _manager(self, kubelets: Kubelets) -> K3sNode:
         """One whose API server answers."""
         return next(
             node
@@ -91,7 +91,7 @@ class Way:
         return Program([str(kubernetes.traefik()), *arguments], environment, ports)
 
 
-def of_service_account(manager: Node, name: str) -> bytes:
+def of_service_account(manager: K3sNode, name: str) -> bytes:
     """A kubeconfig with the rights of a ServiceAccount in kube-system."""
     api, layout = manager.api(), manager.layout
     assert api  # it answers

@@ -11,7 +11,7 @@ from werkzeug.wrappers import Request, Response
 
 from honeydue.errors import NoAnswerError, NodeError
 from honeydue.k3s import cluster
-from honeydue.k3s.cluster import Cluster, without
+from honeydue.k3s.cluster import Cluster, quorum_problem
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.kubernetes.client import Answer
 from rehearsal.clouds.http import Listener
@@ -80,9 +80,9 @@ def test_etcd_keeps_a_majority(
         for i in range(1, managers + 1)
     }
     nodes["honeydue-9"] = cluster.Node("honeydue-9", manager=False, ready=False, problem="gone")
-    assert (without(nodes, f"honeydue-{name}", leaves=False) == "") == stops
-    assert (without(nodes, f"honeydue-{name}", leaves=True) == "") == leaves
-    assert without(nodes, "honeydue-9", leaves=True) == "", "a worker has no vote"
+    assert (quorum_problem(nodes, f"honeydue-{name}", leaves=False) == "") == stops
+    assert (quorum_problem(nodes, f"honeydue-{name}", leaves=True) == "") == leaves
+    assert quorum_problem(nodes, "honeydue-9", leaves=True) == "", "a worker has no vote"
 
 
 def test_a_manager_waits_for_another_one_that_is_starting(world: World) -> None:
