@@ -11,7 +11,6 @@ import pulumi
 
 from honeydue.errors import NodeError
 from honeydue.hetzner.client import Hetzner, Thing
-from honeydue.hetzner.plan import ours
 from honeydue.k3s.cluster import JOIN_SECONDS, WHERE_TO_LOOK, Cluster, Node
 from honeydue.patience import Patience
 from honeydue.settings import Settings
@@ -24,29 +23,13 @@ TRAEFIK_SECONDS: Final = 120
 """A new node pulls its image. If it does not start, `up` goes on: it may repair it."""
 
 
-async def begin(
-    settings: Settings,
-    project: Mapping[str, Thing] | None,
-    cluster: Cluster | None,
-    nodes: Mapping[str, Node],
-) -> bool:
-    """Whether there is a cluster that a new first manager has to join.
-
-    `project`: Hetzner's servers; None when it does not answer. Then a node that waits for ever is
-    better than a second cluster.
-    """
-    if project is None:
-        return True
-    servers = ours(settings, project)
-    _refuse_to_drop(settings, servers, nodes)
-    if servers and cluster and not pulumi.runtime.is_dry_run():
-        for name in sorted(nodes.keys() - project.keys()):
-            await asyncio.to_thread(_remove_lost, cluster, name)
+def cluster_exists(servers: Mapping[str, Thing], founder: str) -> bool:
+    """True when a new first manager has a cluster to join. `servers`: this stack's, by name."""
     managers = {name for name, server in servers.items() if server["labels"]["role"] == "manager"}
-    return bool(managers - {settings.cluster.founder.name})
+    return bool(managers - {founder})
 
 
-def _remove_lost(cluster: Cluster, name: str) -> None:
+def remove_lost_node(cluster: Cluster, name: str) -> None:
     """K3s refuses a new node as long as etcd has a member with its name."""
 
     def still_well() -> list[str]:
@@ -63,7 +46,7 @@ def _say(line: str) -> None:
     pulumi.log.info(line, ephemeral=True)
 
 
-def _refuse_to_drop(
+def refuse_to_drop(
     settings: Settings, servers: Mapping[str, Thing], nodes: Mapping[str, Node]
 ) -> None:
     """Only a server that was protected has the hook by which its node leaves the cluster."""

@@ -48,6 +48,9 @@ class Nodes(pulumi.ComponentResource):
         child = pulumi.ResourceOptions(parent=self)
         hetzner = Hetzner(settings.hcloud_token.get_secret_value(), tries=2)
         project: pulumi.Output[Any] = pulumi.Output.from_input(_project(hetzner))
+        # Not with `apply`: Pulumi would record everything that this was computed from as a
+        # dependency of each server.
+        prepared: pulumi.Output[Any] = pulumi.Output.from_input(_prepare(settings, project, access))
         network = Network(
             name,
             NetworkArgs(cluster=settings.cluster, labels=settings.labels, protect=settings.protect),
@@ -73,7 +76,7 @@ class Nodes(pulumi.ComponentResource):
                 firewall_id=firewall.id,
                 addresses=args.addresses,
                 pki=args.pki,
-                cluster_exists=pulumi.Output.from_input(_is_founded(settings, project, access)),
+                cluster_exists=pulumi.Output.from_input(_cluster_exists(settings, prepared)),
                 registry=settings.reader,
                 ssh_public_key=settings.operator.ssh_public_key,
                 protect=settings.protect,
@@ -95,17 +98,34 @@ class Nodes(pulumi.ComponentResource):
         self.register_outputs({})
 
 
-async def _is_founded(settings: Settings, project: pulumi.Output[Any], access: Access) -> bool:
-    """Not by `apply`: what the answer was made of would count as an input of each server."""
+async def _prepare(
+    settings: Settings, project: pulumi.Output[Any], access: Access
+) -> Mapping[str, Thing] | None:
+    """Checks the cluster, and removes its lost nodes, before any server is created.
+
+    Returns this stack's servers by name, or None when Hetzner does not answer.
+    """
     nodes = await access.nodes.future() or {}  # unknown in the first preview
     for node in nodes.values():
         if not node.ready:
             why = "If the worker's pod is there, no new worker starts before that node is back"
             pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: python -m ops status")
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(settings.k3s).version)
-    return await joining.begin(
-        settings, await project.future(), await access.cluster.future(), nodes
-    )
+    all_servers, cluster = await project.future(), await access.cluster.future()
+    if all_servers is None:
+        return None
+    servers = plan.ours(settings, all_servers)
+    joining.refuse_to_drop(settings, servers, nodes)
+    if servers and cluster and not pulumi.runtime.is_dry_run():
+        for name in sorted(nodes.keys() - all_servers.keys()):
+            await asyncio.to_thread(joining.remove_lost_node, cluster, name)
+    return servers
+
+
+async def _cluster_exists(settings: Settings, prepared: pulumi.Output[Any]) -> bool:
+    """True also when Hetzner is silent: a node that waits is better than a second cluster."""
+    servers = await prepared.future()
+    return servers is None or joining.cluster_exists(servers, settings.cluster.founder.name)
 
 
 async def _project(hetzner: Hetzner) -> Mapping[str, Thing] | None:

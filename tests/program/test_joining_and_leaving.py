@@ -15,6 +15,7 @@ from honeydue.hetzner import joining, plan
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.joining import wait as wait_for_new_servers  # conftest.py replaces it
 from honeydue.hetzner.leaving import Leaving
+from honeydue.hetzner.nodes import _cluster_exists, _prepare
 from honeydue.k3s.access import Access
 from tests.clouds.hetzner_cloud import BASE, Running
 from tests.program.world import SILENT, World
@@ -104,7 +105,13 @@ def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
 
 def begin(world: World, *changes: sample.Change) -> bool:
     settings = sample.settings(*changes)
-    return asyncio.run(joining.begin(settings, project(), world, world.nodes()))
+
+    def known(value: object) -> Any:
+        return SimpleNamespace(future=lambda: asyncio.sleep(0, value))
+
+    access: Any = SimpleNamespace(cluster=known(world), nodes=known(world.nodes()))
+    servers = asyncio.run(_prepare(settings, known(project()), access))
+    return asyncio.run(_cluster_exists(settings, known(servers)))
 
 
 def test_a_cluster_exists_as_long_as_another_manager_has_a_server(
