@@ -86,7 +86,7 @@ def test_neither_a_release_nor_a_drain_takes_all_pods_away(name: str) -> None:
     (budget,) = (each for each in budgets if selects(each["selector"], name))
     assert budget["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
     if name == "worker":  # with two at once, every mail would be sent twice
-        assert spec["strategy"]["rollingUpdate"] == {"maxUnavailable": 1, "maxSurge": 0}
+        assert spec["strategy"] == {"type": "Recreate"}
         assert budget["minAvailable"] == 0, "or a drain would hang"
     else:
         assert spec["strategy"]["rollingUpdate"] == {"maxUnavailable": 0, "maxSurge": 1}

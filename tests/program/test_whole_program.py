@@ -153,10 +153,13 @@ def test_images_and_nodes_are_made_at_once_and_deployments_wait_for_both(
         assert servers <= recording.closure(cluster)
 
 
-def test_only_a_new_commit_or_registry_builds_images(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_a_new_commit_registry_or_argument_builds_images(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """And no new token, for which neither Docker nor the application's checkout may be needed."""
     release = run(monkeypatch).named("release")
-    assert release.inputs["triggers"] == ["237c6b8", "gitea.treytartt.com/admin/honeydue"]
+    wanted = ["237c6b8", "gitea.treytartt.com/admin/honeydue", sample.settings().build]
+    assert release.inputs["triggers"] == wanted
     assert release.ignore_changes == ("create", "environment")
 
 
