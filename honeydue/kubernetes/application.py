@@ -12,7 +12,7 @@ from honeydue.hetzner.nodes import Nodes
 from honeydue.k3s.access import Access
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.configuration import Configuration, ConfigurationArgs
-from honeydue.kubernetes.database import Database, DatabaseArgs
+from honeydue.kubernetes.database import Database
 from honeydue.kubernetes.ingress import Ingress, IngressArgs
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.policies import Policies, PoliciesArgs
@@ -75,10 +75,8 @@ class Application(pulumi.ComponentResource):
             ),
             child,
         )
-        database_args = DatabaseArgs(
-            namespace=namespace, settings=settings, after=(policies, admission)
-        )
-        Database("database", database_args, child)
+        guarded = pulumi.ResourceOptions(depends_on=[policies, admission])
+        Database("database", namespace, settings, pulumi.ResourceOptions.merge(child, guarded))
         Workloads(
             "workloads",
             WorkloadsArgs(

@@ -6,7 +6,6 @@ newest one is restored as a test. `python -m ops database` starts the same jobs 
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -49,35 +48,25 @@ STEPS: Final = {
 }
 
 
-@dataclass(frozen=True, kw_only=True)
-class DatabaseArgs:
-    """`after`: what must be there before a pod is."""
-
-    namespace: Namespace
-    settings: Settings
-    after: tuple[pulumi.Resource, ...] = ()
-
-
 class Database(pulumi.ComponentResource):
     """The jobs, with their script and their logins. Nothing without honeydue:database.backups."""
 
     def __init__(
-        self, name: str, args: DatabaseArgs, opts: pulumi.ResourceOptions | None = None
+        self, name: str, namespace: Namespace, settings: Settings, opts: pulumi.ResourceOptions
     ) -> None:
         super().__init__("honeydue:kubernetes:Database", name, None, opts)
         self.register_outputs({})
-        settings = args.settings
         if not settings.database.backups:
             return
         child = pulumi.ResourceOptions(
             parent=self,
-            depends_on=args.after,
+            depends_on=opts.depends_on,
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
-            deleted_with=args.namespace.resource,
+            deleted_with=namespace.resource,
         )
 
         def metadata(name: str) -> Manifest:
-            return {"name": name, "namespace": args.namespace.namespace, "labels": labels(DATABASE)}
+            return {"name": name, "namespace": namespace.namespace, "labels": labels(DATABASE)}
 
         KubernetesObject(
             "core/v1:ConfigMap",
