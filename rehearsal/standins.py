@@ -20,7 +20,7 @@ from rehearsal import database, images
 from rehearsal.clouds.cloudflare import Cloudflare
 from rehearsal.clouds.hetzner import Hetzner
 from rehearsal.clouds.http import Call, Listener, Reply
-from rehearsal.cluster.datacenter import Datacenter
+from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home
@@ -60,7 +60,7 @@ def serve(home: Home, on_ready: Callable[[], None] = lambda: None) -> None:
         _refuse_taken_ports(at)
         forge = Forge(home, REGISTRY_PORT)
         running.callback(forge.stop)
-        cluster = Datacenter(home)
+        cluster = LocalDatacenter(home)
         running.callback(cluster.close)
         hetzner = Hetzner(home.clouds / "hetzner.json", None, cluster, at.block)
         cloudflare = Cloudflare(home.clouds / "cloudflare.json", None, ZONES)

@@ -13,7 +13,7 @@ from rehearsal.home import Home, replace_file
 from rehearsal.kubelet.addresses import Kubelets, Start
 
 
-class Datacenter:
+class LocalDatacenter:
     """Implements `rehearsal.clouds.machines.Datacenter`. Every call returns at once; work goes on
     in threads. Which servers are on is the stand-in's knowledge: after a restart it starts them
     again, and a node finds its disk as it was."""

@@ -5,7 +5,7 @@
       a living peer?       join it
       the founder?         found, when nobody with etcd data is on its way up
       else                 wait
-    → etcd → API server → K3sNode object → controllers, kubelet
+    → etcd → API server → Node object → controllers, kubelet
 
 Each step is a line on the node's console, `console.log` in its folder.
 """

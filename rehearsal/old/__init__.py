@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from _typeshed.wsgi import StartResponse, WSGIEnvironment
 
     from rehearsal.clouds.http import Store
-    from rehearsal.cluster.datacenter import Datacenter
+    from rehearsal.cluster.datacenter import LocalDatacenter
     from rehearsal.traffic.way import Way
 
 OBJECTS: Final = Path(__file__).with_name("production.yaml")
@@ -67,7 +67,9 @@ PROGRAMS: Final = [
 
 
 class OldProduction:
-    def __init__(self, home: Home, block: int, zone: Store, cluster: Datacenter, way: Way) -> None:
+    def __init__(
+        self, home: Home, block: int, zone: Store, cluster: LocalDatacenter, way: Way
+    ) -> None:
         self._home, self._zone, self._cluster, self._way = home, zone, cluster, way
         self._addresses = [f"127.{block}.254.{number}" for number in (1, 2, 3)]
         self._listeners: list[Listener] = []

@@ -13,7 +13,7 @@ from rehearsal.clouds.http import Listener, Store
 from rehearsal.cluster import commands, helm
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.cluster.commands import CRED
-from rehearsal.cluster.datacenter import Datacenter
+from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.node import K3sNode
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
@@ -31,7 +31,7 @@ class Way:
     127.<block>.0.0/16; `store`: of Cloudflare's stand-in."""
 
     def __init__(
-        self, home: Home, *, port: int, block: int, store: Store, cluster: Datacenter
+        self, home: Home, *, port: int, block: int, store: Store, cluster: LocalDatacenter
     ) -> None:
         self._cluster = cluster
         self.elsewhere: dict[Address, Address] = {}

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from rehearsal.cluster.clients import Api
-from rehearsal.cluster.datacenter import Datacenter
+from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import Home
 from rehearsal.tools import kubernetes
 from tests.rehearsal.machines import machine, real_keys, user_data
@@ -22,7 +22,7 @@ def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     kubernetes.ensure(home)
     # An address of this process' own, below those that rehearsals choose.
     address = f"127.34.{os.getpid() // 254 % 256}.{1 + os.getpid() % 254}"
-    cluster = Datacenter(home)
+    cluster = LocalDatacenter(home)
     cluster.start(machine(user_data(address=address, keys=real_keys()), address))
     try:
         console = home.nodes / "101" / "console.log"

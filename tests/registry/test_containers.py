@@ -21,7 +21,7 @@ from honeydue.kubernetes.catalogue import (
 from honeydue.registry import Login
 from ops.cluster.diagnosis import diagnose
 from rehearsal.cluster.clients import Api
-from rehearsal.cluster.datacenter import Datacenter
+from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.gitea import PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
@@ -38,7 +38,7 @@ PATIENCE: Final = 300.0  # seconds; only a machine that stands still needs more 
 def home(forge: Forge, forge_home: Home) -> Iterator[Home]:
     """With a cluster of one node, whose containers are real."""
 
-    class Real(Datacenter):
+    class Real(LocalDatacenter):
         def images_server(self) -> str:
             return forge.server
 
