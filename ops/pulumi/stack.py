@@ -149,7 +149,8 @@ class Stack:
             program=self._program,
             config_file=str(self.file),
         )
-        return steps
+        # A preview that reads the state "creates" Pulumi's built-in provider. Pulumi hides it, too.
+        return [step for step in steps if step.type != "pulumi:providers:pulumi"]
 
     def up(
         self,
