@@ -14,7 +14,7 @@ import typer
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import is_true, name_of
+from honeydue.kubernetes.client import Object, is_true, name_of
 from honeydue.kubernetes.database import logins
 from ops.cli import Commands, Here, Yes
 from ops.pulumi.stack import Stack
@@ -91,30 +91,30 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
     cluster = stack.connect()
     if not (cron_job := cluster.find("CronJob", f"database-{verb}")):
         raise OpsError("no backups are set up", f"{BOOK}#set-it-up")
-    running = cluster.find("Job", name)
-    if running and not is_true(running, "Complete") and not is_true(running, "Failed"):
-        print("This job runs already.")
-        return _follow(cluster, name)
-    cluster.delete("Job", name)
+    if last := cluster.find("Job", name):
+        if not is_true(last, "Complete") and not is_true(last, "Failed"):
+            print("This job runs already.")
+            return _follow(cluster, last)
+        cluster.delete("Job", name, uid=last["metadata"]["uid"])
     # The cluster's Secrets may have yesterday's password, so this job gets those of the settings.
     for secret, login in logins(stack.settings()).items():
         cluster.delete("Secret", f"{secret}-{verb}")
-        cluster.create("Secret", f"{secret}-{verb}", stringData=login | variables)
+        cluster.create("Secret", f"{secret}-{verb}", stringData=login)
     spec = cron_job["spec"]["jobTemplate"]["spec"]
     pod = spec["template"]["spec"]
     for container in (*pod["initContainers"], *pod["containers"]):
+        container["env"] += [{"name": key, "value": each} for key, each in variables.items()]
         for source in container.get("envFrom", ()):
             source["secretRef"]["name"] += f"-{verb}"
     spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
-    cluster.create("Job", name, spec=spec)
-    return _follow(cluster, name)
+    return _follow(cluster, cluster.create("Job", name, spec=spec))
 
 
-def _follow(cluster: Cluster, name: str) -> str:
+def _follow(cluster: Cluster, job: Object) -> str:
     """Says when each step begins."""
     clock, began, steps = Clock(), time.monotonic(), list[str]()
     while True:
-        job = cluster.find("Job", name)
+        job = cluster.find("Job", name_of(job)) or job
         pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
         for pod in pods:
             for kind in ("initContainerStatuses", "containerStatuses"):

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import nullcontext
 from datetime import UTC, datetime
 from typing import Annotated, Final
 
@@ -26,7 +25,7 @@ from honeydue.patience import Patience
 from honeydue.settings import Dns
 from ops.cli import Commands, Here, Yes
 from ops.cluster import urls
-from ops.cluster.operation import alone, unlock
+from ops.cluster.operation import alone_if_possible, unlock
 from ops.moving.queue import Queue
 from ops.moving.running import Process, old_cluster, pods_of, routes
 from ops.pulumi.settings import MOVE
@@ -65,7 +64,7 @@ def move(
         stack, yes=yes
     ):
         return Outcome.UNCHANGED
-    with alone(stack, "move") if new.identity else nullcontext():
+    with alone_if_possible(stack, "move"):
         _send_users(stack, cloudflare, dns, target.name)
         _hand_over(stack, source, target)
         if not new.problems:

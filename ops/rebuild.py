@@ -26,7 +26,7 @@ from ops.cli import Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.cluster.operation import unlock
+from ops.cluster.operation import alone_if_possible, end_killed, unlock
 from ops.errors import UpdateError
 from ops.pulumi.settings import IMAGES, write
 from ops.pulumi.stack import Exported, Stack, variables
@@ -86,12 +86,16 @@ def run(stack: Stack, *, anew: bool = False, new_keys: bool = False, yes: bool) 
     stack.forget()
     if Losses.of(stack) != losses:
         raise OpsError("the servers have changed since the question", "run the same again")
-    if anew:
+    if anew:  # without the cluster's lock: a thief may hold it, and it goes with the cluster
         _give_up_cluster(stack, hetzner, doomed, new_keys=new_keys)
-    else:
+        _bring_back(stack)
+        return True
+    if not end_killed(stack, yes=yes):
+        return False
+    with alone_if_possible(stack, "rebuild"):
         _switch_on(stack, hetzner, losses.off)
         complete_state(stack)
-    _bring_back(stack)
+        _bring_back(stack)
     return True
 
 

@@ -5,13 +5,13 @@ It ends the killed run, completes Pulumi's state (ops/pulumi/state.py), and appl
 
 from __future__ import annotations
 
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 
 from honeydue.errors import OpsError
 from ops.cli import Commands, Here, Yes
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.cluster.operation import alone, answers, end_killed, unlock
+from ops.cluster.operation import alone_if_possible, end_killed, unlock
 from ops.pulumi.settings import unfinished_move
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state
@@ -29,8 +29,7 @@ def repair(stack: Here, *, yes: Yes = False) -> bool:
         raise OpsError(f"this is more than a killed command: {losses}", "python -m ops status")
     if not unlock(stack, yes=yes) or not end_killed(stack, yes=yes):
         return False
-    # A repair may be what brings a silent cluster back.
-    with alone(stack, "repair") if answers(stack) else nullcontext():
+    with alone_if_possible(stack, "repair"):
         return _complete(stack, yes=yes)
 
 

@@ -11,7 +11,7 @@ import os
 import ssl
 from base64 import b64decode, b64encode
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
@@ -76,7 +76,7 @@ class Kubernetes:
 
     def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
         """Returns None when there is no such object."""
-        answer = self.must("GET", path(kind, name, namespace), missing_ok=True)
+        answer = self.must("GET", path(kind, name, namespace), also_ok=(404,))
         return answer.json if answer.ok else None
 
     def create(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> Object:
@@ -86,9 +86,12 @@ class Kubernetes:
     def patch(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> None:
         self.must("PATCH", path(kind, name, namespace), fields)
 
-    def delete(self, kind: str, name: str, namespace: str = NAMESPACE) -> None:
-        with_its_pods = {"propagationPolicy": "Background"}
-        self.must("DELETE", path(kind, name, namespace), with_its_pods, missing_ok=True)
+    def delete(self, kind: str, name: str, namespace: str = NAMESPACE, *, uid: str = "") -> None:
+        """With a `uid`, a newer object of the same name stays."""
+        options: dict[str, Any] = {"propagationPolicy": "Background"}  # with its pods
+        if uid:
+            options["preconditions"] = {"uid": uid}
+        self.must("DELETE", path(kind, name, namespace), options, also_ok=(404, 409))
 
     def log(self, pod: str, namespace: str = NAMESPACE, **options: object) -> str:
         return self.text(f"{path('Pod', pod, namespace)}/log?{urlencode(options)}")
@@ -99,10 +102,10 @@ class Kubernetes:
         return answer.text if answer.ok else ""
 
     def must(
-        self, method: str, where: str, body: Any = None, *, missing_ok: bool = False
+        self, method: str, where: str, body: Any = None, *, also_ok: Collection[int] = ()
     ) -> Answer:
         answer = self.ask(method, where, body)
-        if answer.ok or (missing_ok and answer.status == 404):
+        if answer.ok or answer.status in also_ok:
             return answer
         if not answer.status:
             raise NoAnswerError(f"no API server answers ({answer.text})", "python -m ops status")

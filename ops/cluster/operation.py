@@ -2,6 +2,8 @@
 
 Pulumi's own lock protects a single `pulumi up`. A deploy is several steps, and a second one in
 between would undo the first.
+
+A lock is removed only if it is still the one that was judged: time passes while a question waits.
 """
 
 from __future__ import annotations
@@ -13,13 +15,14 @@ import re
 import socket
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import Object
 from ops.programs import run
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed
@@ -34,6 +37,7 @@ class Operation:
     machine: str
     process: int
     since: datetime
+    uid: str  # of its ConfigMap
 
     @staticmethod
     def of(stack: Stack) -> Operation | None:
@@ -55,49 +59,51 @@ class Operation:
 
 def current(cluster: Cluster) -> Operation | None:
     found = cluster.find("ConfigMap", NAME)
-    if found is None:
-        return None
-    since = datetime.fromisoformat(found["metadata"]["creationTimestamp"])
-    return Operation(**json.loads(found["data"]["by"]), since=since)
+    return _read(found) if found else None
 
 
-def answers(stack: Stack) -> bool:
-    """False without a cluster that could keep the lock."""
-    return bool(stack.outputs()) and stack.connect().ask("GET", "/readyz").ok
+def _read(config_map: Object) -> Operation:
+    about = config_map["metadata"]
+    since = datetime.fromisoformat(about["creationTimestamp"])
+    return Operation(**json.loads(config_map["data"]["by"]), since=since, uid=about["uid"])
 
 
 @contextmanager
 def alone(stack: Stack, title: str) -> Iterator[None]:
     """Refuses while another command changes production."""
     cluster = stack.connect()
-    _begin(cluster, title)
+    mine = _begin(cluster, title)
     try:
         yield
     finally:
         with suppress(OpsError):
-            # Somebody may have taken this command for killed, and begun another one.
-            if (now := current(cluster)) and now.process == os.getpid():
-                end(cluster)
+            _end(cluster, mine)
 
 
-def _begin(cluster: Cluster, title: str) -> None:
-    other = current(cluster)
-    if other and other.killed:
-        end(cluster)
-        other = None
-    if other:
-        raise OpsError(
-            f"another command changes production: {other}",
-            "wait until it ends; if it was killed: python -m ops repair",
-        )
+def alone_if_possible(stack: Stack, title: str) -> AbstractContextManager[None]:
+    """For a verb that also has to work when no cluster answers, and so none can keep the lock."""
+    answers = stack.outputs() and stack.connect().ask("GET", "/readyz").ok
+    return alone(stack, title) if answers else nullcontext()
+
+
+def _begin(cluster: Cluster, title: str) -> Operation:
+    if (other := current(cluster)) and other.killed:
+        _end(cluster, other)
     by = {
         "title": title,
         "user": getpass.getuser(),
         "machine": socket.gethostname(),
         "process": os.getpid(),
     }
-    # Fails if another command has created it in the meantime.
-    cluster.create("ConfigMap", NAME, data={"by": json.dumps(by)})
+    try:
+        return _read(cluster.create("ConfigMap", NAME, data={"by": json.dumps(by)}))
+    except OpsError:
+        if other := current(cluster):
+            raise OpsError(
+                f"another command changes production: {other}",
+                "wait until it ends; if it was killed: python -m ops repair",
+            ) from None
+        raise
 
 
 def end_killed(stack: Stack, *, yes: bool = False) -> bool:
@@ -110,28 +116,30 @@ def end_killed(stack: Stack, *, yes: bool = False) -> bool:
         runs_here = other.machine == socket.gethostname()
         if runs_here or not confirmed("Was it killed, or is its machine gone?", yes=yes):
             return False
-    end(stack.connect())
+    _end(stack.connect(), other)
     return True
 
 
-def end(cluster: Cluster) -> None:
-    cluster.delete("ConfigMap", NAME)
+def _end(cluster: Cluster, operation: Operation) -> None:
+    cluster.delete("ConfigMap", NAME, uid=operation.uid)
 
 
 def unlock(stack: Stack, *, yes: bool) -> bool:
     """Removes the lock of a killed `pulumi`. Returns False when the operator says that it runs."""
-    locked = stack.locked()
-    if not locked:
-        return True
-    print(locked.what)
-    processes = [_process_here(holder) for holder in locked.holders]
-    if processes and all(processes):
-        print("Waiting until it has ended …", flush=True)
-        while any(map(_is_alive, processes)):
-            time.sleep(1)
-    elif not confirmed("Was it killed, or is its machine gone?", yes=yes):
-        return False
-    stack.unlock()
+    dead = ""
+    while locked := stack.locked():
+        if locked.what == dead:
+            stack.unlock()
+            break
+        print(locked.what)
+        processes = [_process_here(holder) for holder in locked.holders]
+        if processes and all(processes):
+            print("Waiting until it has ended …", flush=True)
+            while any(map(_is_alive, processes)):
+                time.sleep(1)
+        elif not confirmed("Was it killed, or is its machine gone?", yes=yes):
+            return False
+        dead = locked.what
     return True
 
 

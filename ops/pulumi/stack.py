@@ -149,8 +149,8 @@ class Stack:
             program=self._program,
             config_file=str(self.file),
         )
-        # A preview that reads the state "creates" Pulumi's built-in provider. Pulumi hides it, too.
-        return [step for step in steps if step.type != "pulumi:providers:pulumi"]
+        # Default providers come and go with the runs that ask them. Pulumi hides them, too.
+        return [step for step in steps if not re.search(r":providers:\w+::default", step.urn)]
 
     def up(
         self,

@@ -63,10 +63,10 @@ def apply(stack: Stack, order: Order) -> Outcome:
             say("Nothing was changed.")
             return Outcome.DONE if order.dry_run else Outcome.UNCHANGED
         with alone(stack, order.title):
+            stack.forget()
             if plan.is_current():
                 return Attempt(stack, cluster, order, plan).run()
     say("Somebody else has changed production meanwhile, so you are asked again.\n", "yellow")
-    stack.forget()
     return apply(stack, replace(order, yes=False))
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Final
 
@@ -30,12 +29,10 @@ class Plan:
 
     @staticmethod
     def of(draft: Stack) -> Plan:
-        with ThreadPoolExecutor() as pool:
-            history = pool.submit(releases, draft, secrets=True)
-            config = pool.submit(draft.config, secrets=True)
-            steps = draft.preview(quiet=True)
+        history = releases(draft, secrets=True)  # first, so that `is_current` misses no update
+        steps = draft.preview(quiet=True)
         changes = [s for s in steps if s.op.value in ("create", "update", "replace", "delete")]
-        return Plan(draft, config.result(), changes, history.result())
+        return Plan(draft, draft.config(secrets=True), changes, history)
 
     @property
     def commit(self) -> str:
@@ -47,8 +44,9 @@ class Plan:
         return last_good(self.history)
 
     def is_current(self) -> bool:
-        """False when somebody has run `pulumi up` since the preview."""
-        return all(each.at in [old.at for old in self.history] for each in releases(self.draft, 5))
+        """False when a `pulumi up` has begun or ended since the preview."""
+        seen = [(each.at, each.result) for each in self.history[:1]]
+        return all((each.at, each.result) in seen for each in releases(self.draft, 5)[:1])
 
     def show(self) -> None:
         for warning in dict.fromkeys(self.draft.warnings):

@@ -6,12 +6,15 @@ import json
 import os
 from datetime import UTC, datetime
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from honeydue.errors import OpsError
+from ops.cluster import operation
 from ops.cluster.operation import NAME, alone, current
 from ops.deploy import deploy
+from ops.errors import LockedError
 from tests.ops.production import Production
 
 
@@ -19,7 +22,7 @@ def begun(production: Production, **by: Any) -> None:
     """Another command has begun, and has not ended."""
     who = {"title": "deploy 237c6b8", "user": "anna", "machine": "laptop", "process": 1, **by}
     found = {
-        "metadata": {"creationTimestamp": datetime.now(UTC).isoformat()},
+        "metadata": {"creationTimestamp": datetime.now(UTC).isoformat(), "uid": str(who)},
         "data": {"by": json.dumps(who)},
     }
     production.cluster.others[f"configmaps/{NAME}"] = found
@@ -54,3 +57,25 @@ def test_only_one_of_two_can_begin(production: Production) -> None:
         found = current(production.cluster)
         assert found
         assert found.title == "one"
+
+
+def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
+    production: Production, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def yes_but_late(*_: object, **__: object) -> bool:
+        begun(production, user="ben")
+        return True
+
+    begun(production)
+    monkeypatch.setattr(operation, "confirmed", yes_but_late)
+    operation.end_killed(production.stack)
+    with pytest.raises(OpsError, match="by ben"), alone(production.stack, "repair"):
+        pass
+
+
+def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
+    stack, names = mock.Mock(), ("anna", "ben")
+    stack.locked.side_effect = [LockedError("prod", [(name, "03:00")]) for name in names]
+    monkeypatch.setattr(operation, "confirmed", mock.Mock(side_effect=[True, False]))
+    assert not operation.unlock(stack, yes=False)
+    stack.unlock.assert_not_called()

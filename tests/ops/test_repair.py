@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import os
+import socket
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from honeydue.errors import OpsError
-from ops.pulumi.stack import Exported
+from ops import rebuild
+from ops.pulumi.stack import Exported, Stack
 from ops.pulumi.state import put
 from ops.repair import repair
 from tests.ops.production import Production
+from tests.ops.test_operation import begun
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
 
@@ -34,3 +39,13 @@ def test_users_are_not_sent_to_a_node_that_is_just_replaced(production: Producti
     production.maintain("replace honeydue-2")
     with pytest.raises(OpsError, match="first: python -m ops nodes replace honeydue-2"):
         repair(production.stack, yes=True)
+
+
+def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
+    production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(Stack, "settings", lambda _: mock.Mock())
+    monkeypatch.setattr(rebuild, "_show", mock.Mock())
+    begun(production, machine=socket.gethostname(), process=os.getpid())
+    assert not rebuild.rebuild(production.stack, yes=True)
+    assert "deploy 237c6b8, by anna" in capsys.readouterr().out

@@ -11,7 +11,7 @@ from urllib.parse import parse_qs, urlsplit
 
 from honeydue.k3s.cluster import ETCD, Cluster
 from honeydue.k3s.upgrade import CARRIED
-from honeydue.kubernetes.client import Answer
+from honeydue.kubernetes.client import Answer, dig
 from honeydue.patience import Patience
 
 HEALTHY = Answer(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
@@ -104,8 +104,12 @@ class World(Cluster):
             return _ok(items=[each for key, each in self.others.items() if key.startswith(name)])
         if method == "POST":
             body["metadata"]["creationTimestamp"] = datetime.now(UTC).isoformat(timespec="seconds")
+            body["metadata"]["uid"] = str(len(self.asked))
             there = self.others.setdefault(f"{name}/{body['metadata']['name']}", body)
-            return _ok() if there is body else Answer(409, '{"message": "already exists"}')
+            return _ok(**body) if there is body else Answer(409, '{"message": "already exists"}')
+        uid = dig(self.others, f"{kind}/{name}", "metadata", "uid")
+        if dig(body, "preconditions", "uid") not in (None, uid):
+            return Answer(409, '{"message": "Precondition failed"}')
         found = (self.others.pop if method == "DELETE" else self.others.get)(f"{kind}/{name}", None)
         if found is None:
             return Answer(404, "")
