@@ -34,7 +34,7 @@ config:
   honeydue:app:
     path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
 
-  # The application's variables. honeydue/application.py has all of them, with their usual values.
+  # The application's variables. honeydue/variables.py has all of them, with their usual values.
   honeydue:environment:
     DB_HOST: CHANGE_ME
     POSTGRES_USER: CHANGE_ME

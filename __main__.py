@@ -6,7 +6,7 @@ from honeydue import providers
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.ranges import ranges
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
-from honeydue.hetzner.nodes import Nodes, NodesArgs
+from honeydue.hetzner.node_pool import Nodes, NodesArgs
 from honeydue.k3s.access import Access
 from honeydue.k3s.pki import Pki, PkiArgs
 from honeydue.kubernetes import provider

@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic.fields import FieldInfo
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
-from honeydue.application import ENVIRONMENT, SECRETS, Error, Place
+from honeydue.variables import ENVIRONMENT, SECRETS, Error, Place
 
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}

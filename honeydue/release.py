@@ -20,9 +20,9 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
-from honeydue.application import build_arguments
 from honeydue.build import ARGUMENTS, READER, SERVICES
 from honeydue.settings import Settings
+from honeydue.variables import build_arguments
 
 # Where Pulumi's docker plugin looks for Docker.
 SOCKETS: Final = (

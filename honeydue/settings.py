@@ -33,16 +33,16 @@ from pydantic import (
 )
 from pydantic.alias_generators import to_camel
 
-from honeydue import application, checks, networks, stacks, versions
-from honeydue.application import Error, Place
+from honeydue import networks, stacks, validators, variables, versions
 from honeydue.build import INHERITED
-from honeydue.checks import Check, matching, one_of
 from honeydue.k3s.kubeconfig import PERSON
 from honeydue.k3s.upgrade import VERSION
 from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads
 from honeydue.kubernetes.hashing import content_hash
 from honeydue.problems import SettingsError, explain, fields, is_secret, refuse
 from honeydue.registry import Login
+from honeydue.validators import Check, matching, one_of
+from honeydue.variables import Error, Place
 
 # Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).
 ZONES: Final = {
@@ -81,11 +81,12 @@ def _commit(value: object) -> object:
 
 YesOrNo = Annotated[bool, BeforeValidator(_true_or_false), Field(strict=True)]
 WholeNumber = Annotated[int, Field(strict=True)]
-OperatorNetwork = Annotated[IPv4Network | IPv6Network, BeforeValidator(checks.operator_network)]
-Host = Annotated[str, AfterValidator(checks.host)]
+OperatorNetwork = Annotated[IPv4Network | IPv6Network, BeforeValidator(validators.operator_network)]
+Host = Annotated[str, AfterValidator(validators.host)]
+HostAndPort = Annotated[str, AfterValidator(validators.host_and_port)]
 Email = Annotated[str, _text(r"[^@\s,]+@[^@\s,]+\.[a-z]+", "an e-mail address in lower case")]
 Location = Annotated[str, AfterValidator(one_of(*ZONES))]
-SshPublicKey = Annotated[str, AfterValidator(checks.ssh_public_key)]
+SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
 ClusterName = Annotated[
     str, _text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
 ]
@@ -107,15 +108,15 @@ Folder = Annotated[str, _text(r"[^~].*", "a path without ~, which only a shell k
 Namespace = Annotated[str, _text(r"[a-z0-9]+([._-][a-z0-9]+)*", "in lower case, without /")]
 UserName = Annotated[str, _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,38}", "a Gitea user name")]
 Person = Annotated[str, _text(PERSON, "a short name in lower case")]
-Authorities = Annotated[str, AfterValidator(checks.authorities)]
+Authorities = Annotated[str, AfterValidator(validators.authorities)]
 S3Region = Annotated[str, _text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
 
 HcloudToken = Annotated[SecretStr, _secret(matching(r"[A-Za-z0-9]{64}", "64 letters and digits"))]
 CloudflareToken = Annotated[
     SecretStr, _secret(matching(r"[A-Za-z0-9_-]{40,80}", "40 to 80 letters, digits, - and _"))
 ]
-Secret = Annotated[SecretStr, _secret(checks.secret)]
-BackupPassword = Annotated[SecretStr, _secret(checks.random_secret)]
+Secret = Annotated[SecretStr, _secret(validators.secret)]
+BackupPassword = Annotated[SecretStr, _secret(validators.random_secret)]
 
 
 class _Section(BaseModel):
@@ -230,7 +231,7 @@ def _node_errors(nodes: tuple[NodeSettings, ...], cluster: Mapping[str, Any]) ->
             yield (i, "serverType"), "is sold in Europe only", "cpx31"
 
 
-class Dns(_Section):
+class DnsSettings(_Section):
     zone_id: ZoneId  # Cloudflare's dashboard, the zone's overview
     zone: Host  # myhoneydue.com
     api: Host  # api.myhoneydue.com
@@ -265,17 +266,17 @@ class Dns(_Section):
 class DatabaseBackups(_Section):
     """The bucket where restic keeps the backups of the database."""
 
-    endpoint: Annotated[str, AfterValidator(checks.host_and_port)]  # s3.us-west-004.backblazeb2.com
+    endpoint: HostAndPort  # s3.us-west-004.backblazeb2.com
     region: S3Region
     access_key: Secret = Field(description="the id of a new key, at the bucket's vendor")
     secret_key: Secret = Field(description="that key")
-    bucket: Annotated[str, AfterValidator(checks.bucket)]
+    bucket: Annotated[str, AfterValidator(validators.bucket)]
     password: BackupPassword = Field(
         examples=["openssl rand -base64 48"],
         description="a random one. Take a new bucket with it: the old backups keep the old one",
     )
     # The database itself (host or host:port), when DB_HOST is a pooler.
-    host: Annotated[str, AfterValidator(checks.host_and_port)] | None = None
+    host: HostAndPort | None = None
     session_pooler: YesOrNo = False  # you know that this host gives each client its own session
 
     def restic(self, folder: str) -> dict[str, str]:
@@ -289,7 +290,7 @@ class DatabaseBackups(_Section):
         }
 
 
-class Database(_Section):
+class DatabaseSettings(_Section):
     """The external PostgreSQL."""
 
     # None: a CA that everybody trusts has signed its certificate.
@@ -302,7 +303,7 @@ class RegistryAuth(_Section):
     """The registry, with the login of everything that only reads images: nodes, pods, look-ups, and
     Pulumi's docker plugin, which wants it under this name and in this form."""
 
-    address: Annotated[str, AfterValidator(checks.registry)]  # gitea.treytartt.com
+    address: Annotated[str, AfterValidator(validators.registry)]  # gitea.treytartt.com
     username: UserName
     password: Secret = Field(description="Gitea: a token with read:package")
 
@@ -359,8 +360,8 @@ class Settings(_Section):
     cluster: ClusterSettings
     # What new nodes install. `init` and `nodes upgrade` write it.
     k3s: K3sRelease = Field(default=versions.K3S, alias="k3s")
-    dns: Dns
-    database: Database
+    dns: DnsSettings
+    database: DatabaseSettings
     registry_auth: tuple[RegistryAuth] = Field(alias="docker:registryAuth")
     registry: Registry
     # What runs; images of another commit are built when it changes.
@@ -386,9 +387,9 @@ class Settings(_Section):
         names = {"database": stacks.database(earlier.data["stack"])}
         if dns:
             names |= {"zone": dns.zone, "api": dns.api, "admin": dns.admin, "landing": dns.landing}
-        environment = application.complete(given, **names)
+        environment = variables.complete(given, **names)
         inherited = earlier.data.get("inherited")
-        wrong = _new(application.environment_errors(environment), environment, inherited)
+        wrong = _new(variables.environment_errors(environment), environment, inherited)
         right = {name: str(value) for name, value in environment.items()}
         for (name, *_), _, _ in wrong:
             right.pop(str(name), None)
@@ -403,13 +404,13 @@ class Settings(_Section):
         if not isinstance(given, dict):
             raise ValueError("must be an object of KEY: value")
         given = {name: value for name, value in given.items() if value is not None}
-        refuse(*_new(application.secret_errors(given), given, earlier.data.get("inherited")))
+        refuse(*_new(variables.secret_errors(given), given, earlier.data.get("inherited")))
         return given
 
     @model_validator(mode="after")
     def _variables_fit_together(self) -> Settings:
         secrets = {name: value.get_secret_value() for name, value in self.secrets.items()}
-        unfit = application.mismatches(self.environment, secrets)
+        unfit = variables.mismatches(self.environment, secrets)
         refuse(*_new(unfit, self.environment | secrets, self.inherited))
         missing = [name for name in self.app.files if name not in secrets]
         refuse(*((("secrets", name), "is missing: app.files names it", "") for name in missing))
@@ -418,7 +419,7 @@ class Settings(_Section):
     @property
     def build(self) -> str:
         """The hash of the build arguments. With other ones, a commit has other images."""
-        return content_hash(application.build_arguments(self.environment))
+        return content_hash(variables.build_arguments(self.environment))
 
     @property
     def labels(self) -> dict[str, str]:
@@ -461,12 +462,15 @@ def _new(
     return [
         (place, cause, right)
         for place, cause, right in errors
-        if application.fingerprint(place[-1], values.get(place[-1])) not in known
+        if variables.fingerprint(place[-1], values.get(place[-1])) not in known
     ]
 
 
 def _unfit(
-    environment: Mapping[str, str], dns: Dns | None, database: Database | None, nodes: int
+    environment: Mapping[str, str],
+    dns: DnsSettings | None,
+    database: DatabaseSettings | None,
+    nodes: int,
 ) -> Iterator[Error]:
     """Variables that do not fit to these settings. None: that one is wrong by itself."""
     if dns:
@@ -509,7 +513,7 @@ def load() -> Settings:
 
 def doubts(settings: Settings) -> Iterator[Error]:
     """Settings that work and are usually wrong: warnings."""
-    yield from application.doubts(settings.environment)
+    yield from variables.doubts(settings.environment)
 
 
 def parse(

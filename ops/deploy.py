@@ -16,7 +16,7 @@ from honeydue import build
 from honeydue.errors import OpsError
 from ops import database
 from ops.cli import Commands, DryRun, Here, Yes
-from ops.pulumi.settings import RELEASE
+from ops.pulumi.changes import RELEASE
 from ops.release.apply import Order, Outcome, apply
 from ops.release.commits import Checkout
 from ops.release.plan import Plan

@@ -25,20 +25,20 @@ import typer
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue import build, checks, programs, registry, settings, stacks
-from honeydue.application import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
-from honeydue.checks import Check
+from honeydue import build, programs, registry, settings, stacks, validators
 from honeydue.cloudflare.client import TOKENS, Cloudflare
 from honeydue.cloudflare.moving import side_of
 from honeydue.errors import OpsError, RefusedError
 from honeydue.hetzner.client import Hetzner
+from honeydue.validators import Check
+from honeydue.variables import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
 from ops.cli import Commands, Here
-from ops.errors import PassphraseError
 from ops.moving.running import old_cluster
 from ops.moving.take_over import TakeOver
 from ops.pulumi import passphrase
-from ops.pulumi.settings import K3S, MOVE, RELEASE, value
-from ops.pulumi.settings import SECRETS as SECRETS_SETTING
+from ops.pulumi.changes import K3S, MOVE, RELEASE, value
+from ops.pulumi.changes import SECRETS as SECRETS_SETTING
+from ops.pulumi.failures import PassphraseError
 from ops.pulumi.stack import Stack
 from ops.release.commits import Checkout
 from ops.terminal import ask, choose
@@ -327,7 +327,7 @@ def registry_token(config: Mapping[str, Any], right: Literal["read", "write"]) -
     namespace = config["honeydue:registry"]["namespace"]
 
     def check(token: str) -> str:
-        checks.secret(token)
+        validators.secret(token)
         login = registry.Login(place["address"], place["username"], token)
         if registry.may(login, namespace, right) is False:
             raise ValueError(f"lacks {right}:package, or {place['address']} does not know it")
@@ -376,7 +376,7 @@ def own_address() -> str:
     """This machine's public IPv4 address. The API servers are reached by IPv4."""
 
     def check(address: str) -> str:
-        return str(checks.operator_network(address if "/" in address else f"{address}/32"))
+        return str(validators.operator_network(address if "/" in address else f"{address}/32"))
 
     with httpx.Client(transport=httpx.HTTPTransport(local_address="0.0.0.0")) as client:
         try:
@@ -393,7 +393,7 @@ def ssh_key(stack: Stack) -> str:
     keys = Hetzner(stack.config(secrets=True)["honeydue:hcloudToken"]).all("ssh_keys")
     own = f"{stack.cluster}-operator"
     taken = {key["public_key"].split()[1] for key in keys if key["name"] != own}
-    check, found = _content(checks.ssh_public_key), ""
+    check, found = _content(validators.ssh_public_key), ""
     for name in ("id_ed25519", "id_ecdsa", "id_rsa", stack.cluster):
         with suppress(ValueError):
             found = check(f"~/.ssh/{name}.pub")

@@ -22,13 +22,13 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import is_true, name_of
 from honeydue.patience import Patience
-from honeydue.settings import Dns
+from honeydue.settings import DnsSettings
 from ops.cli import Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.operation import alone_if_possible, unlock
 from ops.moving.queue import Queue
 from ops.moving.running import Process, old_cluster, pods_of, routes
-from ops.pulumi.settings import MOVE
+from ops.pulumi.changes import MOVE
 from ops.pulumi.stack import Stack
 from ops.release.apply import Outcome
 from ops.terminal import confirmed, paint, phase
@@ -80,7 +80,9 @@ def move(
 class Side:
     """The "old" or the "new" cluster. Looks at everything that the move will need."""
 
-    def __init__(self, name: str, cluster: Cluster, dns: Dns, worker: str = "worker") -> None:
+    def __init__(
+        self, name: str, cluster: Cluster, dns: DnsSettings, worker: str = "worker"
+    ) -> None:
         self.name, self._cluster, self._worker = name, cluster, worker
         self.identity = ""  # stays empty when the cluster does not answer
         self.queue: Queue | None = None
@@ -118,7 +120,9 @@ class Side:
             raise OpsError(what, "correct that, then run this again")
 
 
-def _agreed(source: Side, target: Side, records: Sequence[Record], dns: Dns, *, yes: bool) -> bool:
+def _agreed(
+    source: Side, target: Side, records: Sequence[Record], dns: DnsSettings, *, yes: bool
+) -> bool:
     """A problem stops the way in. On the way back, the operator decides."""
     problems = [*source.problems, *target.problems, *target.unready]
     problems += _unreachable(renames(records, dns, target.name), target.name)
@@ -142,7 +146,7 @@ def _unreachable(names: Sequence[tuple[Record, str]], to: str) -> Iterator[str]:
             yield f"{answer.url}: {answer.blocked or answer.wrong}"
 
 
-def _send_users(stack: Stack, cloudflare: Cloudflare, dns: Dns, to: str) -> None:
+def _send_users(stack: Stack, cloudflare: Cloudflare, dns: DnsSettings, to: str) -> None:
     stack.set(f"{MOVE}.users", to)
     with phase(f"users go to the {to} cluster"):
         records = cloudflare.records()

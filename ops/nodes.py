@@ -31,9 +31,9 @@ from honeydue.versions import NODE_IMAGE
 from ops import rebuild
 from ops.cli import Commands, Here, Yes
 from ops.cluster.losses import Losses
-from ops.cluster.maintenance import PLAN, Plan, begin, refuse_second, unfinished
+from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
 from ops.cluster.operation import alone, end_killed
-from ops.pulumi.settings import K3S
+from ops.pulumi.changes import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed, paint, phase, table
 from ops.vendors import k3s
@@ -176,7 +176,7 @@ def _agreed(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:
     return confirmed("Begin?", yes=yes)
 
 
-def _carry_out(at: Maintenance, plan: Plan, order: list[str]) -> None:
+def _carry_out(at: Maintenance, plan: MaintenancePlan, order: list[str]) -> None:
     at.began = plan.began
     for name in order:
         print(paint(f"\n{name}", "bold"))

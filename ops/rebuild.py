@@ -17,7 +17,7 @@ from pulumi.automation.events import EngineEvent
 from honeydue import build
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
-from honeydue.hetzner.plan import sold_out
+from honeydue.hetzner.preflight import sold_out
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
 from honeydue.release import build_environment, wanted
@@ -27,8 +27,8 @@ from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.cluster.operation import alone_if_possible, end_killed, unlock
-from ops.errors import UpdateError
-from ops.pulumi.settings import IMAGES, write
+from ops.pulumi.changes import IMAGES, write
+from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
 from ops.pulumi.state import complete_state, drop_dead_links
 from ops.release.rollout import DEPLOYMENT

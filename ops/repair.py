@@ -12,7 +12,7 @@ from ops.cli import Commands, Here, Yes
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.cluster.operation import alone_if_possible, end_killed, unlock
-from ops.pulumi.settings import unfinished_move
+from ops.pulumi.changes import unfinished_move
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state
 from ops.release.rollout import DEPLOYMENT

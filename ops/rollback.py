@@ -12,17 +12,17 @@ import typer
 
 from honeydue.errors import OpsError
 from ops.cli import Commands, DryRun, Here, Yes
+from ops.pulumi.changes import RELEASE, Change, difference, is_login
 from ops.pulumi.history import (
     ROLL_BACK,
     UNDO,
-    Release,
+    PastRelease,
     find,
     good_before,
     releases,
     running,
     way_back,
 )
-from ops.pulumi.settings import RELEASE, Change, difference, is_login
 from ops.pulumi.stack import keep
 from ops.release.apply import Order, Outcome, apply
 
@@ -55,7 +55,7 @@ def rollback(
     return apply(stack, Order(ROLL_BACK + target.commit, change, yes=yes, dry_run=dry_run))
 
 
-def _target(history: Sequence[Release], now: Change) -> Release:
+def _target(history: Sequence[PastRelease], now: Change) -> PastRelease:
     """`now`: the commit that runs, with the operator's settings."""
     failed = [each for each in history[:1] if each.result != "succeeded"]
     if failed and failed[0].message.startswith((UNDO, ROLL_BACK)):

@@ -14,7 +14,7 @@ from typing import Final
 
 from honeydue.cloudflare.client import CONSOLE, Record
 from honeydue.errors import OpsError
-from honeydue.settings import Dns
+from honeydue.settings import DnsSettings
 
 MADE_BY: Final = ", made by Pulumi stack "
 """In the comment of each of our records, between the node's name and the stack's."""
@@ -30,7 +30,7 @@ def side_of(record: Record) -> str:
     return "new" if MADE_BY in (record.get("comment") or "") else "old"
 
 
-def renames(records: Sequence[Record], dns: Dns, to: str) -> list[tuple[Record, str]]:
+def renames(records: Sequence[Record], dns: DnsSettings, to: str) -> list[tuple[Record, str]]:
     """The new names that send users `to` "old" or "new". Raises OpsError if no record would be left
     for the API."""
     found = []
@@ -50,7 +50,7 @@ def renames(records: Sequence[Record], dns: Dns, to: str) -> list[tuple[Record, 
     return found
 
 
-def other_hosts(records: Sequence[Record], dns: Dns) -> list[str]:
+def other_hosts(records: Sequence[Record], dns: DnsSettings) -> list[str]:
     """The proxied hosts that this program does not serve. The zone's settings hold for them too."""
     names = {each["name"] for each in records if each.get("proxied") and side_of(each) == "old"}
     return sorted(names.difference(dns.hosts))

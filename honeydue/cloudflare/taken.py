@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import pulumi
 
-from honeydue import stacks, state
+from honeydue import deployed, stacks
 from honeydue.cloudflare.client import CONSOLE, Cloudflare
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.settings import Settings
@@ -30,7 +30,7 @@ def show(settings: Settings, records: Sequence[CloudflareResource]) -> None:
         try:
             ours = {
                 (outputs["name"], outputs["type"], outputs["content"])
-                for type_, outputs in await state.resources()
+                for type_, outputs in await deployed.resources()
                 if type_ == "cloudflare:index/dnsRecord:DnsRecord"
             }
             token = settings.cloudflare_token.get_secret_value()

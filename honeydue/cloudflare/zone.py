@@ -13,12 +13,12 @@ from typing import Any, Final
 import pulumi
 import pulumi_tls as tls
 
-from honeydue import state
+from honeydue import deployed
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.moving import other_hosts
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.errors import OpsError
-from honeydue.settings import Dns
+from honeydue.settings import DnsSettings
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
 EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone
@@ -36,7 +36,7 @@ HONEYDUE_ORIGIN_PULL_CA names another file, where a stand-in plays Cloudflare.""
 
 @dataclass(frozen=True, kw_only=True)
 class ZoneArgs:
-    dns: Dns
+    dns: DnsSettings
     token: str = field(repr=False)
     moving: bool
     """The old cluster uses the zone too, so only the settings that the nodes need are set."""
@@ -83,7 +83,7 @@ class Zone(pulumi.ComponentResource):
     async def _warn_of_other_hosts(self, setting: str, value: str | int) -> Any:
         """Asks Cloudflare only about a setting that this run would change."""
         with suppress(Exception):  # the SDK raises no other
-            for _, outputs in await state.resources():
+            for _, outputs in await deployed.resources():
                 if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
                     return
         dns = self._args.dns
@@ -106,7 +106,7 @@ class Zone(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self, depends_on=after),
         )
 
-    def _origin(self, name: str, dns: Dns) -> OriginPair:
+    def _origin(self, name: str, dns: DnsSettings) -> OriginPair:
         child = pulumi.ResourceOptions(parent=self)
         key = tls.PrivateKey(
             f"{name}-origin-key", algorithm="ECDSA", ecdsa_curve="P256", opts=child
@@ -140,7 +140,7 @@ class Zone(pulumi.ComponentResource):
         )
 
 
-def side_effect(cloudflare: Cloudflare, dns: Dns, setting: str, value: object) -> str:
+def side_effect(cloudflare: Cloudflare, dns: DnsSettings, setting: str, value: object) -> str:
     """A warning when this value changes the zone for other hosts, too; else ""."""
     try:
         now, hosts = cloudflare.setting(setting), other_hosts(cloudflare.records(), dns)

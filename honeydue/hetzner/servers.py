@@ -111,7 +111,7 @@ class Servers(pulumi.ComponentResource):
                     parent=self,
                     depends_on=[args.network.subnet, key],
                     hooks=args.hooks,
-                    # A server stays what it was made as. A preview says so (plan.py).
+                    # A server stays what it was made as. A preview says so (preflight.py).
                     ignore_changes=["image", "location", "serverType", "sshKeys", "userData"],
                 ),
             )

@@ -8,11 +8,11 @@ from dataclasses import dataclass
 import pulumi
 
 from honeydue.cloudflare.edge import Edge
-from honeydue.hetzner.nodes import Nodes
+from honeydue.hetzner.node_pool import Nodes
 from honeydue.k3s.access import Access
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.configuration import Configuration, ConfigurationArgs
-from honeydue.kubernetes.database import Database
+from honeydue.kubernetes.database_jobs import Database
 from honeydue.kubernetes.ingress import Ingress, IngressArgs
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.policies import Policies, PoliciesArgs

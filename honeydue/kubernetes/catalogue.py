@@ -90,7 +90,7 @@ class Workload:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Redis:
+class RedisSpec:
     """The in-cluster Redis: its sizes, in one place with the others."""
 
     name: str = "redis"
@@ -104,8 +104,8 @@ class Redis:
     grace_seconds: int = 30
 
 
-REDIS: Final = Redis()
-DATABASE: Final = "database"  # the jobs that save it (database.py); it is elsewhere itself
+REDIS: Final = RedisSpec()
+DATABASE: Final = "database"  # the jobs that save it (database_jobs.py); it is elsewhere itself
 
 WORKLOADS: Final = (
     Workload(

@@ -9,7 +9,7 @@ import pulumi
 import pulumi_random as random
 from pydantic import SecretStr
 
-from honeydue import application
+from honeydue import variables
 from honeydue.kubernetes.catalogue import CA_FILE, PULL_SECRET, WORKLOADS, encoded, labels
 from honeydue.kubernetes.hashing import content_hash, keyed_hash
 from honeydue.kubernetes.namespace import Namespace
@@ -20,7 +20,7 @@ from honeydue.registry import Login
 @dataclass(frozen=True, kw_only=True)
 class ConfigurationArgs:
     """`environment`, `secrets` and `generated` become the pods' environment, key by key; of the
-    first each service gets what it reads (application.ENVIRONMENT), so that no other rolls.
+    first each service gets what it reads (variables.ENVIRONMENT), so that no other rolls.
 
     `generated` are the secrets that the stack makes itself (the password of its Redis). `ca`: the
     database's own CA, as PEM.
@@ -73,7 +73,7 @@ class Configuration(pulumi.ComponentResource):
             workload.name: _config_map(
                 f"{name}-config-{workload.name}",
                 f"honeydue-config-{workload.name}",
-                application.environment_of(workload.name, args.environment),
+                variables.environment_of(workload.name, args.environment),
                 args.namespace,
                 kept,
             )

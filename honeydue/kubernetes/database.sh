@@ -1,5 +1,5 @@
 #!/bin/sh
-# The steps of the database's backups. Each runs in a container of its own (database.py), in $HOME:
+# The steps of the database's backups. Each runs in a container of its own (database_jobs.py), in $HOME:
 #
 #   dump      PostgreSQL → the file `database`
 #   store     `database` → the bucket; deletes what is too old there
@@ -73,7 +73,7 @@ case $1 in
     ;;
   store)
     restic cat config --no-lock > /dev/null || [ $? != 10 ] || restic init # 10: there is none yet
-    restic unlock --quiet --remove-all # this pod holds the lease (database.py)
+    restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)
     restic backup --quiet --stdin --stdin-filename=database --tag="$(cat size)" < database
     restic forget --quiet --group-by=paths --keep-daily=14 --keep-weekly=8 --keep-monthly=12 --prune
     echo "stored: $(cat size)"

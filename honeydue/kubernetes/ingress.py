@@ -13,7 +13,7 @@ from honeydue.kubernetes.catalogue import encoded, labels
 from honeydue.kubernetes.hashing import content_hash
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
-from honeydue.settings import Dns
+from honeydue.settings import DnsSettings
 
 TLS_SECRET: Final = "honeydue-origin-tls"
 TRAEFIK_SECONDS: Final = 5  # until every node has read a changed object; Traefik looks every two
@@ -35,7 +35,7 @@ class IngressArgs:
     `after`: once Traefik runs."""
 
     namespace: Namespace
-    dns: Dns
+    dns: DnsSettings
     origin: Origin | None
     after: pulumi.Input[pulumi.Resource]
 

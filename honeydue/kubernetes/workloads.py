@@ -16,7 +16,7 @@ from honeydue.kubernetes.catalogue import (
 from honeydue.kubernetes.configuration import Configuration
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject
-from honeydue.settings import Dns
+from honeydue.settings import DnsSettings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -26,7 +26,7 @@ class WorkloadsArgs:
     `files`: the secrets that are files. `after`: what must work before the first pod starts."""
 
     namespace: Namespace
-    dns: Dns
+    dns: DnsSettings
     release: str
     images: Mapping[str, pulumi.Input[str]]
     boot_minutes: int

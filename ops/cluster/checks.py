@@ -22,11 +22,11 @@ from ops.cluster import certificates, traffic, usage
 from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
 from ops.cluster.logs import last_words, masking
 from ops.cluster.world import World
+from ops.pulumi.changes import MOVE, unfinished_move
 from ops.pulumi.history import good_before, last_good
-from ops.pulumi.settings import MOVE, unfinished_move
 from ops.release.rollout import DEPLOYMENT
 from ops.terminal import ago
-from ops.vendors import backups, registry
+from ops.vendors import backups, images
 
 REBUILD: Final = "python -m ops rebuild"
 REFRESH: Final = "pulumi up --refresh"
@@ -236,11 +236,11 @@ def _records(world: World, _: Cluster) -> Iterator[Line]:
 
 def _missing_images(_: World, cluster: Cluster) -> Iterator[Line]:
     try:
-        images = registry.missing(cluster)
+        gone = images.missing(cluster)
     except OpsError as error:
         yield no_answer("the registry", error, grave=False)
         return
-    for image in images:
+    for image in gone:
         name = image.rpartition("/")[2].partition("@")[0]
         cause = "the registry has lost this image, so no new node can run it"
         yield Finding(name, "image is gone", "", cause, BUILD_AGAIN, grave=False)

@@ -48,7 +48,7 @@ class Finding:
         return f"{self.about}: {self.symptom}{many}"
 
 
-class Rule(NamedTuple):
+class Explanation(NamedTuple):
     """When Kubernetes' message matches `pattern`. `{node}` in `fix` is the pod's node."""
 
     pattern: str
@@ -63,20 +63,20 @@ _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
 LOGS: Final = f"{_KUBECTL} logs -l {NAME}={{service}} --prefix --tail=100"
 
 _PULL: Final = (
-    Rule("no space left", "the node's disk is full", "python -m ops nodes replace {node}"),
-    Rule(
+    Explanation("no space left", "the node's disk is full", "python -m ops nodes replace {node}"),
+    Explanation(
         r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
         "the registry refuses the nodes' login: their token is wrong, or has expired",
         "pulumi config set --secret --path 'docker:registryAuth[0].password' && pulumi up",
         permanent=True,
     ),
-    Rule(
+    Explanation(
         r"refused|timeout|no route|unreachable|EOF|reset|deadline exceeded|\b(429|50[0234])\b|"
         r"no such host|server misbehaving|x509:|tls: ",
         "the node does not reach the registry",
         "start the registry; Kubernetes tries again by itself",
     ),
-    Rule(
+    Explanation(
         "not found|NotFound|manifest unknown|does not exist|name unknown",
         "the image is not in the registry",
         BUILD_AGAIN,
@@ -84,13 +84,13 @@ _PULL: Final = (
     ),
 )
 _START: Final = (
-    Rule(
+    Explanation(
         r"(?i)(secret|configmap) \"[^\"]+\" not found|couldn't find key|non-existent",
         "a Secret or ConfigMap of the pod is missing in the cluster",
         "pulumi up --refresh",
         permanent=True,
     ),
-    Rule(
+    Explanation(
         r"root|executable file not found|no such file|permission denied|exec format error",
         "the image cannot be started: its user must be a number, its command must exist",
         ROLL_BACK,
@@ -98,15 +98,15 @@ _START: Final = (
     ),
 )
 _SCHEDULE: Final = (
-    Rule(
+    Explanation(
         "Insufficient (memory|cpu|ephemeral-storage)",
         "the nodes that are Ready have no room for it",
         "bring back the missing node, or add one: docs/book/02-nodes-and-network.md#more-room",
     ),
-    Rule("", "no node takes it: one may be missing or cordoned", "kubectl get nodes"),
+    Explanation("", "no node takes it: one may be missing or cordoned", "kubectl get nodes"),
 )
 _CREATE: Final = (
-    Rule(
+    Explanation(
         "honeydue-images-",
         "the cluster runs only images of our registry, by digest",
         "release with python -m ops deploy",
@@ -215,9 +215,9 @@ class _Pod:
             cause = "it needs more than its memory_mib in honeydue/kubernetes/catalogue.py"
         return self._finding(symptom, said, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
 
-    def _by(self, rules: Sequence[Rule], symptom: str, said: str, otherwise: str) -> Finding:
+    def _by(self, rules: Sequence[Explanation], symptom: str, said: str, otherwise: str) -> Finding:
         """Applies the first rule that matches."""
-        describe = Rule("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
+        describe = Explanation("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
         rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, said))
         return self._finding(symptom, said, rule.cause, rule.fix, permanent=rule.permanent)
 
@@ -253,7 +253,7 @@ def _replicaset(replicaset: Object) -> Finding | None:
     if failure.get("status") != "True":
         return None
     said = failure.get("message", "")
-    otherwise = Rule("", "Kubernetes refuses its pods", ROLL_BACK)
+    otherwise = Explanation("", "Kubernetes refuses its pods", ROLL_BACK)
     rule = next(rule for rule in (*_CREATE, otherwise) if re.search(rule.pattern, said))
     service = dig(replicaset, "metadata", "labels", NAME) or name_of(replicaset)
     return Finding(service, "FailedCreate", short(said), rule.cause, rule.fix)

@@ -26,7 +26,7 @@ class Status:
     stack: str
     findings: Sequence[Finding]
     facts: Sequence[Fact]
-    urls: Sequence[urls.Answer]
+    urls: Sequence[urls.UrlAnswer]
 
     @property
     def verdict(self) -> Literal["well", "not well", "unknown"]:

@@ -17,7 +17,7 @@ PLAN: Final = ("ConfigMap", "node-maintenance", "kube-system")
 
 
 @dataclass(frozen=True)
-class Plan:
+class MaintenancePlan:
     """`steps`: node → what is done to it, and the boot that it ends: `reboot 3f2a…`."""
 
     verb: str
@@ -26,16 +26,16 @@ class Plan:
     k3s: str = ""  # of an upgrade: honeydue:k3s, so that another machine goes on with the same one
 
 
-def unfinished(cluster: Cluster) -> Plan | None:
+def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     found = cluster.find(*PLAN)
     if found is None:
         return None
     steps = dict(found["data"])
     began = datetime.fromisoformat(found["metadata"]["creationTimestamp"])
-    return Plan(steps.pop("verb"), began, steps, k3s=steps.pop("k3s", ""))
+    return MaintenancePlan(steps.pop("verb"), began, steps, k3s=steps.pop("k3s", ""))
 
 
-def refuse_second(plan: Plan | None, verb: str = "") -> None:
+def refuse_second(plan: MaintenancePlan | None, verb: str = "") -> None:
     """One maintenance at a time. `verb` may go on with its own."""
     if plan and plan.verb != verb:
         raise OpsError(
@@ -53,7 +53,7 @@ def refuse_during_maintenance(stack: Stack) -> None:
     refuse_second(plan)
 
 
-def begin(cluster: Cluster, verb: str, steps: Mapping[str, str], k3s: str = "") -> Plan:
+def begin(cluster: Cluster, verb: str, steps: Mapping[str, str], k3s: str = "") -> MaintenancePlan:
     """Fails when another operator was faster."""
     cluster.create(*PLAN, data={"verb": verb, "k3s": k3s, **steps})
     plan = unfinished(cluster)

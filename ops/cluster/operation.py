@@ -23,7 +23,7 @@ from typing import Final
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import Object
-from ops.programs import run
+from ops.processes import run
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed
 

@@ -40,7 +40,7 @@ _ERRORS: Final[Mapping[int, str]] = {
 
 
 @dataclass(frozen=True)
-class Answer:
+class UrlAnswer:
     name: str
     url: str
     status: int  # 0 without an answer
@@ -55,10 +55,10 @@ class Answer:
         return 0 < self.status < 520 or self.status == 524
 
 
-def check(urls: Mapping[str, str], *, patience: float = 0) -> list[Answer]:
+def check(urls: Mapping[str, str], *, patience: float = 0) -> list[UrlAnswer]:
     """Asks each URL of the stack's output `urls`, all at once, for at most `patience` seconds."""
 
-    def one(name: str) -> Answer:
+    def one(name: str) -> UrlAnswer:
         limit = time.monotonic() + patience
         while (answer := _ask(name, urls[name])).wrong and time.monotonic() < limit:
             time.sleep(_PAUSE)
@@ -68,7 +68,7 @@ def check(urls: Mapping[str, str], *, patience: float = 0) -> list[Answer]:
         return list(pool.map(one, urls))
 
 
-def _ask(name: str, base: str) -> Answer:
+def _ask(name: str, base: str) -> UrlAnswer:
     url = base.rstrip("/") + _HEALTH.get(name, "/")
     began = time.monotonic()
     client = httpx.Client(
@@ -78,8 +78,8 @@ def _ask(name: str, base: str) -> Answer:
         with client:
             response = client.get(url)
     except httpx.HTTPError as error:
-        return Answer(name, url, 0, time.monotonic() - began, str(error) or "no answer")
-    answer = Answer(name, url, response.status_code, time.monotonic() - began)
+        return UrlAnswer(name, url, 0, time.monotonic() - began, str(error) or "no answer")
+    answer = UrlAnswer(name, url, response.status_code, time.monotonic() - began)
     if blocked := stopped_by_cloudflare(response):
         return replace(answer, blocked=blocked)
     if response.is_success:
@@ -104,10 +104,10 @@ class _Transport(httpx.HTTPTransport):
         return super().handle_request(request)
 
 
-def as_table(answers: Iterable[Answer]) -> str:
+def as_table(answers: Iterable[UrlAnswer]) -> str:
     return "\n".join(aligned([(answer.url, _said(answer)) for answer in answers]))
 
 
-def _said(answer: Answer) -> str:
+def _said(answer: UrlAnswer) -> str:
     said = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
     return paint(said, "red") if answer.wrong else said

@@ -16,9 +16,9 @@ from honeydue.kubernetes.client import Object
 from ops.cluster import urls
 from ops.cluster.diagnosis import KINDS
 from ops.cluster.losses import Losses
-from ops.cluster.maintenance import Plan, unfinished
+from ops.cluster.maintenance import MaintenancePlan, unfinished
 from ops.cluster.operation import Operation, current
-from ops.pulumi.history import Release, releases
+from ops.pulumi.history import PastRelease, releases
 from ops.pulumi.stack import Stack
 
 
@@ -29,14 +29,14 @@ class World:
     stack: Stack
     silent: dict[str, OpsError] = field(default_factory=dict)
     state: Mapping[str, Any] | None = None
-    history: Sequence[Release] = ()
-    answers: Sequence[urls.Answer] = ()
+    history: Sequence[PastRelease] = ()
+    answers: Sequence[urls.UrlAnswer] = ()
     losses: Losses | None = None
     cluster: Cluster | None = None
     objects: Mapping[str, Sequence[Object]] = field(default_factory=lambda: defaultdict(list))
     nodes: Sequence[Node] = ()
     operation: Operation | None = None
-    maintenance: Plan | None = None
+    maintenance: MaintenancePlan | None = None
 
     @contextmanager
     def asking(self, whom: str) -> Iterator[None]:

@@ -9,7 +9,7 @@ from subprocess import CompletedProcess
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import Object, dig, is_true, name_of
-from ops.programs import kubectl, run
+from ops.processes import kubectl, run
 
 
 def old_cluster(kubeconfig: str) -> Cluster:

@@ -8,12 +8,12 @@ from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any, Final
 
-from honeydue import application, build
-from honeydue.application import ENVIRONMENT, MADE_BY_THE_PROGRAM, PUBLIC, SECRETS
+from honeydue import build, variables
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import dig, name_of
 from honeydue.kubernetes.hashing import content_hash
+from honeydue.variables import ENVIRONMENT, MADE_BY_THE_PROGRAM, PUBLIC, SECRETS
 from ops.moving.queue import Queue
 from ops.moving.running import Process, routes
 from ops.terminal import choose
@@ -47,10 +47,10 @@ class TakeOver:
             "admin": Process(old, "Service", *hosts[dns["admin"]]),
         }
         self._login(api, registry, owner)
-        usual = application.complete({}, database=database, zone=zone, **dns)
+        usual = variables.complete({}, database=database, zone=zone, **dns)
         self._variables(services, usual)
         release = tag[:7] if re.fullmatch("[0-9a-f]{7,40}", tag) else build.INHERITED
-        arguments = application.build_arguments(usual | self.plain["honeydue:environment"])
+        arguments = variables.build_arguments(usual | self.plain["honeydue:environment"])
         source = {"commit": release, "build": content_hash(arguments)}
         digests = {name: each.digest() for name, each in services.items()}
         self.plain |= {"honeydue:release": release, "honeydue:images": source | digests}
@@ -100,7 +100,7 @@ class TakeOver:
                 plain[name] = value
         names = {*values, *_PLAIN, *(each.name for each in SECRETS)} - _STILL_CHECKED
         names -= {"POSTGRES_USER", "POSTGRES_PASSWORD"} - values.keys()  # the backups need them
-        prints = (application.fingerprint(name, values.get(name)) for name in sorted(names))
+        prints = (variables.fingerprint(name, values.get(name)) for name in sorted(names))
         self.secret["honeydue:inherited"] = " ".join(prints)
 
     def _with_files(self, process: Process) -> dict[str, str]:

@@ -12,7 +12,7 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import GATEKEEPER, TAG_ANNOTATION
 from honeydue.kubernetes.client import dig
-from ops.pulumi.settings import IMAGES, RELEASE, Change, difference
+from ops.pulumi.changes import IMAGES, RELEASE, Change, difference
 from ops.pulumi.stack import Stack
 
 UNDO: Final = "undo "
@@ -21,7 +21,7 @@ ROLL_BACK: Final = "roll back to "
 
 
 @dataclass(frozen=True)
-class Release:
+class PastRelease:
     """One `pulumi up`. `config`: the configuration that it ran with."""
 
     commit: str
@@ -36,14 +36,14 @@ class Release:
         return self.commit == str(config.get(RELEASE)) and not difference(self.config, config)
 
 
-def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Release]:
+def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[PastRelease]:
     """The newest come first."""
-    found: list[Release] = []
+    found: list[PastRelease] = []
     for update in reversed(stack.history(limit, secrets=secrets)):
         config = {key: _value(each.value) for key, each in update.config.items()}
         if update.kind == "update" and RELEASE in config:
             at, message = update.start_time.replace(tzinfo=UTC), update.message.partition("\n")[0]
-            release = Release(str(config[RELEASE]), at, update.result, message, config)
+            release = PastRelease(str(config[RELEASE]), at, update.result, message, config)
             if message.startswith(UNDO) and found:
                 found[0] = replace(found[0], result="rolled back", left=at)
             elif message.startswith(ROLL_BACK) and release.result == "succeeded":
@@ -52,7 +52,7 @@ def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Re
     return found
 
 
-def _mark_left(earlier: list[Release], rollback: Release) -> None:
+def _mark_left(earlier: list[PastRelease], rollback: PastRelease) -> None:
     """Marks the releases between a rollback and its target. No later rollback returns to them."""
     same_commit = [n for n, each in enumerate(earlier) if each.commit == rollback.commit]
     same = [n for n in same_commit if earlier[n].is_like(rollback.config)]
@@ -67,17 +67,17 @@ def _value(text: str) -> Any:
     return json.loads(text) if text.startswith("{") else text
 
 
-def last_good(found: Iterable[Release]) -> Release | None:
+def last_good(found: Iterable[PastRelease]) -> PastRelease | None:
     """The newest that succeeded."""
     return next((each for each in found if each.result == "succeeded"), None)
 
 
-def good_before(found: Sequence[Release], config: Change) -> Release | None:
+def good_before(found: Sequence[PastRelease], config: Change) -> PastRelease | None:
     """The last good release that has another commit, or other settings."""
     return last_good(each for each in found if not each.is_like(config))
 
 
-def find(found: Sequence[Release], wanted: str) -> Release:
+def find(found: Sequence[PastRelease], wanted: str) -> PastRelease:
     """Finds a release by its commit, short or whole."""
     for each in sorted(found, key=lambda each: each.result != "succeeded"):
         if len(wanted) >= 7 and each.commit.startswith(wanted[:7]):
@@ -85,7 +85,7 @@ def find(found: Sequence[Release], wanted: str) -> Release:
     raise OpsError(f"no release {wanted} ever ran", "python -m ops releases lists them")
 
 
-def way_back(found: Sequence[Release], target: Release, now: Change) -> Change:
+def way_back(found: Sequence[PastRelease], target: PastRelease, now: Change) -> Change:
     """The change of the configuration `now` that brings a release back."""
     change = {RELEASE: target.commit, **difference(now, target.config)}
     # The digests of a release are in the configuration of the update after it.

@@ -41,7 +41,8 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.problems import SettingsError
 from honeydue.programs import environment
 from honeydue.settings import Settings, parse
-from ops.errors import (
+from ops.processes import run
+from ops.pulumi.failures import (
     OLDEST_CLI,
     LockedError,
     UpdateError,
@@ -49,7 +50,6 @@ from ops.errors import (
     explained,
     without_marks,
 )
-from ops.programs import run
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
 DEFAULT: Final = "prod"

@@ -16,15 +16,15 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from ops.cluster import traffic, urls
 from ops.cluster.operation import alone, unlock
-from ops.errors import UpdateError
-from ops.pulumi.history import UNDO, Release, way_back
-from ops.pulumi.settings import IMAGES, Change, prune, take_back, write
+from ops.pulumi.changes import IMAGES, Change, prune, take_back, write
+from ops.pulumi.failures import UpdateError
+from ops.pulumi.history import UNDO, PastRelease, way_back
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state
 from ops.release.plan import Plan
 from ops.release.rollout import DEPLOYMENT, Rollout, refuse_beside_a_lost_worker
 from ops.terminal import Clock, harmless, say
-from ops.vendors import registry
+from ops.vendors import images
 
 
 class Outcome(IntEnum):
@@ -157,10 +157,10 @@ class Attempt:
             return self._end(Outcome.STILL_FAILING, f"{runs}, and users get an error, as before.")
         with suppress(OpsError):  # the next release tries it again
             prune(self._cluster)
-            registry.prune(self._draft, self._cluster)
+            images.prune(self._draft, self._cluster)
         return self._end(Outcome.DONE, f"{runs}.")
 
-    def _roll_back(self, good: Release, trouble: Trouble) -> Outcome:
+    def _roll_back(self, good: PastRelease, trouble: Trouble) -> Outcome:
         self._clock.say_once(f"{good.commit} comes back")
         try:
             back = way_back(self._plan.history, good, self._draft.config(secrets=True))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from honeydue.build import INHERITED
 from honeydue.errors import OpsError
-from ops.programs import run
+from ops.processes import run
 from ops.pulumi.stack import Stack
 from ops.terminal import harmless
 

@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from honeydue.errors import OpsError
-from ops.pulumi.history import Release, last_good, releases
-from ops.pulumi.settings import RELEASE, SECRETS, Change, difference
+from ops.pulumi.changes import RELEASE, SECRETS, Change, difference
+from ops.pulumi.history import PastRelease, last_good, releases
 from ops.pulumi.stack import Stack, Step
 from ops.release.commits import Checkout
 from ops.terminal import confirmed, say
@@ -25,7 +25,7 @@ class Plan:
     draft: Stack
     config: Change  # of the draft, with secrets in clear
     steps: Sequence[Step]
-    history: Sequence[Release]
+    history: Sequence[PastRelease]
 
     @staticmethod
     def of(draft: Stack) -> Plan:
@@ -39,7 +39,7 @@ class Plan:
         return str(self.config[RELEASE])
 
     @property
-    def good(self) -> Release | None:
+    def good(self) -> PastRelease | None:
         """The release that comes back after a failure."""
         return last_good(self.history)
 

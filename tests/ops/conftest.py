@@ -11,7 +11,7 @@ import pytest
 from ops.cluster import urls
 from ops.cluster.losses import Losses
 from ops.pulumi import stack
-from ops.vendors import registry
+from ops.vendors import images
 from rehearsal.home import Home
 from rehearsal.tools import pulumi
 from tests.ops.production import Production, environment
@@ -50,7 +50,7 @@ def production(
     for name, value in environment(tmp_path, programs).items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(urls, "PATIENCE", 0)
-    monkeypatch.setattr(registry, "prune", lambda *_: None)  # there is none
+    monkeypatch.setattr(images, "prune", lambda *_: None)  # there is none
     monkeypatch.setattr(Losses, "of", lambda _: Losses(["honeydue-1"]))
     state, port = deployed
     shutil.copytree(state, tmp_path / "state", dirs_exist_ok=True)

@@ -14,8 +14,8 @@ import pytest
 from honeydue.errors import OpsError
 from ops.cluster import urls
 from ops.deploy import deploy
-from ops.errors import LockedError, UpdateError
-from ops.pulumi.settings import difference
+from ops.pulumi.changes import difference
+from ops.pulumi.failures import LockedError, UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import plan
 from ops.rollback import rollback

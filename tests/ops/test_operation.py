@@ -14,7 +14,7 @@ from honeydue.errors import OpsError
 from ops.cluster import operation
 from ops.cluster.operation import NAME, alone, current
 from ops.deploy import deploy
-from ops.errors import LockedError
+from ops.pulumi.failures import LockedError
 from tests.ops.production import Production
 
 

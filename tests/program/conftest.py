@@ -8,7 +8,7 @@ import pytest
 
 from honeydue.cloudflare.zone import Zone
 from honeydue.errors import NoAnswerError
-from honeydue.hetzner import joining, nodes
+from honeydue.hetzner import joining, node_pool
 from honeydue.k3s import access
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes import chart_job
@@ -36,7 +36,7 @@ async def nothing(*_: object, **__: object) -> dict[str, Any]:
 def _nothing_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """The program asks the cluster and Hetzner what runs. Here nobody is to be asked."""
     monkeypatch.setattr(access, "Cluster", lambda *_: Silent())
-    monkeypatch.setattr(nodes, "_project", nothing)
+    monkeypatch.setattr(node_pool, "_project", nothing)
     monkeypatch.setattr(joining, "wait", nothing)
     monkeypatch.setattr(chart_job, "wait", nothing)
     monkeypatch.setattr(Zone, "_warn_of_other_hosts", nothing)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from honeydue.cloudflare.ranges import PINNED
-from honeydue.hetzner import nodes
+from honeydue.hetzner import node_pool
 from honeydue.hetzner.firewall import rules
 from tests.settings import sample
 
@@ -81,7 +81,7 @@ def test_only_the_first_node_of_a_new_cluster_founds(monkeypatch: pytest.MonkeyP
     async def silent(_: object) -> None:
         """Hetzner does not answer."""
 
-    monkeypatch.setattr(nodes, "_project", silent)
+    monkeypatch.setattr(node_pool, "_project", silent)
     assert founders(run_anew(monkeypatch)) == []
 
 

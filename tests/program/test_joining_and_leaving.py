@@ -11,11 +11,11 @@ import pulumi
 import pytest
 
 from honeydue.errors import NodeError
-from honeydue.hetzner import joining, plan
+from honeydue.hetzner import joining, preflight
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.joining import wait as wait_for_new_servers  # conftest.py replaces it
 from honeydue.hetzner.leaving import Leaving
-from honeydue.hetzner.nodes import _cluster_exists, _prepare
+from honeydue.hetzner.node_pool import _cluster_exists, _prepare
 from honeydue.k3s.access import Access
 from tests.clouds.hetzner_cloud import BASE, Running
 from tests.program.world import SILENT, World
@@ -62,10 +62,10 @@ def nodes(*numbers: int, **more: Any) -> sample.Change:
 
 def test_a_server_does_not_become_another_one(world: World) -> None:
     assert world
-    assert [*plan.changed(sample.settings(), project())] == []
+    assert [*preflight.changed(sample.settings(), project())] == []
     for key, value in (("serverType", "cx43"), ("location", "fsn1")):
         change = sample.config(f"cluster.nodes.1.{key}", value)
-        (refused,) = plan.changed(sample.settings(change), project())
+        (refused,) = preflight.changed(sample.settings(change), project())
         assert f"the {key} of honeydue-2 is" in refused
         assert "fix: call it honeydue-4 in the settings" in refused
 
@@ -75,12 +75,12 @@ def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -
     hetzner.operate("PUT", "/sold-out", gone)
     types = client().all("server_types")
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
-    (lack,) = plan.sold_out(wanted, types)
+    (lack,) = preflight.sold_out(wanted, types)
     assert "Hetzner has no cx33 left in nbg1 for honeydue-4\n  fix: take another" in lack
     assert "cx43 (8 vCPU, 16 GB)" in lack
     assert "cx32" not in lack, "it ends soon"
     pricing = client().call("GET", "/pricing")["pricing"]
-    assert plan.cost(wanted, pricing) == pytest.approx(2 * (5.49 + 0.5))
+    assert preflight.cost(wanted, pricing) == pytest.approx(2 * (5.49 + 0.5))
 
 
 def check(*, known: bool) -> None:
@@ -88,7 +88,7 @@ def check(*, known: bool) -> None:
         return known
 
     pki = cast(Any, SimpleNamespace(password=SimpleNamespace(is_known=is_known)))
-    asyncio.run(plan.check(sample.settings(), client(), project(), pki))
+    asyncio.run(preflight.check(sample.settings(), client(), project(), pki))
 
 
 def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:

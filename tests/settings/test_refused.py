@@ -9,10 +9,10 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.application import fingerprint
-from honeydue.checks import plain
 from honeydue.problems import fields
 from honeydue.settings import Settings
+from honeydue.validators import plain
+from honeydue.variables import fingerprint
 
 from .sample import APNS_KEY, GONE, Change, both, certificate, config, env, problems, settings
 

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.application import ENVIRONMENT
 from honeydue.problems import SettingsError
 from honeydue.settings import parse
+from honeydue.variables import ENVIRONMENT
 
 from .sample import CONFIG, Change, config, env, settings
 

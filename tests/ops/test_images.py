@@ -13,7 +13,7 @@ import pytest
 from honeydue.errors import OpsError
 from honeydue.kubernetes.catalogue import encoded
 from honeydue.registry import Login
-from ops.vendors import registry
+from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import Registry
 
@@ -42,9 +42,9 @@ def push(folder: Path, *commits: str) -> None:
 
 def cluster(*commits: str) -> Any:
     """With a Deployment of each."""
-    images = [f"{LOGIN.server}/admin/honeydue-api@{digest(each)}" for each in commits]
+    running = [f"{LOGIN.server}/admin/honeydue-api@{digest(each)}" for each in commits]
     return SimpleNamespace(
-        get=lambda *_: {"Deployment": [{"image": each} for each in images]},
+        get=lambda *_: {"Deployment": [{"image": each} for each in running]},
         find=lambda *_: {"data": {".dockerconfigjson": encoded(LOGIN.docker_config)}},
     )
 
@@ -74,18 +74,18 @@ def test_an_image_that_runs_and_is_gone_is_named(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     push(folder, "0000001")
-    assert registry.missing(cluster("0000001")) == []
-    (gone,) = registry.missing(cluster("0000001", "0000002"))
+    assert images.missing(cluster("0000001")) == []
+    (gone,) = images.missing(cluster("0000001", "0000002"))
     assert gone.endswith(f"/honeydue-api@{digest('0000002')}")
     monkeypatch.setenv("HONEYDUE_REGISTRY", "http://127.0.0.1:9")
     with pytest.raises(OpsError, match="does not say"):
-        registry.missing(cluster("0000001"))
+        images.missing(cluster("0000001"))
 
 
 def test_stays_what_runs_is_among_the_newest_releases_or_was_tagged_by_hand(folder: Path) -> None:
     commits = [f"{number:07}" for number in range(50, 0, -1)]
     push(folder, *commits, "before-migration")
-    registry.prune(stack(*commits), cluster("0000007"))
+    images.prune(stack(*commits), cluster("0000007"))
     api, worker = (
         {file.name for file in (folder / f"honeydue-{each}").iterdir()}
         for each in ("api", "worker")
@@ -97,5 +97,5 @@ def test_stays_what_runs_is_among_the_newest_releases_or_was_tagged_by_hand(fold
 def test_nothing_is_deleted_while_the_history_is_younger_than_the_images(folder: Path) -> None:
     """As after a rebuild without the old state."""
     push(folder, *(f"{number:07}" for number in range(50)))
-    registry.prune(stack("0000049", "0000048"), cluster("0000049"))
+    images.prune(stack("0000049", "0000048"), cluster("0000049"))
     assert len(list((folder / "honeydue-api").iterdir())) == 50

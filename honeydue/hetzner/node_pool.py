@@ -11,7 +11,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from honeydue.errors import OpsError
-from honeydue.hetzner import joining, plan
+from honeydue.hetzner import joining, preflight
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.hetzner.firewall import Firewall, FirewallArgs
@@ -87,7 +87,7 @@ class Nodes(pulumi.ComponentResource):
         servers = [*self.servers.values()]
         if pulumi.runtime.is_dry_run():
             self.ready = servers
-            project.apply(lambda found: plan.check(settings, hetzner, found, args.pki))
+            project.apply(lambda found: preflight.check(settings, hetzner, found, args.pki))
         else:
             ids = [server.id for server in servers]
             created = pulumi.Output.all(access.cluster, args.pki.workers_key, *ids)
@@ -114,7 +114,7 @@ async def _prepare(
     all_servers, cluster = await project.future(), await access.cluster.future()
     if all_servers is None:
         return None
-    servers = plan.ours(settings, all_servers)
+    servers = preflight.ours(settings, all_servers)
     joining.refuse_to_drop(settings, servers, nodes)
     if servers and cluster and not pulumi.runtime.is_dry_run():
         for name in sorted(nodes.keys() - all_servers.keys()):

@@ -15,9 +15,9 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from honeydue import checks
-from honeydue.checks import Check, matching, number, one_of
+from honeydue import validators
 from honeydue.kubernetes.hashing import content_hash
+from honeydue.validators import Check, matching, number, one_of
 
 Service = Literal["api", "worker", "admin"]
 _BOTH: Final[tuple[Service, ...]] = ("api", "worker")
@@ -55,13 +55,13 @@ def _optional(
 ENVIRONMENT: Final = (
     # Web
     Variable("DEBUG", one_of("false"), "false", meaning="debug pages show settings to visitors"),
-    Variable("ALLOWED_HOSTS", checks.hosts, "{api},{landing}", meaning="the hosts that the API answers for", services=("api",)),
-    Variable("CORS_ALLOWED_ORIGINS", checks.https_origins, "https://{admin},https://{landing}", meaning="the origins whose scripts may call the API", services=("api",)),
-    Variable("BASE_URL", checks.https_url, "https://{api}", meaning="the beginning of links in mails"),
-    Variable("NEXT_PUBLIC_API_URL", checks.https_url, "https://{api}", meaning="where the admin panel finds the API", services=("admin",)),
+    Variable("ALLOWED_HOSTS", validators.hosts, "{api},{landing}", meaning="the hosts that the API answers for", services=("api",)),
+    Variable("CORS_ALLOWED_ORIGINS", validators.https_origins, "https://{admin},https://{landing}", meaning="the origins whose scripts may call the API", services=("api",)),
+    Variable("BASE_URL", validators.https_url, "https://{api}", meaning="the beginning of links in mails"),
+    Variable("NEXT_PUBLIC_API_URL", validators.https_url, "https://{api}", meaning="where the admin panel finds the API", services=("admin",)),
     _optional("TIMEZONE", matching(r"UTC|[A-Z][A-Za-z]+(/[A-Z][A-Za-z_-]+){1,2}", "an IANA time zone"), "UTC"),
     # PostgreSQL, which runs outside of the cluster
-    Variable("DB_HOST", checks.host_or_public_address, example="pg1.provider.net", meaning="the database server"),
+    Variable("DB_HOST", validators.host_or_public_address, example="pg1.provider.net", meaning="the database server"),
     Variable("DB_PORT", _port, "5432"),
     Variable("POSTGRES_DB", _name, "{database}"),
     Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's own user"),
@@ -70,11 +70,11 @@ ENVIRONMENT: Final = (
     _optional("DB_MAX_IDLE_CONNS", number(0, 1000), "10"),
     _optional("DB_MAX_LIFETIME", matching(r"[1-9][0-9]{0,5}[smh]", "a Go duration, such as 600s"), "600s"),
     # Mail
-    Variable("EMAIL_HOST", checks.host, example="smtp.provider.net", meaning="the mail server"),
+    Variable("EMAIL_HOST", validators.host, example="smtp.provider.net", meaning="the mail server"),
     Variable("EMAIL_PORT", _port, "587"),
     Variable("EMAIL_USE_TLS", one_of("true"), "true"),
     Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the login at the mail server"),
-    Variable("DEFAULT_FROM_EMAIL", checks.mail_address, "honeyDue <noreply@{zone}>"),
+    Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>"),
     # Push messages of Apple; the key itself is the secret APNS_AUTH_KEY
     Variable("APNS_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the ten characters in the name of Apple's .p8 file"),
     Variable("APNS_TEAM_ID", _apple_id, example="AB12CD34EF", meaning="your team at developer.apple.com, under Membership"),
@@ -83,8 +83,8 @@ ENVIRONMENT: Final = (
     # Push messages of Google, with the secret FCM_SERVER_KEY
     _optional("FCM_PROJECT_ID", matching(r"[a-z][a-z0-9-]{4,28}[a-z0-9]", "a Google Cloud project id")),
     # Uploads to Backblaze B2, with the secrets B2_KEY_ID and B2_APP_KEY
-    _optional("B2_BUCKET_NAME", checks.bucket),
-    _optional("B2_ENDPOINT", checks.host, "s3.us-west-004.backblazeb2.com"),
+    _optional("B2_BUCKET_NAME", validators.bucket),
+    _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com"),
     _optional("B2_REGION", matching(r"[a-z]+-[a-z]+-[0-9]{3}", "a B2 region, such as us-west-004"), "us-west-004"),
     # When the worker sends, as an hour of the day in UTC
     *(_optional(f"{task}_HOUR", _hour, hour, ("worker",)) for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
@@ -92,11 +92,11 @@ ENVIRONMENT: Final = (
 )
 
 SECRETS: Final = (
-    Variable("SECRET_KEY", checks.random_secret, meaning="signs sessions and tokens", source="openssl rand -base64 48 |"),
-    Variable("POSTGRES_PASSWORD", checks.password, meaning="the password of POSTGRES_USER"),
-    Variable("EMAIL_HOST_PASSWORD", checks.secret, meaning="the password of EMAIL_HOST_USER"),
-    Variable("APNS_AUTH_KEY", checks.pem("PRIVATE KEY"), meaning="the .p8 file from Apple", source="< AuthKey_….p8"),
-    *(_optional(name, checks.secret) for name in ("FCM_SERVER_KEY", "B2_KEY_ID", "B2_APP_KEY")),
+    Variable("SECRET_KEY", validators.random_secret, meaning="signs sessions and tokens", source="openssl rand -base64 48 |"),
+    Variable("POSTGRES_PASSWORD", validators.password, meaning="the password of POSTGRES_USER"),
+    Variable("EMAIL_HOST_PASSWORD", validators.secret, meaning="the password of EMAIL_HOST_USER"),
+    Variable("APNS_AUTH_KEY", validators.pem("PRIVATE KEY"), meaning="the .p8 file from Apple", source="< AuthKey_….p8"),
+    *(_optional(name, validators.secret) for name in ("FCM_SERVER_KEY", "B2_KEY_ID", "B2_APP_KEY")),
 )
 # fmt: on
 
@@ -165,7 +165,7 @@ def _errors(
                 _check_unknown(name, checks_by_name)
             if not isinstance(value, str):
                 raise ValueError("must be text, in quotes")
-            checks_by_name.get(name, checks.text_or_json)(value)
+            checks_by_name.get(name, validators.text_or_json)(value)
         except ValueError as error:
             yield (name,), str(error), ""
     for variable in variables:

@@ -27,7 +27,7 @@ from honeydue.kubernetes.objects import KubernetesObject, Secret
 from honeydue.settings import Settings
 from honeydue.versions import DATABASE_IMAGES
 
-SCRIPT: Final = Path(__file__).with_suffix(".sh")
+SCRIPT: Final = Path(__file__).with_name("database.sh")
 DISK: Final = "30Gi"  # of the node's 80: the dump, and in a test the database that it becomes
 USER: Final = 70  # `postgres` in PostgreSQL's image
 
