@@ -17,8 +17,8 @@ help: ## what there is to do
 setup: $(VENV)/.operator ## the virtualenv, with the packages that an operator needs
 
 # The rehearsal and the tests add their packages to the same virtualenv.
-$(VENV)/.operator: requirements-ops.lock
-$(STAMP): requirements-rehearsal.lock
+$(VENV)/.operator: ops/requirements.lock
+$(STAMP): rehearsal/requirements.lock
 $(VENV)/.operator $(STAMP):
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
 	  echo "error: Python 3.11 or newer is needed"; \

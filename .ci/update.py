@@ -18,7 +18,7 @@ from typing import Final
 import httpx
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-REQUIREMENTS: Final = [ROOT / f"requirements{name}.txt" for name in ("", "-ops", "-rehearsal")]
+REQUIREMENTS: Final = [ROOT / part / "requirements.txt" for part in (".", "ops", "rehearsal")]
 LOCKS: Final = [file.with_suffix(".lock") for file in REQUIREMENTS[1:]]
 VERSIONS: Final = ROOT / "honeydue/versions.py"
 PULUMI: Final = ROOT / ".gitea/actions/setup/pulumi.sha256"
@@ -41,7 +41,7 @@ def update_packages() -> None:
     after = pinned(LOCKS[-1])
     for file, text in zip(REQUIREMENTS, texts, strict=True):
         file.write_text(PINNED.sub(lambda found: f"{found[1]}=={after[name(found[1])]}", text))
-    lock(REQUIREMENTS[1].name, f"--constraints={LOCKS[-1].name}", output=LOCKS[0])
+    lock(str(REQUIREMENTS[1]), f"--constraints={LOCKS[-1]}", output=LOCKS[0])
     for each in sorted(before.keys() | after.keys()):
         show(each, before.get(each, "none"), after.get(each, "none"))
 
@@ -51,7 +51,7 @@ def lock(source: str, *options: str, output: Path, given: str | None = None) -> 
     command = [sys.executable, "-m", "uv", "pip", "compile", "--quiet"]
     command += ["--universal", "--python-version=3.11"]
     command += ["--generate-hashes", "--no-annotate", "--custom-compile-command=make update"]
-    command += [*options, f"--output-file={output.name}", source]
+    command += [*options, f"--output-file={output}", source]
     subprocess.run(command, cwd=ROOT, input=given, stdout=subprocess.DEVNULL, text=True, check=True)
 
 

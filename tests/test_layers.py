@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-# What requirements.txt and, for ops, also requirements-ops.txt install. The last two come with
+# What requirements.txt and, for ops, also ops/requirements.txt install. The last two come with
 # the others.
 PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
 PROGRAM |= {"cloudflare", "hcloud"}
@@ -94,14 +94,14 @@ def test_a_program_that_is_started_does_not_get_all_secrets_of_the_shell(part: s
 def test_what_is_installed_is_what_is_required(name: str) -> None:
     """`make update` writes the lock files. pip itself wants a checksum of each package there."""
 
-    def required(file: str) -> set[str]:
-        lines = (ROOT / file).read_text().splitlines()
-        others = [line.removeprefix("-r ") for line in lines if line.startswith("-r ")]
+    def required(file: Path) -> set[str]:
+        lines = file.read_text().splitlines()
+        others = [file.parent / line[3:] for line in lines if line.startswith("-r ")]
         own = {line.split(";")[0].lower() for line in lines if "==" in line}
         return own.union(*map(required, others))
 
-    lock = (ROOT / f"requirements-{name}.lock").read_text()
-    assert required(f"requirements-{name}.txt") <= {*re.findall(r"(?m)^(\S+==[^\s;]+)", lock)}
+    locked = re.findall(r"(?m)^(\S+==[^\s;]+)", (ROOT / name / "requirements.lock").read_text())
+    assert required(ROOT / name / "requirements.txt") <= {*locked}
 
 
 def test_no_private_key_is_committed_outside_of_the_tests() -> None:

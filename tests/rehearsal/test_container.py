@@ -70,7 +70,7 @@ FILES = {
     "rehearsal/cli.py": REHEARSAL,
     "ops/__main__.py": OPS,
     "bin/kubectl": '#!/bin/sh\necho "$PWD: $* $(cat)"\n',
-    "requirements-rehearsal.lock": "",
+    "rehearsal/requirements.lock": "",
 }
 PARTS = ("__main__", "container", "home", "tools/system")
 COPIED = ("Makefile", *(f"rehearsal/{name}.py" for name in PARTS))

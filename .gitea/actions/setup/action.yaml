@@ -1,6 +1,6 @@
 name: setup
 description: >-
-  Pulumi, and Python with the packages of requirements-ops.lock, each by its checksum. They stay on
+  Pulumi, and Python with the packages of ops/requirements.lock, each by its checksum. They stay on
   the runner until one of them changes.
 runs:
   using: composite
@@ -10,7 +10,7 @@ runs:
       run: |
         checksums=.gitea/actions/setup/pulumi.sha256
         all="${RUNNER_TOOL_CACHE:-$HOME/.cache}/honeydue"
-        tools="$all/$(cat requirements-ops.lock "$checksums" | sha256sum | cut --characters=1-12)"
+        tools="$all/$(cat ops/requirements.lock "$checksums" | sha256sum | cut --characters=1-12)"
         echo "$tools/bin" >> "$GITHUB_PATH"
         printf '%s\n' "PULUMI_HOME=$tools/pulumi" PULUMI_STACK=prod >> "$GITHUB_ENV"
         [ -e "$tools/done" ] && exit
@@ -18,7 +18,7 @@ runs:
         rm -rf "$all"
         python3 -m venv "$tools"
         "$tools/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: \
-          --require-hashes --requirement requirements-ops.lock
+          --require-hashes --requirement ops/requirements.lock
         case "$(uname -m)" in aarch64) machine=arm64 ;; *) machine=x64 ;; esac
         checksum=$(grep -- "-linux-$machine.tar.gz" "$checksums")
         archive=${checksum##* }
