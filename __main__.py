@@ -12,39 +12,85 @@ from honeydue.k3s.pki import Pki, PkiArgs
 from honeydue.kubernetes import provider
 from honeydue.kubernetes.application import Application, ApplicationArgs
 from honeydue.kubernetes.coredns import CoreDns
-from honeydue.kubernetes.kubeconfigs import Kubeconfigs
+from honeydue.kubernetes.database_jobs import logins
+from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.release import Release, ReleaseArgs
 from honeydue.settings import load
 
 settings = load()
-cluster, protect = settings.cluster, settings.protect
+cluster, labels, protect = settings.cluster, settings.labels, settings.protect
 vendors = providers.connect(settings.hcloud_token, settings.cloudflare_token)
 options = pulumi.ResourceOptions(providers=vendors.all)
-cidrs = ranges(vendors.cloudflare)
+cloudflare_cidrs = ranges(vendors.cloudflare)
 
-release = Release("release", ReleaseArgs(settings=settings), options)
+# Images, keys and addresses. None of them needs a server.
+release = Release("release", ReleaseArgs(inputs=settings.build_inputs), options)
 pki = Pki("cluster", PkiArgs(protect=protect), options)
-addresses_args = AddressesArgs(cluster=cluster, labels=settings.labels, protect=protect)
+addresses_args = AddressesArgs(cluster=cluster, labels=labels, protect=protect)
 addresses = Addresses("addresses", addresses_args, options).nodes
-edge = Edge("edge", EdgeArgs(settings=settings, addresses=addresses), options)
 access = Access(cluster, addresses, pki)
-nodes_args = NodesArgs(settings=settings, addresses=addresses, pki=pki, access=access, cidrs=cidrs)
+
+# The zone at Cloudflare.
+edge_args = EdgeArgs(
+    dns=settings.dns,
+    token=settings.cloudflare_token,
+    stack=settings.stack,
+    cluster=cluster.name,
+    operator_cidrs=settings.operator.api_cidrs,
+    users_at=settings.move.users if settings.move else None,
+)
+edge = Edge("edge", edge_args, options)
+
+# The servers at Hetzner, which become the nodes of K3s.
+nodes_args = NodesArgs(
+    cluster=cluster,
+    labels=labels,
+    protect=protect,
+    token=settings.hcloud_token,
+    operator=settings.operator,
+    k3s=settings.k3s,
+    registry=settings.reader,
+    addresses=addresses,
+    pki=pki,
+    api=access.api,
+    running=access.nodes,
+    cloudflare_cidrs=cloudflare_cidrs,
+)
 nodes = Nodes("nodes", nodes_args, options)
 
-identity = settings.cluster_identifier
-kubernetes = provider.connect("kubernetes", access.context, identity, nodes.ready)
-cluster_options = provider.inside(kubernetes, *vendors.all, deleted_with=nodes)
-kubeconfigs = Kubeconfigs("kubeconfigs", settings.kubeconfigs, pki, access, cluster_options)
-CoreDns("coredns", len(cluster.nodes), cluster_options)
+# The objects in the cluster.
+identifier = settings.cluster_identifier
+kubernetes = provider.connect("kubernetes", access.provider_kubeconfig, identifier, nodes.ready)
+in_cluster = provider.inside(kubernetes, *vendors.all, deleted_with=nodes)
+kubeconfigs_args = KubeconfigsArgs(people=settings.kubeconfigs, pki=pki)
+kubeconfigs = Kubeconfigs("kubeconfigs", kubeconfigs_args, in_cluster)
+CoreDns("coredns", len(cluster.nodes), in_cluster)
 application_args = ApplicationArgs(
-    settings=settings, release=release, edge=edge, access=access, nodes=nodes, cidrs=cidrs
+    release=settings.release,
+    images=release.images,
+    image_prefix=settings.image_prefix,
+    registry=settings.reader,
+    app=settings.app,
+    environment=settings.environment,
+    secrets=settings.secrets,
+    database_ca=settings.database.ca,
+    backup_logins=logins(settings),
+    node_count=len(cluster.nodes),
+    with_worker=settings.move is None or settings.move.worker == "new",
+    dns=settings.dns,
+    origin=edge.origin,
+    api=access.api,
+    cloudflare_cidrs=cloudflare_cidrs,
 )
-Application("honeydue", application_args, cluster_options)
+application = Application("honeydue", application_args, in_cluster)
+
+# Users come last, when the nodes answer.
+edge.send_users(addresses, nodes.servers, after=application.answers)
 
 pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for node in addresses})
-pulumi.export("adminKubeconfig", access.admin)  # of the verbs
-for person, kubeconfig in kubeconfigs.texts.items():
-    pulumi.export(f"kubeconfig-{person}", kubeconfig)
+pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the verbs
+for user in kubeconfigs.users:
+    pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
 pulumi.export("urls", edge.urls)
 pulumi.export("images", release.images)
 pulumi.export("release", settings.release)

@@ -25,6 +25,7 @@ import time
 from collections.abc import Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -73,6 +74,36 @@ CAUSES: Final = (
         "honeydue:registry.token; `docker buildx version` must be 0.26 or newer to use it",
     ),
 )
+
+
+@dataclass(frozen=True, kw_only=True)
+class BuildInputs:
+    """Everything that this program needs for one release."""
+
+    release: str
+    image_prefix: str
+    checkout: str
+    digests: tuple[str, ...]
+    """In the order of SERVICES. Empty when this release was never built."""
+    arguments: Mapping[str, str]
+    reader: Login
+    writer: Login
+
+    @property
+    def command_line(self) -> list[str]:
+        return [self.release, self.image_prefix, self.checkout, *self.digests]
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The build arguments, and the logins of docker and trivy."""
+        return {
+            ARGUMENTS: json.dumps(self.arguments),
+            "DOCKER_AUTH_CONFIG": self.writer.docker_config,
+            READER: self.reader.docker_config,
+            # Where there is no ~/.docker/config.json, trivy looks at the variable above only if
+            # this names some file.
+            "REGISTRY_AUTH_FILE": "/dev/null",
+        }
 
 
 class Failed(Exception):  # noqa: N818 - reads as what it says

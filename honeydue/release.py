@@ -20,9 +20,8 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
-from honeydue.build import ARGUMENTS, READER, SERVICES
-from honeydue.settings import Settings
-from honeydue.variables import build_arguments
+from honeydue.build import SERVICES, BuildInputs
+from honeydue.kubernetes.hashing import content_hash
 
 # Where Pulumi's docker plugin looks for Docker.
 SOCKETS: Final = (
@@ -34,7 +33,7 @@ SOCKETS: Final = (
 
 @dataclass(frozen=True, kw_only=True)
 class ReleaseArgs:
-    settings: Settings
+    inputs: BuildInputs
 
 
 class Release(pulumi.ComponentResource):
@@ -48,13 +47,13 @@ class Release(pulumi.ComponentResource):
         self, name: str, args: ReleaseArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:images:Release", name, None, opts)
-        settings = args.settings
-        self._commit, self._began = settings.release, time.time()
+        inputs = args.inputs
+        self._commit, self._began = inputs.release, time.time()
         build = command.local.Command(
             name,
-            create=shlex.join([sys.executable, "-m", "honeydue.build", *wanted(settings)]),
-            environment=pulumi.Output.secret(build_environment(settings)),
-            triggers=[settings.release, settings.image_prefix, settings.build],
+            create=shlex.join([sys.executable, "-m", "honeydue.build", *inputs.command_line]),
+            environment=pulumi.Output.secret(inputs.environment),
+            triggers=[inputs.release, inputs.image_prefix, content_hash(inputs.arguments)],
             opts=pulumi.ResourceOptions(
                 parent=self,
                 # Only the triggers run it again. A new token, key or path is used by the next run:
@@ -94,24 +93,3 @@ class Release(pulumi.ComponentResource):
 def docker_is_here() -> bool:
     """Whether Pulumi's plugin finds it. Colima and a builder on another machine build, too."""
     return "DOCKER_HOST" in os.environ or any(Path(each).expanduser().exists() for each in SOCKETS)
-
-
-def wanted(settings: Settings) -> list[str]:
-    """The arguments of honeydue/build.py, with digests when the settings have those of this
-    release."""
-    release, images = [settings.release, settings.image_prefix, settings.app.path], settings.images
-    if images is None or (images.commit, images.build) != (settings.release, settings.build):
-        return release
-    return [*release, images.api, images.worker, images.admin]
-
-
-def build_environment(settings: Settings) -> dict[str, str]:
-    """The variables of honeydue/build.py: build arguments, and the logins of docker and trivy."""
-    return {
-        ARGUMENTS: json.dumps(build_arguments(settings.environment)),
-        "DOCKER_AUTH_CONFIG": settings.writer.docker_config,
-        READER: settings.reader.docker_config,
-        # Where there is no ~/.docker/config.json, trivy looks at the variable above only if this
-        # names some file.
-        "REGISTRY_AUTH_FILE": "/dev/null",
-    }

@@ -34,7 +34,7 @@ from pydantic import (
 from pydantic.alias_generators import to_camel
 
 from honeydue import networks, stacks, validators, variables, versions
-from honeydue.build import INHERITED
+from honeydue.build import INHERITED, BuildInputs
 from honeydue.k3s.kubeconfig import PERSON
 from honeydue.k3s.upgrade import VERSION
 from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads
@@ -438,20 +438,25 @@ class Settings(_Section):
         return self.registry_auth[0].login
 
     @property
-    def writer(self) -> Login:
-        """For builds."""
-        return replace(self.reader, token=self.registry.token.get_secret_value())
-
-    @property
     def image_prefix(self) -> str:
         """`gitea.treytartt.com/admin/honeydue`; `-api` and the others follow."""
         return f"{self.reader.server}/{self.registry.namespace}/{self.cluster.name}"
 
-    def owner(self, stack: str, cluster: str) -> str:
-        """Who made something whose labels say `stack` and `cluster`, for messages. With our stack's
-        name and another cluster's, it is not ours."""
-        another = stack == self.stack and cluster != self.cluster.name
-        return f"{stack} of the cluster {cluster}" if another else stack
+    @property
+    def build_inputs(self) -> BuildInputs:
+        images = self.images
+        digests: tuple[str, ...] = ()
+        if images and (images.commit, images.build) == (self.release, self.build):
+            digests = (images.api, images.worker, images.admin)
+        return BuildInputs(
+            release=self.release,
+            image_prefix=self.image_prefix,
+            checkout=self.app.path,
+            digests=digests,
+            arguments=variables.build_arguments(self.environment),
+            reader=self.reader,
+            writer=replace(self.reader, token=self.registry.token.get_secret_value()),
+        )
 
 
 def _new(
@@ -504,16 +509,11 @@ def load() -> Settings:
     except SettingsError as error:
         problem = str(error)
     else:
-        for doubt in doubts(settings):
+        for doubt in variables.doubts(settings.environment):
             pulumi.log.warn(str(explain(doubt, fields(Settings), stack)).strip())
         return settings
     # Outside the except block: no chain of causes that could be printed with its values.
     raise pulumi.RunError(problem)
-
-
-def doubts(settings: Settings) -> Iterator[Error]:
-    """Settings that work and are usually wrong: warnings."""
-    yield from variables.doubts(settings.environment)
 
 
 def parse(

@@ -20,7 +20,6 @@ from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.preflight import sold_out
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
-from honeydue.release import build_environment, wanted
 from honeydue.settings import Settings
 from ops.cli import Commands, Here, Yes
 from ops.cluster import urls
@@ -185,8 +184,8 @@ def _find_images(stack: Stack) -> None:
     built now, and not while users wait."""
     settings = stack.settings()
     try:
-        with variables(**build_environment(settings)):
-            images = build.main(*wanted(settings))["images"]
+        with variables(**settings.build_inputs.environment):
+            images = build.main(*settings.build_inputs.command_line)["images"]
     except build.Failed as error:
         raise OpsError(str(error), "correct that; nothing was deleted") from None
     digests = {service: image.partition("@")[2] for service, image in images.items()}

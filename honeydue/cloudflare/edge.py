@@ -5,27 +5,35 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Literal
 
 import pulumi
+from pydantic import SecretStr
 
-from honeydue.cloudflare import moving, taken
+from honeydue.cloudflare import moving
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.dns import Dns, DnsArgs
-from honeydue.cloudflare.guard import Guard
-from honeydue.cloudflare.zone import Zone, ZoneArgs
+from honeydue.cloudflare.guard import Guard, GuardArgs
+from honeydue.cloudflare.taken import Claim
+from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.settings import Settings
+from honeydue.settings import DnsSettings, OperatorNetwork
 
 
 @dataclass(frozen=True, kw_only=True)
 class EdgeArgs:
-    settings: Settings
-    addresses: Sequence[NodeAddress]
+    dns: DnsSettings
+    token: SecretStr
+    stack: str
+    cluster: str
+    operator_cidrs: Sequence[OperatorNetwork]
+    users_at: Literal["old", "new"] | None
+    """The cluster that users belong to during a move. None when there is no old cluster."""
 
 
 class Edge(pulumi.ComponentResource):
-    zone: Zone
+    origin: OriginPair | None
+    """The nodes' certificate. None when Cloudflare speaks http to them."""
     urls: dict[str, str]
     """The public URLs of api, admin and landing."""
 
@@ -34,49 +42,63 @@ class Edge(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:cloudflare:Edge", name, None, opts)
         self._name, self._args = name, args
-        dns, child = args.settings.dns, pulumi.ResourceOptions(parent=self)
-        self._token = args.settings.cloudflare_token.get_secret_value()
-        zone_args = ZoneArgs(dns=dns, token=self._token, moving=args.settings.move is not None)
-        self.zone = Zone(name, zone_args, child)
-        Guard(name, args.settings, child)
+        dns, child = args.dns, pulumi.ResourceOptions(parent=self)
+        self._token = args.token.get_secret_value()
+        zone_args = ZoneArgs(dns=dns, token=self._token, moving=args.users_at is not None)
+        self._zone = Zone(name, zone_args, child)
+        self.origin = self._zone.origin
+        guard_args = GuardArgs(
+            dns=dns,
+            token=self._token,
+            stack=args.stack,
+            cluster=args.cluster,
+            operator_cidrs=args.operator_cidrs,
+        )
+        Guard(name, guard_args, child)
         hosts = {"api": dns.api, "admin": dns.admin, "landing": dns.landing}
         self.urls = {what: f"https://{host}" for what, host in hosts.items()}
         self.register_outputs({"urls": self.urls})
 
-    def send_users(self, servers: Mapping[str, pulumi.Resource], *, after: pulumi.Resource) -> None:
+    def send_users(
+        self,
+        addresses: Sequence[NodeAddress],
+        servers: Mapping[str, pulumi.Resource],
+        *,
+        after: pulumi.Resource,
+    ) -> None:
         """Makes the DNS records, once the nodes answer for these hosts (`after`).
 
         Pulumi orders deletions by direct dependencies only, so each record depends on the Ingress
         itself.
         """
-        dns, move = self._args.settings.dns, self._args.settings.move
+        dns, users_at = self._args.dns, self._args.users_at
         hosts = {host: host for host in dns.hosts}
-        ssl = self.zone.set_ssl(after=after)
+        ssl = self._zone.set_ssl(after=after)
         ready: pulumi.Input[pulumi.Resource] = ssl
-        if move:
-            renamed: pulumi.Output[Any] = ssl.urn.apply(lambda _: self._rename(move.users))
+        if users_at:
+            renamed: pulumi.Output[Any] = ssl.urn.apply(lambda _: self._rename(users_at))
             ready = renamed.apply(lambda _: ssl)
-            if move.users == "old":
+            if users_at == "old":
                 hosts = {host: moving.parked("new", host, dns.zone) for host in hosts}
         names = Dns(
             self._name,
             DnsArgs(
                 zone_id=dns.zone_id,
                 hosts=hosts,
-                addresses=self._args.addresses,
+                addresses=addresses,
                 servers=servers,
-                stack=self._args.settings.stack,
+                stack=self._args.stack,
                 after=(after, ready),
             ),
             pulumi.ResourceOptions(parent=self),
         )
-        if pulumi.runtime.is_dry_run() and not move:
-            taken.show(self._args.settings, names.records)
+        if pulumi.runtime.is_dry_run() and not users_at:
+            Claim(dns, self._args.stack, self._args.cluster).check(self._token, names.records)
 
     async def _rename(self, to: str) -> None:
         """Renames the records of both clusters at once. Pulumi knows only ours, and would leave a
         host without any."""
-        dns = self._args.settings.dns
+        dns = self._args.dns
         cloudflare = Cloudflare(self._token, dns.zone_id)
         names = moving.renames(await asyncio.to_thread(cloudflare.records), dns, to)
         if names:

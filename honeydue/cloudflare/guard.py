@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 import pulumi
@@ -11,22 +12,31 @@ import pulumi
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.errors import NoAnswerError, RefusedError
-from honeydue.settings import Settings
+from honeydue.settings import DnsSettings, OperatorNetwork
 
 LEFT: Final = (
     "exists at Cloudflare already, probably from an interrupted run\n  fix: python -m ops repair"
 )
 
 
+@dataclass(frozen=True, kw_only=True)
+class GuardArgs:
+    dns: DnsSettings
+    token: str = field(repr=False)
+    stack: str
+    cluster: str
+    operator_cidrs: Sequence[OperatorNetwork]
+
+
 class Guard(pulumi.ComponentResource):
     def __init__(
-        self, name: str, settings: Settings, opts: pulumi.ResourceOptions | None = None
+        self, name: str, args: GuardArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:cloudflare:Guard", name, None, opts)
-        self._settings, self._child = settings, pulumi.ResourceOptions(parent=self)
-        if settings.dns.client_limit:
-            self._limit_clients(f"{name}-client-limit", settings.dns.client_limit)
-        if settings.dns.admin_emails:
+        self._args, self._child = args, pulumi.ResourceOptions(parent=self)
+        if args.dns.client_limit:
+            self._limit_clients(f"{name}-client-limit", args.dns.client_limit)
+        if args.dns.admin_emails:
             self._hide_admin(f"{name}-admin")
         self.register_outputs({})
 
@@ -36,15 +46,15 @@ class Guard(pulumi.ComponentResource):
         From where the operator's verbs run, nothing is asked: they look whether the panel itself
         answers.
         """
-        settings = self._settings
-        verbs = [{"ip": {"ip": str(cidr)}} for cidr in settings.operator.api_cidrs]
-        people = [{"email": {"email": email}} for email in settings.dns.admin_emails]
+        args = self._args
+        verbs = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
+        people = [{"email": {"email": email}} for email in args.dns.admin_emails]
         application = CloudflareResource(
             "ZeroTrustAccessApplication",
             name,
-            zone_id=settings.dns.zone_id,
-            name=settings.dns.admin,
-            domain=settings.dns.admin,
+            zone_id=args.dns.zone_id,
+            name=args.dns.admin,
+            domain=args.dns.admin,
             type="self_hosted",
             policies=[
                 {"name": "verbs", "decision": "bypass", "precedence": 1, "includes": verbs},
@@ -52,7 +62,7 @@ class Guard(pulumi.ComponentResource):
             ],
             opts=self._child,
         )
-        _look_first(application, "adminEmails", hidden_hosts, settings)
+        _look_first(application, "adminEmails", hidden_hosts, args)
 
     def _limit_clients(self, name: str, requests: int) -> None:
         """The free plan has one rule for the whole zone. It can look at the path only, count by
@@ -73,28 +83,28 @@ class Guard(pulumi.ComponentResource):
         ruleset = CloudflareResource(
             "Ruleset",
             name,
-            zone_id=self._settings.dns.zone_id,
-            name=self._settings.cluster.name,  # a staging must not take production's for its own
+            zone_id=self._args.dns.zone_id,
+            name=self._args.cluster,  # a staging must not take production's for its own
             kind="zone",
             phase="http_ratelimit",
             rules=[rule],
             opts=self._child,
         )
-        _look_first(ruleset, "clientLimit", rate_rules, self._settings)
+        _look_first(ruleset, "clientLimit", rate_rules, self._args)
 
 
 def _look_first(
     resource: pulumi.CustomResource,
     setting: str,
-    look: Callable[[Settings], str],
-    settings: Settings,
+    look: Callable[[GuardArgs], str],
+    args: GuardArgs,
 ) -> None:
     """A preview that would create it ends when Cloudflare would refuse. `look` says why."""
 
     async def ask(_: object) -> Any:
         if await resource.id.is_known():
             return
-        why = await asyncio.to_thread(look, settings)
+        why = await asyncio.to_thread(look, args)
         if why == LEFT:  # `ops repair` begins with a preview, too
             pulumi.log.warn(f"the rule of honeydue:dns.{setting} {why}")
         elif why:
@@ -104,15 +114,15 @@ def _look_first(
         resource.id.apply(ask, run_with_unknowns=True)
 
 
-def rate_rules(settings: Settings) -> str:
+def rate_rules(args: GuardArgs) -> str:
     """Why the zone cannot have ours; "" when it can, or Cloudflare does not say."""
-    off = f"pulumi config set -s {settings.stack} --path honeydue:dns.clientLimit 0"
-    found, lacks = _ask(settings, "rulesets/phases/http_ratelimit/entrypoint")
+    off = f"pulumi config set -s {args.stack} --path honeydue:dns.clientLimit 0"
+    found, lacks = _ask(args, "rulesets/phases/http_ratelimit/entrypoint")
     if lacks:
         return f"{lacks}\n  To do without a limit: {off}"
     if not found:
         return ""
-    if found["name"] == settings.cluster.name or not found.get("rules"):
+    if found["name"] == args.cluster or not found.get("rules"):
         return LEFT
     return (
         "would take the place of the zone's own rate limiting rules, and the free plan has one\n"
@@ -120,23 +130,22 @@ def rate_rules(settings: Settings) -> str:
     )
 
 
-def hidden_hosts(settings: Settings) -> str:
+def hidden_hosts(args: GuardArgs) -> str:
     """Why Cloudflare would not hide the admin panel; as above."""
-    found, lacks = _ask(settings, f"access/apps?domain={settings.dns.admin}")
+    found, lacks = _ask(args, f"access/apps?domain={args.dns.admin}")
     if lacks:
         return (
             f"{lacks}\n  If it has that: choose a team and the free plan at "
             "https://one.dash.cloudflare.com\n  To do without: "
-            f"pulumi config rm -s {settings.stack} --path honeydue:dns.adminEmails"
+            f"pulumi config rm -s {args.stack} --path honeydue:dns.adminEmails"
         )
-    ours = settings.dns.admin
+    ours = args.dns.admin
     return LEFT if any(each.get("domain") == ours for each in found or ()) else ""
 
 
-def _ask(settings: Settings, path: str) -> tuple[Any, str]:
+def _ask(args: GuardArgs, path: str) -> tuple[Any, str]:
     """Returns Cloudflare's answer or None, and the permission that the token lacks or ""."""
-    token = settings.cloudflare_token.get_secret_value()
-    cloudflare = Cloudflare(token, settings.dns.zone_id, retries=1)
+    cloudflare = Cloudflare(args.token, args.dns.zone_id, retries=1)
     try:
         return cloudflare.call("GET", f"zones/{{zone}}/{path}"), ""
     except RefusedError as error:

@@ -1,104 +1,92 @@
-"""Whether somebody else's records have our hosts. Cloudflare spreads a host's users over all its
-records, so each of them would take its share. A preview says it, when it creates records."""
+"""A preview's check for other DNS records of our hosts. Cloudflare spreads a host's users over all
+its records, so each of them would get a share."""
 
 from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
 
 import pulumi
 
 from honeydue import deployed, stacks
-from honeydue.cloudflare.client import CONSOLE, Cloudflare
+from honeydue.cloudflare.client import CONSOLE, Cloudflare, Record
+from honeydue.cloudflare.moving import MADE_BY
 from honeydue.cloudflare.vendor import CloudflareResource
-from honeydue.settings import Settings
-
-CNAME: Final = "CNAME"
-
-Record = tuple[str, str, str]  # name, type, content
+from honeydue.errors import OpsError
+from honeydue.settings import DnsSettings
 
 
-def show(settings: Settings, records: Sequence[CloudflareResource]) -> None:
-    """Asks when one of `records` is new. Raises RunError for another stack's host."""
-    ids = pulumi.Output.all(*(record.id for record in records))
+@dataclass(frozen=True)
+class Claim:
+    """A stack's claim to the hosts of `dns`."""
 
-    async def ask(_: object) -> Any:
-        if await ids.is_known():
-            return
-        try:
-            ours = {
-                (outputs["name"], outputs["type"], outputs["content"])
-                for type_, outputs in await deployed.resources()
-                if type_ == "cloudflare:index/dnsRecord:DnsRecord"
-            }
-            token = settings.cloudflare_token.get_secret_value()
-            cloudflare = Cloudflare(token, settings.dns.zone_id, retries=1)
-            found = await asyncio.to_thread(cloudflare.records)
-        except Exception as error:  # the SDK raises no other
-            pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")
-            return
-        warnings, refused = look(settings, found, ours)
-        for warning in warnings:
-            pulumi.log.warn(warning)
-        if refused:
-            raise pulumi.RunError("\n\n".join(refused))
+    dns: DnsSettings
+    stack: str
+    cluster: str
 
-    ids.apply(ask, run_with_unknowns=True)
+    def check(self, token: str, records: Sequence[CloudflareResource]) -> None:
+        """Asks Cloudflare when one of `records` is new."""
+        ids = pulumi.Output.all(*(record.id for record in records))
 
+        async def ask(_: object) -> Any:
+            if await ids.is_known():
+                return
+            try:
+                cloudflare = Cloudflare(token, self.dns.zone_id, retries=1)
+                found = await _not_in_the_state(await asyncio.to_thread(cloudflare.records))
+            except Exception as error:  # the SDK raises no other
+                pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")
+                return
+            for warning in self.warnings(found):
+                pulumi.log.warn(warning)
 
-def look(
-    settings: Settings, found: Sequence[Mapping[str, Any]], ours: Collection[Record]
-) -> tuple[list[str], list[str]]:
-    """Warnings, and what is refused. `ours`: what Pulumi's state has."""
-    warnings, refused = [], []
-    for key in stacks.HOSTS:
-        host: str = getattr(settings.dns, key)
-        contents: dict[str, list[str]] = {}  # by who has made the record
-        for record in found:
-            type_, content = record["type"], record["content"]
-            leads = record["name"] == host and type_ in ("A", "AAAA", "CNAME")
-            if leads and (host, type_, content) not in ours:
-                who = _maker(settings, record.get("comment") or "")
-                who = who or (CNAME if type_ == CNAME else "")
-                contents.setdefault(who, []).append(content)
-        for who, those in contents.items():
-            what = f"{host} also leads to {', '.join(those)}"
-            if who == settings.stack:
-                warnings.append(
-                    f"{what}, which a broken run of this stack has left\n"
-                    f"  fix: python -m ops repair; if it stays, delete it at {CONSOLE}"
-                )
-            elif who == CNAME:
-                warnings.append(
-                    f"{what}, and Cloudflare takes no other record beside a CNAME. `up` does all "
-                    f"the rest and stops there: then delete it at {CONSOLE}, and run `up` again"
-                )
-            elif not who:
-                percent = 100 * len(those) // (len(those) + len(settings.cluster.nodes))
-                warnings.append(
-                    f"{what}, which this program has not made. After `up`, about {percent} % of "
-                    "its users would still go there.\n  fix: if production runs there, move it: "
-                    "docs/moving-in.md; if nobody needs that server, delete the record at "
-                    f"{CONSOLE}"
-                )
-            elif settings.stack == stacks.PRODUCTION:  # nobody else's mistake stops it
-                warnings.append(
-                    f"{what}, of the stack {who}, which gets a part of your users\n"
-                    f"  fix: delete these records at {CONSOLE}, and give that stack another host"
-                )
-            else:
-                free = stacks.hosts(settings.stack, settings.dns.zone)[key]
-                refused.append(
-                    f"{what}, of the stack {who}: each would get some of the other's users\n"
-                    f"  fix: pulumi config set -s {settings.stack} --path honeydue:dns.{key} {free}"
-                    f"\n  If that stack is gone, delete its records at {CONSOLE}"
-                )
-    return warnings, refused
+        ids.apply(ask, run_with_unknowns=True)
+
+    def warnings(self, found: Sequence[Record]) -> list[str]:
+        """One for each host that has one of these records. Raises OpsError when a stack other than
+        production wants the host of another stack."""
+        warnings = []
+        for key, host in zip(stacks.HOSTS, self.dns.hosts, strict=True):
+            if others := [each for each in found if each["name"] == host]:
+                problem = f"{host} also leads to {', '.join(each['content'] for each in others)}"
+                self._refuse_another_stacks(key, problem, others)
+                warnings.append(f"{problem}, {self._effect_and_fix(others)}")
+        return warnings
+
+    def _refuse_another_stacks(self, key: str, problem: str, others: Sequence[Record]) -> None:
+        """Production is never refused: a staging's mistake must not stop it."""
+        makers = {_maker(each) for each in others} - {None, (self.cluster, self.stack)}
+        if makers and self.stack != stacks.PRODUCTION:
+            free = stacks.hosts(self.stack, self.dns.zone)[key]
+            raise OpsError(
+                f"{problem}, of another stack: each would get some of the other's users",
+                f"pulumi config set -s {self.stack} --path honeydue:dns.{key} {free}\n"
+                f"  If that stack is gone, delete its records at {CONSOLE}",
+            )
+
+    def _effect_and_fix(self, others: Sequence[Record]) -> str:
+        if all(_maker(each) == (self.cluster, self.stack) for each in others):
+            return "which a broken run of this stack has left\n  fix: python -m ops repair"
+        effect = "which gets a part of your users"
+        if others[0]["type"] == "CNAME":
+            effect = "and `up` will stop there: Cloudflare takes no other record beside a CNAME"
+        fix = f"delete those records at {CONSOLE}, or move that production: docs/moving-in.md"
+        return f"{effect}\n  fix: {fix}"
 
 
-def _maker(settings: Settings, comment: str) -> str:
-    """The stack that has made a record (honeydue/cloudflare/dns.py); "" for anybody else."""
-    made = re.fullmatch(r"(.+)-\d+, made by Pulumi stack (.+)", comment)
-    return settings.owner(made[2], made[1]) if made else ""
+async def _not_in_the_state(found: Sequence[Record]) -> list[Record]:
+    def key(record: Record) -> tuple[str, str]:
+        return record["name"], record["content"]
+
+    resources = await deployed.resources()
+    ours = {key(outputs) for type_, outputs in resources if type_.endswith(":DnsRecord")}
+    return [each for each in found if key(each) not in ours]
+
+
+def _maker(record: Record) -> tuple[str, str] | None:
+    """The cluster and the stack that made the record. None when this program did not."""
+    made = re.fullmatch(rf"(.+)-\d+{MADE_BY}(.+)", record.get("comment") or "")
+    return (made[1], made[2]) if made else None

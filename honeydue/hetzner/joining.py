@@ -11,9 +11,10 @@ import pulumi
 
 from honeydue.errors import NodeError
 from honeydue.hetzner.client import Hetzner, Thing
+from honeydue.hetzner.preflight import Project
 from honeydue.k3s.cluster import JOIN_SECONDS, WHERE_TO_LOOK, Cluster, Node
 from honeydue.patience import Patience
-from honeydue.settings import Settings
+from honeydue.settings import ClusterSettings
 
 BOOT_SECONDS: Final = 1800
 """A new node takes two to four minutes."""
@@ -23,23 +24,26 @@ TRAEFIK_SECONDS: Final = 120
 """A new node pulls its image. If it does not start, `up` goes on: it may repair it."""
 
 
-def cluster_exists(servers: Mapping[str, Thing], founder: str) -> bool:
-    """True when a new first manager has a cluster to join. `servers`: this stack's, by name."""
-    managers = {name for name, server in servers.items() if server["labels"]["role"] == "manager"}
-    return bool(managers - {founder})
+def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
+    """True when a new first manager has a cluster to join. True also when Hetzner is silent: a node
+    that waits is better than a second cluster."""
+    if project is None:
+        return True
+    managers = {name for name, each in project.ours.items() if each["labels"]["role"] == "manager"}
+    return bool(managers - {cluster.founder.name})
 
 
-def remove_lost_node(cluster: Cluster, name: str) -> None:
+def remove_lost_node(api: Cluster, name: str) -> None:
     """K3s refuses a new node as long as etcd has a member with its name."""
 
     def still_well() -> list[str]:
-        node = cluster.nodes().get(name)
+        node = api.nodes().get(name)
         return [f"{name} has no server, and is Ready"] if node and node.ready else []
 
     if Patience(NOTICE_SECONDS, _say).until(still_well):
         return  # its server lives, and has another name at Hetzner
     pulumi.log.info(f"{name} has no server any more, and is removed from the cluster")
-    cluster.remove(name, Patience(JOIN_SECONDS, _say))
+    api.remove(name, Patience(JOIN_SECONDS, _say))
 
 
 def _say(line: str) -> None:
@@ -47,10 +51,10 @@ def _say(line: str) -> None:
 
 
 def refuse_to_drop(
-    settings: Settings, servers: Mapping[str, Thing], nodes: Mapping[str, Node]
+    cluster: ClusterSettings, servers: Mapping[str, Thing], nodes: Mapping[str, Node]
 ) -> None:
     """Only a server that was protected has the hook by which its node leaves the cluster."""
-    stay = [node.name for node in settings.cluster.nodes]
+    stay = [node.name for node in cluster.nodes]
     for name, server in servers.items():
         if name not in stay and name in nodes and not server["protection"]["delete"]:
             raise NodeError(
@@ -61,7 +65,7 @@ def refuse_to_drop(
             )
 
 
-async def wait(settings: Settings, hetzner: Hetzner, cluster: Cluster, workers_key: str) -> None:
+async def wait(cluster: ClusterSettings, hetzner: Hetzner, api: Cluster, workers_key: str) -> None:
     """Returns when each new server is a node that users can be sent to. An older one that is ill
     stops no `up`."""
     now = datetime.now(UTC)
@@ -69,20 +73,20 @@ async def wait(settings: Settings, hetzner: Hetzner, cluster: Cluster, workers_k
         server["name"]: (now - datetime.fromisoformat(server["created"])).total_seconds()
         for server in await asyncio.to_thread(hetzner.all, "servers")
     }
-    names = [node.name for node in settings.cluster.nodes]
+    names = [node.name for node in cluster.nodes]
     new = {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}
     if new:
         left = BOOT_SECONDS - min(new.values())
-        await asyncio.to_thread(_wait, cluster, [*new], left, workers_key)
+        await asyncio.to_thread(_wait, api, [*new], left, workers_key)
 
 
-def _wait(cluster: Cluster, new: Sequence[str], seconds: float, workers_key: str) -> None:
+def _wait(api: Cluster, new: Sequence[str], seconds: float, workers_key: str) -> None:
     def problems() -> list[str]:
-        cluster.invite(workers_key)
-        return cluster.missing(new)
+        api.invite(workers_key)
+        return api.missing(new)
 
     def pods() -> list[str]:
-        return [pod for name in new for pod in cluster.unready_pods(name)]
+        return [pod for name in new for pod in api.unready_pods(name)]
 
     if left := Patience(seconds, _say).until(problems):
         raise NodeError(

@@ -15,25 +15,30 @@ import pulumi
 
 from honeydue.errors import NodeError
 from honeydue.hetzner.client import Hetzner
-from honeydue.k3s.access import Access
 from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, Cluster, Node, quorum_problem
 from honeydue.patience import Patience
-from honeydue.settings import Settings
+from honeydue.settings import ClusterSettings
 
 
 class Leaving:
-    hooks: pulumi.ResourceHookBinding | None = None
-    """The hooks of each server. None without honeydue:protect, because `pulumi destroy` refuses a
-    resource that has hooks."""
+    """`running`: the cluster's nodes when this run began."""
 
-    def __init__(self, settings: Settings, hetzner: Hetzner, access: Access) -> None:
-        self._cluster, self._hetzner, self._access = settings.cluster, hetzner, access
+    def __init__(
+        self,
+        cluster: ClusterSettings,
+        hetzner: Hetzner,
+        api: pulumi.Output[Cluster],
+        running: pulumi.Output[Mapping[str, Node]],
+    ) -> None:
+        self._cluster, self._hetzner, self._api, self._running = cluster, hetzner, api, running
         self._one_at_a_time = asyncio.Lock()
         self._gone: set[str] = set()
-        if settings.protect:
-            options = pulumi.ResourceHookOptions(on_dry_run=True)
-            hook = pulumi.ResourceHook("leave", self._leave, options)
-            self.hooks = pulumi.ResourceHookBinding(before_delete=[hook])
+
+    def hooks(self) -> pulumi.ResourceHookBinding:
+        """The hooks of each server."""
+        options = pulumi.ResourceHookOptions(on_dry_run=True)
+        hook = pulumi.ResourceHook("leave", self._leave, options)
+        return pulumi.ResourceHookBinding(before_delete=[hook])
 
     async def _leave(self, server: pulumi.ResourceHookArgs) -> None:
         name = server.name
@@ -44,9 +49,9 @@ class Leaving:
             )
         async with self._one_at_a_time:
             if pulumi.runtime.is_dry_run():
-                self._refuse(name, await self._access.nodes.future() or {})
+                self._refuse(name, await self._running.future() or {})
             else:
-                cluster = await self._access.cluster.future()
+                cluster = await self._api.future()
                 assert cluster  # `up` knows its own keys and addresses
                 await asyncio.to_thread(self._take_out, name, cluster)
             self._gone.add(name)

@@ -9,29 +9,39 @@ from typing import Any
 
 import pulumi
 import pulumi_hcloud as hcloud
+from pydantic import SecretStr
 
 from honeydue.errors import OpsError
 from honeydue.hetzner import joining, preflight
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.hetzner.client import Hetzner, Thing
+from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.firewall import Firewall, FirewallArgs
 from honeydue.hetzner.leaving import Leaving
 from honeydue.hetzner.network import Network, NetworkArgs
+from honeydue.hetzner.preflight import Project
 from honeydue.hetzner.servers import Servers, ServersArgs
-from honeydue.k3s.access import Access
+from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.upgrade import K3s, check_step
-from honeydue.settings import Settings
+from honeydue.registry import Login
+from honeydue.settings import ClusterSettings, Operator
 
 
 @dataclass(frozen=True, kw_only=True)
 class NodesArgs:
-    settings: Settings
+    cluster: ClusterSettings
+    labels: dict[str, str]
+    protect: bool
+    token: SecretStr
+    operator: Operator
+    k3s: str
+    registry: Login
     addresses: Sequence[NodeAddress]
     pki: Pki
-    access: Access
-    cidrs: pulumi.Input[Sequence[str]]
-    """Cloudflare's own, which alone may speak http(s) to a node."""
+    api: pulumi.Output[Cluster]
+    running: pulumi.Output[Mapping[str, Node]]
+    """The cluster's nodes when this run began."""
+    cloudflare_cidrs: pulumi.Input[Sequence[str]]
 
 
 class Nodes(pulumi.ComponentResource):
@@ -44,95 +54,81 @@ class Nodes(pulumi.ComponentResource):
         self, name: str, args: NodesArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:hetzner:Nodes", name, None, opts)
-        settings, access = args.settings, args.access
-        child = pulumi.ResourceOptions(parent=self)
-        hetzner = Hetzner(settings.hcloud_token.get_secret_value(), tries=2)
-        project: pulumi.Output[Any] = pulumi.Output.from_input(_project(hetzner))
-        # Not with `apply`: Pulumi would record everything that this was computed from as a
-        # dependency of each server.
-        prepared: pulumi.Output[Any] = pulumi.Output.from_input(_prepare(settings, project, access))
-        network = Network(
-            name,
-            NetworkArgs(cluster=settings.cluster, labels=settings.labels, protect=settings.protect),
-            child,
+        cluster, child = args.cluster, pulumi.ResourceOptions(parent=self)
+        hetzner = Hetzner(args.token.get_secret_value(), tries=2)
+        project: pulumi.Output[Any] = pulumi.Output.from_input(_project(hetzner, args.labels))
+        network_args = NetworkArgs(cluster=cluster, labels=args.labels, protect=args.protect)
+        network = Network(name, network_args, child)
+        firewall_args = FirewallArgs(
+            name=cluster.name,
+            operator=args.operator,
+            cloudflare_cidrs=args.cloudflare_cidrs,
+            labels=args.labels,
         )
-        firewall = Firewall(
-            name,
-            FirewallArgs(
-                name=settings.cluster.name,
-                operator=settings.operator,
-                cloudflare_cidrs=args.cidrs,
-                labels=settings.labels,
-            ),
-            child,
+        firewall = Firewall(name, firewall_args, child)
+        leaving = Leaving(cluster, hetzner, args.api, args.running)
+        servers_args = ServersArgs(
+            cluster=cluster,
+            labels=args.labels,
+            k3s=K3s.read(args.k3s),
+            network=network,
+            firewall_id=firewall.id,
+            addresses=args.addresses,
+            pki=args.pki,
+            cluster_exists=project.apply(lambda found: joining.cluster_exists(cluster, found)),
+            registry=args.registry,
+            ssh_public_key=args.operator.ssh_public_key,
+            protect=args.protect,
+            # Not with `apply`: Pulumi would record everything that this waits for as a dependency
+            # of each server.
+            after=pulumi.Output.from_input(_prepare_cluster(args, project)),
+            # `pulumi destroy` refuses a resource that has hooks.
+            hooks=leaving.hooks() if args.protect else None,
         )
-        self.servers = Servers(
-            name,
-            ServersArgs(
-                cluster=settings.cluster,
-                labels=settings.labels,
-                k3s=K3s.read(settings.k3s),
-                network=network,
-                firewall_id=firewall.id,
-                addresses=args.addresses,
-                pki=args.pki,
-                cluster_exists=pulumi.Output.from_input(_cluster_exists(settings, prepared)),
-                registry=settings.reader,
-                ssh_public_key=settings.operator.ssh_public_key,
-                protect=settings.protect,
-                hooks=Leaving(settings, hetzner, access).hooks,
-            ),
-            child,
-        ).by_name
+        self.servers = Servers(name, servers_args, child).by_name
         servers = [*self.servers.values()]
         if pulumi.runtime.is_dry_run():
             self.ready = servers
-            project.apply(lambda found: preflight.check(settings, hetzner, found, args.pki))
+            project.apply(lambda found: _preflight(args, hetzner, found))
         else:
             ids = [server.id for server in servers]
-            created = pulumi.Output.all(access.cluster, args.pki.workers_key, *ids)
+            created = pulumi.Output.all(args.api, args.pki.workers_key, *ids)
             joined: pulumi.Output[Any] = created.apply(
-                lambda known: joining.wait(settings, hetzner, *known[:2])
+                lambda known: joining.wait(cluster, hetzner, *known[:2])
             )
             self.ready = joined.apply(lambda _: servers)
         self.register_outputs({})
 
 
-async def _prepare(
-    settings: Settings, project: pulumi.Output[Any], access: Access
-) -> Mapping[str, Thing] | None:
-    """Checks the cluster, and removes its lost nodes, before any server is created.
+async def _project(hetzner: Hetzner, labels: Mapping[str, str]) -> Project | None:
+    """None when Hetzner does not answer."""
+    try:
+        return await asyncio.to_thread(Project.read, hetzner, labels)
+    except OpsError as error:
+        pulumi.log.warn(f"could not check the servers: {error}")
+        return None
 
-    Returns this stack's servers by name, or None when Hetzner does not answer.
-    """
-    nodes = await access.nodes.future() or {}  # unknown in the first preview
+
+async def _preflight(args: NodesArgs, hetzner: Hetzner, project: Project | None) -> Any:
+    if project:
+        if not await args.pki.password.is_known():
+            preflight.refuse_new_keys(project, args.labels["stack"])
+        preflight.refuse_changed(args.cluster, project)
+        await preflight.describe_new(args.cluster, args.k3s, project, hetzner)
+
+
+async def _prepare_cluster(args: NodesArgs, asked: pulumi.Output[Any]) -> list[pulumi.Resource]:
+    """Checks the running cluster, and removes its lost nodes. Servers wait until this has ended."""
+    nodes = await args.running.future() or {}  # unknown in the first preview
     for node in nodes.values():
         if not node.ready:
             why = "If the worker's pod is there, no new worker starts before that node is back"
             pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: python -m ops status")
-    check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(settings.k3s).version)
-    all_servers, cluster = await project.future(), await access.cluster.future()
-    if all_servers is None:
-        return None
-    servers = preflight.ours(settings, all_servers)
-    joining.refuse_to_drop(settings, servers, nodes)
-    if servers and cluster and not pulumi.runtime.is_dry_run():
-        for name in sorted(nodes.keys() - all_servers.keys()):
-            await asyncio.to_thread(joining.remove_lost_node, cluster, name)
-    return servers
-
-
-async def _cluster_exists(settings: Settings, prepared: pulumi.Output[Any]) -> bool:
-    """True also when Hetzner is silent: a node that waits is better than a second cluster."""
-    servers = await prepared.future()
-    return servers is None or joining.cluster_exists(servers, settings.cluster.founder.name)
-
-
-async def _project(hetzner: Hetzner) -> Mapping[str, Thing] | None:
-    """Hetzner's servers by name; None: it does not answer."""
-    try:
-        found = await asyncio.to_thread(hetzner.all, "servers")
-    except OpsError as error:
-        pulumi.log.warn(f"could not check the servers: {error}")
-        return None
-    return {server["name"]: server for server in found}
+    check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(args.k3s).version)
+    project, api = await asked.future(), await args.api.future()
+    if project and project.ours and api:
+        joining.refuse_to_drop(args.cluster, project.ours, nodes)
+        if not pulumi.runtime.is_dry_run():
+            for name in sorted(nodes.keys() - project.names):
+                await asyncio.to_thread(joining.remove_lost_node, api, name)
+    return []

@@ -6,42 +6,76 @@ import asyncio
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Any
 
 import pulumi
 
 from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
-from honeydue.k3s.pki import Pki
 from honeydue.k3s.upgrade import ended
-from honeydue.settings import Settings
+from honeydue.settings import ClusterSettings
 
 CORES, MEMORY = 4, 8  # vCPU and GB (x86) of a manager
 
 
-async def check(
-    settings: Settings, hetzner: Hetzner, project: Mapping[str, Thing] | None, pki: Pki
-) -> Any:
-    """`project`: Hetzner's servers by name; None when it does not answer."""
-    if project is None:
-        return
-    there = sorted(ours(settings, project))
+@dataclass(frozen=True)
+class Project:
+    """The servers in Hetzner's project: the `names` of all, and this stack's own by name."""
+
+    names: frozenset[str]
+    ours: Mapping[str, Thing]
+
+    @staticmethod
+    def read(hetzner: Hetzner, labels: Mapping[str, str]) -> Project:
+        servers = hetzner.all("servers")
+        ours = {each["name"]: each for each in servers if labels.items() <= each["labels"].items()}
+        return Project(frozenset(each["name"] for each in servers), ours)
+
+
+def refuse_new_keys(project: Project, stack: str) -> None:
+    """For a plan that makes the cluster's keys."""
     # `ops rebuild` only looks for what exists. It deletes the servers before it makes keys.
-    new_keys = "HONEYDUE_NEW_KEYS" not in os.environ and not await pki.password.is_known()
-    if there and new_keys:
+    if project.ours and "HONEYDUE_NEW_KEYS" not in os.environ:
         raise NodeError(
-            f"this plan makes new keys for the cluster on {', '.join(there)}, and would lose the "
-            "way into it: this is another backend, or the state is lost",
-            f"python -m ops status --stack {settings.stack}",
+            f"this plan makes new keys for the cluster on {', '.join(sorted(project.ours))}, and "
+            "would lose the way into it: this is another backend, or the state is lost",
+            f"python -m ops status --stack {stack}",
         )
-    if not there and (old := ended(settings.k3s)):
-        pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && python -m ops init")
-    if wrong := [*changed(settings, project)]:
+
+
+def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
+    """A server stays what it was made as: Hetzner would switch it off for another type, and its
+    addresses are bound to their location."""
+    free, wrong = max(node.number for node in cluster.nodes) + 1, []
+    for node in cluster.nodes:
+        if server := project.ours.get(node.name):
+            now = {
+                "role": (server["labels"]["role"], node.role),
+                "serverType": (server["server_type"]["name"], node.server_type),
+                "location": (server["location"]["name"], cluster.location_of(node)),
+            }
+            wrong += [
+                f"the {setting} of {node.name} is {old}, and cannot become {new}\n"
+                f"  fix: call it {cluster.name}-{free} in the settings. This new server joins, "
+                f"and then {node.name} leaves"
+                for setting, (old, new) in now.items()
+                if old != new
+            ]
+    if wrong:
         raise NodeError("\n\n".join(wrong))
+
+
+async def describe_new(
+    cluster: ClusterSettings, k3s: str, project: Project, hetzner: Hetzner
+) -> None:
+    """Says what the new servers cost. Warns when they are sold out, or their K3s is old."""
+    if not project.ours and (old := ended(k3s)):
+        pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && python -m ops init")
     new = {
-        node.name: (node.server_type, settings.cluster.location_of(node))
-        for node in settings.cluster.nodes
-        if node.name not in project
+        node.name: (node.server_type, cluster.location_of(node))
+        for node in cluster.nodes
+        if node.name not in project.names
     }
     if new:
         with suppress(OpsError):
@@ -53,32 +87,6 @@ async def check(
                 f"The new servers cost {pricing['currency']} {cost(new, pricing):.2f} a month "
                 "with their addresses (today's prices, without VAT)."
             )
-
-
-def ours(settings: Settings, project: Mapping[str, Thing]) -> dict[str, Thing]:
-    """This stack's servers, by name, of all in Hetzner's project."""
-    labels = settings.labels.items()
-    return {name: each for name, each in project.items() if labels <= each["labels"].items()}
-
-
-def changed(settings: Settings, project: Mapping[str, Thing]) -> Iterator[str]:
-    """A server stays what it was made as: Hetzner would switch it off for another type, and its
-    addresses are bound to their location."""
-    free = max((node.number for node in settings.cluster.nodes), default=0) + 1
-    for node in settings.cluster.nodes:
-        if server := ours(settings, project).get(node.name):
-            now = {
-                "role": (server["labels"]["role"], node.role),
-                "serverType": (server["server_type"]["name"], node.server_type),
-                "location": (server["location"]["name"], settings.cluster.location_of(node)),
-            }
-            for setting, (old, new) in now.items():
-                if old != new:
-                    yield (
-                        f"the {setting} of {node.name} is {old}, and cannot become {new}\n"
-                        f"  fix: call it {settings.cluster.name}-{free} in the settings. This new "
-                        f"server joins, and then {node.name} leaves"
-                    )
 
 
 def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> Iterator[str]:

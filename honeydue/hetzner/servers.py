@@ -32,6 +32,7 @@ class ServersArgs:
     registry: Login
     ssh_public_key: str
     protect: bool
+    after: pulumi.Output[list[pulumi.Resource]]
     hooks: pulumi.ResourceHookBinding | None
 
 
@@ -109,7 +110,7 @@ class Servers(pulumi.ComponentResource):
                 shutdown_before_deletion=False,
                 opts=pulumi.ResourceOptions(
                     parent=self,
-                    depends_on=[args.network.subnet, key],
+                    depends_on=args.after.apply(lambda first: [*first, args.network.subnet, key]),
                     hooks=args.hooks,
                     # A server stays what it was made as. A preview says so (preflight.py).
                     ignore_changes=["image", "location", "serverType", "sshKeys", "userData"],

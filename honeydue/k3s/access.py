@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any
 
 import pulumi
@@ -17,41 +18,56 @@ from honeydue.k3s.pki import Pki
 from honeydue.settings import ClusterSettings
 
 
+@dataclass(frozen=True)
+class User:
+    """Somebody whom the API servers know. Certificate and key are PEM."""
+
+    name: str
+    certificate: pulumi.Output[str]
+    key: pulumi.Output[str]
+
+
 class Access:
     """All outputs are unknown in the first preview."""
 
-    cluster: pulumi.Output[Cluster]
+    admin_kubeconfig: pulumi.Output[str]
+    """The kubeconfig of the verbs. No rule in the cluster can refuse it."""
+    api: pulumi.Output[Cluster]
     nodes: pulumi.Output[Mapping[str, Node]]
     """The cluster's nodes when this run began. Empty when it does not answer."""
-    admin: pulumi.Output[str]
-    """The kubeconfig of the verbs. No rule in the cluster can refuse it."""
-    context: pulumi.Output[str]
+    provider_kubeconfig: pulumi.Output[str]
     """The kubeconfig of Pulumi's provider. It names only one manager, so adding a node does not
     change the provider."""
 
     def __init__(
-        self, settings: ClusterSettings, addresses: Sequence[NodeAddress], pki: Pki
+        self, cluster: ClusterSettings, addresses: Sequence[NodeAddress], pki: Pki
     ) -> None:
-        managers = [node.name for node in settings.managers]
-        public = {node.name: node.ipv4 for node in addresses if node.name in managers}
-        servers: pulumi.Output[Any] = pulumi.Output.from_input(_known(public))
-        self._where = {"servers": servers, "server_ca": pki.server_ca}
-        admin = {"user": "system:admin", "certificate": pki.admin_certificate, "key": pki.admin_key}
-        self.admin = self._text(**admin, password=pki.password)
-        self.cluster = self.admin.apply(Cluster)
-        self.nodes = self.cluster.apply(_look)
-        self._entry = pulumi.Output.all(servers, self.nodes).apply(lambda both: _healthy(*both))
-        self.context = self._text(**admin, opens=self._entry, alone=True)
+        names = [node.name for node in cluster.managers]
+        managers = {node.name: node.ipv4 for node in addresses if node.name in names}
+        self._managers: pulumi.Output[Any] = pulumi.Output.from_input(_known(managers))
+        self._server_ca = pki.server_ca
+        admin = User("system:admin", pki.admin_certificate, pki.admin_key)
+        self.admin_kubeconfig = self._kubeconfig(admin, password=pki.password)
+        self.api = self.admin_kubeconfig.apply(Cluster)
+        self.nodes = self.api.apply(_nodes_or_none)
+        choices = pulumi.Output.all(managers=self._managers, nodes=self.nodes)
+        self._entry = choices.apply(lambda known: first_healthy(**known))
+        self.provider_kubeconfig = self._kubeconfig(admin, opens=self._entry, alone=True)
 
-    def kubeconfig(
-        self, user: str, certificate: pulumi.Output[str], key: pulumi.Output[str]
-    ) -> pulumi.Output[str]:
-        """A person's kubeconfig. Certificate and key are PEM."""
-        return self._text(user=user, certificate=certificate, key=key, opens=self._entry)
+    def kubeconfig(self, user: User) -> pulumi.Output[str]:
+        """A person's kubeconfig. It opens a healthy manager."""
+        return self._kubeconfig(user, opens=self._entry)
 
-    def _text(self, **login: Any) -> pulumi.Output[str]:
-        known = pulumi.Output.all(**self._where, **login)
-        return pulumi.Output.secret(known.apply(lambda values: kubeconfig(**values)))
+    def _kubeconfig(self, user: User, **options: Any) -> pulumi.Output[str]:
+        arguments = pulumi.Output.all(
+            servers=self._managers,
+            server_ca=self._server_ca,
+            user=user.name,
+            certificate=user.certificate,
+            key=user.key,
+            **options,
+        )
+        return pulumi.Output.secret(arguments.apply(lambda known: kubeconfig(**known)))
 
 
 async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi.Output[str]]:
@@ -62,14 +78,14 @@ async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi
     return known or dict(managers)
 
 
-async def _look(cluster: Cluster) -> Mapping[str, Node]:
+async def _nodes_or_none(cluster: Cluster) -> Mapping[str, Node]:
     try:
         return await asyncio.to_thread(cluster.nodes)
     except NoAnswerError:
         return {}
 
 
-def _healthy(servers: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
+def first_healthy(managers: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
     """The manager that is asked from now on: with a dead one, `up` could change nothing."""
-    healthy = [name for name in servers if name in nodes and not nodes[name].problem]
-    return [*healthy, *servers][0]
+    healthy = [name for name in managers if name in nodes and not nodes[name].problem]
+    return [*healthy, *managers][0]

@@ -1,105 +1,94 @@
-"""The application in the cluster: all that lives in its namespace, and users' way to it."""
+"""The application in the cluster: all that lives in its namespace, and its Ingress."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 
 import pulumi
+from pydantic import SecretStr
 
-from honeydue.cloudflare.edge import Edge
-from honeydue.hetzner.node_pool import Nodes
-from honeydue.k3s.access import Access
+from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.configuration import Configuration, ConfigurationArgs
-from honeydue.kubernetes.database_jobs import Database
-from honeydue.kubernetes.ingress import Ingress, IngressArgs
+from honeydue.kubernetes.database_jobs import Database, Logins
+from honeydue.kubernetes.ingress import Ingress, IngressArgs, Origin
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.policies import Policies, PoliciesArgs
 from honeydue.kubernetes.redis import Redis, RedisArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
 from honeydue.kubernetes.workloads import Workloads, WorkloadsArgs
-from honeydue.release import Release
-from honeydue.settings import Settings
+from honeydue.registry import Login
+from honeydue.settings import App, DnsSettings
 
 
 @dataclass(frozen=True, kw_only=True)
 class ApplicationArgs:
-    settings: Settings
-    release: Release
-    edge: Edge
-    access: Access
-    nodes: Nodes
-    cidrs: pulumi.Input[Sequence[str]]
-    """Cloudflare's, from which users come."""
+    release: str
+    images: Mapping[str, pulumi.Output[str]]
+    image_prefix: str
+    registry: Login
+    app: App
+    environment: Mapping[str, str]
+    secrets: Mapping[str, SecretStr]
+    database_ca: str | None
+    backup_logins: Logins = field(repr=False)
+    node_count: int
+    with_worker: bool
+    """False while the old cluster has the worker."""
+    dns: DnsSettings
+    origin: Origin | None
+    api: pulumi.Output[Cluster]
+    cloudflare_cidrs: pulumi.Input[Sequence[str]]
 
 
 class Application(pulumi.ComponentResource):
-    """Rules come before pods, Redis and configuration before those who need them, users last."""
+    """Rules come before pods, and Redis and the configuration before the pods that need them."""
+
+    answers: pulumi.Resource
+    """Once it is there, the nodes answer for the public hosts."""
 
     def __init__(
         self, name: str, args: ApplicationArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Application", name, None, opts)
-        settings, child = args.settings, pulumi.ResourceOptions(parent=self)
+        child = pulumi.ResourceOptions(parent=self)
         namespace = Namespace(name, NamespaceArgs(), child)
-        policies = Policies(
-            "policies",
-            PoliciesArgs(
-                namespace=namespace,
-                environment=settings.environment
-                | {name: each.get_secret_value() for name, each in settings.secrets.items()},
-            ),
-            child,
+        secrets = {name: each.get_secret_value() for name, each in args.secrets.items()}
+        policies_args = PoliciesArgs(
+            namespace=namespace, environment={**args.environment, **secrets}
         )
-        traefik_args = TraefikArgs(namespace=namespace, cidrs=args.cidrs, access=args.access)
+        policies = Policies("policies", policies_args, child)
+        traefik_args = TraefikArgs(namespace=namespace, cidrs=args.cloudflare_cidrs, api=args.api)
         traefik = Traefik("traefik", traefik_args, child)
-        admission = Admission("admission", AdmissionArgs(images=settings.image_prefix), child)
-        redis = Redis(
-            "redis",
-            RedisArgs(
-                namespace=namespace,
-                after=(admission,),
-            ),
-            child,
-        )
-        configuration = Configuration(
-            "configuration",
-            ConfigurationArgs(
-                namespace=namespace,
-                environment=settings.environment,
-                secrets=settings.secrets,
-                generated=redis.secrets,
-                registry=settings.reader,
-                ca=settings.database.ca,
-            ),
-            child,
-        )
-        guarded = pulumi.ResourceOptions(depends_on=[policies, admission])
-        Database("database", namespace, settings, pulumi.ResourceOptions.merge(child, guarded))
-        Workloads(
-            "workloads",
-            WorkloadsArgs(
-                namespace=namespace,
-                release=settings.release,
-                dns=settings.dns,
-                images=args.release.images,
-                boot_minutes=settings.app.boot_minutes,
-                nodes=len(settings.cluster.nodes),
-                with_worker=settings.move is None or settings.move.worker == "new",
-                files=settings.app.files,
-                configuration=configuration,
-                after=(policies, redis),
-            ),
-            child,
-        )
-        edge = args.edge
-        ingress_args = IngressArgs(
+        admission = Admission("admission", AdmissionArgs(images=args.image_prefix), child)
+        redis = Redis("redis", RedisArgs(namespace=namespace, after=(admission,)), child)
+        configuration_args = ConfigurationArgs(
             namespace=namespace,
-            dns=settings.dns,
-            origin=edge.zone.origin,
-            after=traefik.applied,
+            environment=args.environment,
+            secrets=args.secrets,
+            generated=redis.secrets,
+            registry=args.registry,
+            ca=args.database_ca,
         )
-        entrance = Ingress("ingress", ingress_args, child)
-        edge.send_users(args.nodes.servers, after=entrance.answers)
+        configuration = Configuration("configuration", configuration_args, child)
+        guarded = pulumi.ResourceOptions(parent=self, depends_on=[policies, admission])
+        Database("database", namespace, args.backup_logins, guarded)
+        workloads_args = WorkloadsArgs(
+            namespace=namespace,
+            release=args.release,
+            dns=args.dns,
+            images=args.images,
+            boot_minutes=args.app.boot_minutes,
+            nodes=args.node_count,
+            with_worker=args.with_worker,
+            files=args.app.files,
+            configuration=configuration,
+            after=(policies, redis),
+        )
+        Workloads("workloads", workloads_args, child)
+        ingress_args = IngressArgs(
+            namespace=namespace, dns=args.dns, origin=args.origin, after=traefik.applied
+        )
+        self.answers = Ingress("ingress", ingress_args, child).answers
         self.register_outputs({})

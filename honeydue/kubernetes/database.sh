@@ -1,5 +1,5 @@
 #!/bin/sh
-# The steps of the database's backups. Each runs in a container of its own (database_jobs.py), in $HOME:
+# The steps of the database's backups. Each runs in a container of its own, in $HOME:
 #
 #   dump      PostgreSQL → the file `database`
 #   store     `database` → the bucket; deletes what is too old there

@@ -27,6 +27,7 @@ from honeydue.kubernetes.objects import KubernetesObject, Secret
 from honeydue.settings import Settings
 from honeydue.versions import DATABASE_IMAGES
 
+Logins = dict[str, dict[str, str]]  # name of a Secret → its variables, for libpq or for restic
 SCRIPT: Final = Path(__file__).with_name("database.sh")
 DISK: Final = "30Gi"  # of the node's 80: the dump, and in a test the database that it becomes
 USER: Final = 70  # `postgres` in PostgreSQL's image
@@ -49,14 +50,14 @@ STEPS: Final = {
 
 
 class Database(pulumi.ComponentResource):
-    """The jobs, with their script and their logins. Nothing without honeydue:database.backups."""
+    """The jobs, with their script and their Secrets. Nothing when there are no `logins`."""
 
     def __init__(
-        self, name: str, namespace: Namespace, settings: Settings, opts: pulumi.ResourceOptions
+        self, name: str, namespace: Namespace, logins: Logins, opts: pulumi.ResourceOptions
     ) -> None:
         super().__init__("honeydue:kubernetes:Database", name, None, opts)
         self.register_outputs({})
-        if not settings.database.backups:
+        if not logins:
             return
         child = pulumi.ResourceOptions(
             parent=self,
@@ -75,7 +76,7 @@ class Database(pulumi.ComponentResource):
             data={SCRIPT.name: SCRIPT.read_text()},
             opts=child,
         )
-        for secret, variables in logins(settings).items():
+        for secret, variables in logins.items():
             Secret(
                 secret,
                 metadata=metadata(secret),
@@ -94,10 +95,10 @@ class Database(pulumi.ComponentResource):
             KubernetesObject("batch/v1:CronJob", job, metadata=metadata(job), spec=spec, opts=child)
 
 
-def logins(settings: Settings) -> dict[str, dict[str, str]]:
-    """Name of a Secret → its variables, for libpq and for restic."""
+def logins(settings: Settings) -> Logins:
     database, backups = settings.environment, settings.database.backups
-    assert backups
+    if not backups:
+        return {}
     host, _, port = (backups.host or database["DB_HOST"]).partition(":")
     # PostgreSQL's image has the public authorities. With `require`, libpq would check them too.
     public = "/etc/ssl/certs/ca-certificates.crt" if database["DB_SSLMODE"] != "require" else ""

@@ -10,12 +10,13 @@ groups any more is refused at once, and no older settings or snapshot can let an
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Final
 
 import pulumi
 import pulumi_tls as tls
 
-from honeydue.k3s.access import Access
+from honeydue.k3s.access import User
 from honeydue.k3s.kubeconfig import group
 from honeydue.k3s.pki import Pki, client_certificate
 from honeydue.kubernetes.objects import KubernetesObject
@@ -24,26 +25,27 @@ from honeydue.kubernetes.provider import remove_copies
 ONE_YEAR: Final = 365 * 24  # hours, as K3s's own kubeconfig
 
 
+@dataclass(frozen=True, kw_only=True)
+class KubeconfigsArgs:
+    people: Mapping[str, int]
+    """Person → the number of their key."""
+    pki: Pki
+
+
 class Kubeconfigs(pulumi.ComponentResource):
-    texts: dict[str, pulumi.Output[str]]
-    """Person → their kubeconfig."""
+    users: list[User]
 
     def __init__(
-        self,
-        name: str,
-        people: Mapping[str, int],
-        pki: Pki,
-        access: Access,
-        opts: pulumi.ResourceOptions | None = None,
+        self, name: str, args: KubeconfigsArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Kubeconfigs", name, None, opts)
-        self._pki, self._child = pki, pulumi.ResourceOptions(parent=self)
-        groups, self.texts = [], {}
-        for person, number in people.items():
+        self._pki, self._child = args.pki, pulumi.ResourceOptions(parent=self)
+        groups, self.users = [], []
+        for person, number in args.people.items():
             # With the number in its name, a new key does not wait for the old one to be deleted.
-            named, certificate, key = self._person(f"{name}-{person}-{number}", person)
-            groups.append(named)
-            self.texts[person] = access.kubeconfig(person, certificate, key)
+            user, its_group = self._person(f"{name}-{person}-{number}", person)
+            self.users.append(user)
+            groups.append(its_group)
         binding = KubernetesObject(
             "rbac.authorization.k8s.io/v1:ClusterRoleBinding",
             name,
@@ -60,13 +62,13 @@ class Kubeconfigs(pulumi.ComponentResource):
             opts=self._child,
         )
         # By now the plugin has started.
-        pulumi.Output.all(access.context, binding.urn).apply(lambda found: remove_copies(found[0]))
+        pulumi.Output.all(args.pki.admin_key, binding.urn).apply(
+            lambda both: remove_copies(both[0])
+        )
         self.register_outputs({})
 
-    def _person(
-        self, name: str, person: str
-    ) -> tuple[pulumi.Output[str], pulumi.Output[str], pulumi.Output[str]]:
-        """Group, certificate and key."""
+    def _person(self, name: str, person: str) -> tuple[User, pulumi.Output[str]]:
+        """The user, and the group of this key."""
         key = tls.PrivateKey(f"{name}-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child)
         its_group = key.public_key_pem.apply(lambda public: group(person, public))
         certificate = client_certificate(
@@ -79,4 +81,4 @@ class Kubeconfigs(pulumi.ComponentResource):
             hours=ONE_YEAR,
             opts=self._child,
         )
-        return its_group, certificate, pulumi.Output.secret(key.private_key_pem)
+        return User(person, certificate, pulumi.Output.secret(key.private_key_pem)), its_group

@@ -10,7 +10,8 @@ from typing import Any, Final, cast
 
 import pulumi
 import pulumi_kubernetes as kubernetes
-import yaml
+
+from honeydue.kubernetes.catalogue import encoded
 
 # Prefixed as the plugin prefixes its own, so that it is known for Pulumi's.
 FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"
@@ -56,14 +57,13 @@ def never_empty(kubeconfig: str) -> str:
     return kubeconfig
 
 
-def remove_copies(kubeconfig: str) -> None:
+def remove_copies(admin_key: str) -> None:
     """Deletes what the plugin leaves in the temporary folder: each time it starts, it writes the
     kubeconfig there for Helm, which nothing here uses (writeKubeconfigToFile in
     provider/pkg/provider/util.go)."""
-    (user,) = yaml.safe_load(kubeconfig)["users"]
     for file in Path(tempfile.gettempdir()).glob("kubeconfig*"):
         with suppress(OSError, ValueError):  # it is somebody else's, or gone
-            if user["user"]["client-key-data"] in file.read_text():
+            if encoded(admin_key) in file.read_text():
                 file.unlink()
 
 

@@ -9,7 +9,7 @@ from typing import Any, Final
 import pulumi
 import yaml
 
-from honeydue.k3s.access import Access
+from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import chart_job
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject
@@ -30,7 +30,7 @@ class TraefikArgs:
 
     namespace: Namespace
     cidrs: pulumi.Input[Sequence[str]]
-    access: Access
+    api: pulumi.Output[Cluster]
 
 
 class Traefik(pulumi.ComponentResource):
@@ -63,7 +63,7 @@ class Traefik(pulumi.ComponentResource):
         self.applied = config
         if not pulumi.runtime.is_dry_run():
             expected = values.apply(lambda v: str(v["deployment"]["annotations"][VALUES]))
-            written = pulumi.Output.all(args.access.cluster, expected, config.id)
+            written = pulumi.Output.all(args.api, expected, config.id)
             applied: pulumi.Output[Any] = written.apply(lambda known: chart_job.wait(*known[:2]))
             self.applied = applied.apply(lambda _: config)
         self.register_outputs({})

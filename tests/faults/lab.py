@@ -219,8 +219,7 @@ def _make_program(folder: Path) -> None:
     for name in ("honeydue", ".venv", "Pulumi.yaml"):
         (folder / name).symlink_to(ROOT / name)
     shutil.copy(ROOT / f"Pulumi.{STACK}.yaml", folder)
-    lines = (ROOT / "__main__.py").read_text().splitlines()
-    (last,) = (number for number, line in enumerate(lines) if line.startswith("nodes = Nodes("))
-    later = ("elease", "planned", "honeydue.kubernetes")  # what is made after the servers
-    kept = [line for line in lines[: last + 1] if not any(word in line for word in later)]
-    (folder / "__main__.py").write_text("\n".join([*kept, WAIT_FOR_NO_NODE]))
+    servers, cut, _ = (ROOT / "__main__.py").read_text().partition("# The objects in the cluster.")
+    assert cut
+    without_images = re.sub(r"(?m)^release = .*", "", servers)
+    (folder / "__main__.py").write_text(without_images + WAIT_FOR_NO_NODE)

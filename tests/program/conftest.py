@@ -8,7 +8,8 @@ import pytest
 
 from honeydue.cloudflare.zone import Zone
 from honeydue.errors import NoAnswerError
-from honeydue.hetzner import joining, node_pool
+from honeydue.hetzner import joining, node_pool, preflight
+from honeydue.hetzner.preflight import Project
 from honeydue.k3s import access
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes import chart_job
@@ -32,11 +33,16 @@ async def nothing(*_: object, **__: object) -> dict[str, Any]:
     return {}
 
 
+async def no_servers(*_: object) -> Project:
+    return Project(frozenset(), {})
+
+
 @pytest.fixture(autouse=True)
 def _nothing_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     """The program asks the cluster and Hetzner what runs. Here nobody is to be asked."""
     monkeypatch.setattr(access, "Cluster", lambda *_: Silent())
-    monkeypatch.setattr(node_pool, "_project", nothing)
+    monkeypatch.setattr(node_pool, "_project", no_servers)
+    monkeypatch.setattr(preflight, "describe_new", nothing)
     monkeypatch.setattr(joining, "wait", nothing)
     monkeypatch.setattr(chart_job, "wait", nothing)
     monkeypatch.setattr(Zone, "_warn_of_other_hosts", nothing)

@@ -47,6 +47,17 @@ def test_a_server_stays_what_it_was_made_as(production: Recording) -> None:
             assert not needs & {key.urn, *others}, name
 
 
+def test_only_a_protected_server_has_the_hook_that_destroy_refuses(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def with_hooks(*changes: sample.Change) -> set[str]:
+        asked = run(monkeypatch, *changes).requests
+        return {each["name"] for each in asked if each.get("hooks", {}).get("beforeDelete")}
+
+    assert with_hooks() == {"honeydue-1", "honeydue-2", "honeydue-3"}
+    assert with_hooks(sample.config("protect", "false")) == set()
+
+
 def test_addresses_and_network_outlive_the_servers(production: Recording) -> None:
     for address in production.all("PrimaryIp"):
         assert address.inputs["deleteProtection"]
@@ -78,7 +89,7 @@ def test_only_the_first_node_of_a_new_cluster_founds(monkeypatch: pytest.MonkeyP
 
     assert founders(run(monkeypatch)) == ["honeydue-1"]
 
-    async def silent(_: object) -> None:
+    async def silent(*_: object) -> None:
         """Hetzner does not answer."""
 
     monkeypatch.setattr(node_pool, "_project", silent)

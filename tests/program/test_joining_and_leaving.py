@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest import mock
 
 import pulumi
 import pytest
@@ -15,8 +16,7 @@ from honeydue.hetzner import joining, preflight
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.joining import wait as wait_for_new_servers  # conftest.py replaces it
 from honeydue.hetzner.leaving import Leaving
-from honeydue.hetzner.node_pool import _cluster_exists, _prepare
-from honeydue.k3s.access import Access
+from honeydue.hetzner.node_pool import _preflight, _prepare_cluster
 from tests.clouds.hetzner_cloud import BASE, Running
 from tests.program.world import SILENT, World
 from tests.settings import sample
@@ -49,8 +49,13 @@ def client() -> Hetzner:
     return Hetzner(sample.CONFIG["hcloudToken"], tries=1)
 
 
-def project() -> dict[str, Any]:
-    return {server["name"]: server for server in client().all("servers")}
+def project() -> preflight.Project:
+    return preflight.Project.read(client(), sample.settings().labels)
+
+
+def known(value: object) -> Any:
+    """As an Output."""
+    return SimpleNamespace(future=lambda: asyncio.sleep(0, value))
 
 
 def nodes(*numbers: int, **more: Any) -> sample.Change:
@@ -62,12 +67,11 @@ def nodes(*numbers: int, **more: Any) -> sample.Change:
 
 def test_a_server_does_not_become_another_one(world: World) -> None:
     assert world
-    assert [*preflight.changed(sample.settings(), project())] == []
+    preflight.refuse_changed(sample.settings().cluster, project())
     for key, value in (("serverType", "cx43"), ("location", "fsn1")):
-        change = sample.config(f"cluster.nodes.1.{key}", value)
-        (refused,) = preflight.changed(sample.settings(change), project())
-        assert f"the {key} of honeydue-2 is" in refused
-        assert "fix: call it honeydue-4 in the settings" in refused
+        changed = sample.settings(sample.config(f"cluster.nodes.1.{key}", value)).cluster
+        with pytest.raises(NodeError, match=f"the {key} of honeydue-2 is.*\n.*call it honeydue-4"):
+            preflight.refuse_changed(changed, project())
 
 
 def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -> None:
@@ -83,46 +87,44 @@ def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -
     assert preflight.cost(wanted, pricing) == pytest.approx(2 * (5.49 + 0.5))
 
 
-def check(*, known: bool) -> None:
-    async def is_known() -> bool:
-        return known
-
-    pki = cast(Any, SimpleNamespace(password=SimpleNamespace(is_known=is_known)))
-    asyncio.run(preflight.check(sample.settings(), client(), project(), pki))
+def check(*, keys_known: bool) -> None:
+    password = SimpleNamespace(is_known=lambda: asyncio.sleep(0, keys_known))
+    args = mock.Mock(cluster=sample.settings().cluster, labels={"stack": "prod"})
+    args.pki.password = password
+    asyncio.run(_preflight(args, client(), project()))
 
 
 def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
     hetzner.ask("POST", "/servers", {"name": "honeydue-1", **BASE})  # somebody else's
-    check(known=False)
+    check(keys_known=False)
     make(hetzner, "honeydue-2")
-    check(known=True)
-    with pytest.raises(pulumi.RunError, match=r"on honeydue-2,(.|\n)*fix: python -m ops status"):
-        check(known=False)
+    check(keys_known=True)
+    with pytest.raises(NodeError, match=r"on honeydue-2,(.|\n)*fix: python -m ops status"):
+        check(keys_known=False)
 
 
 # --- joining ---
 
 
-def begin(world: World, *changes: sample.Change) -> bool:
+def begin(world: World, *changes: sample.Change) -> None:
     settings = sample.settings(*changes)
-
-    def known(value: object) -> Any:
-        return SimpleNamespace(future=lambda: asyncio.sleep(0, value))
-
-    access: Any = SimpleNamespace(cluster=known(world), nodes=known(world.nodes()))
-    servers = asyncio.run(_prepare(settings, known(project()), access))
-    return asyncio.run(_cluster_exists(settings, known(servers)))
+    args: Any = SimpleNamespace(
+        cluster=settings.cluster, k3s=settings.k3s, api=known(world), running=known(world.nodes())
+    )
+    asyncio.run(_prepare_cluster(args, known(project())))
 
 
-def test_a_cluster_exists_as_long_as_another_manager_has_a_server(
-    world: World, hetzner: Running
-) -> None:
-    assert begin(world)
+@pytest.mark.usefixtures("world")
+def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Running) -> None:
+    def exists(*changes: sample.Change) -> bool:
+        return joining.cluster_exists(sample.settings(*changes).cluster, project())
+
+    assert exists()
     for name in NODES[1:]:
         hetzner.operate("DELETE", f"/servers/{name}")
     make(hetzner, "honeydue-4", role="worker")
-    assert not begin(world), "so `ops rebuild` founds a new one"
-    assert begin(world, nodes(5)), "the only manager is replaced by another one"
+    assert not exists(), "so `ops rebuild` founds a new one"
+    assert exists(nodes(5)), "the only manager is replaced by another one"
 
 
 def test_a_lost_server_leaves_no_name_behind_that_its_successor_needs(
@@ -145,19 +147,19 @@ def test_a_lost_server_leaves_no_name_behind_that_its_successor_needs(
 
 def test_a_server_without_the_hook_is_not_dropped(world: World) -> None:
     """It was made with honeydue:protect false."""
-    assert begin(world, nodes(1))
-    for server in project().values():
+    begin(world, nodes(1))
+    for server in project().ours.values():
         client().protect("servers", server, on=False)
-    assert begin(world)
+    begin(world)
     with pytest.raises(NodeError, match="honeydue-2 has no line any more"):
         begin(world, nodes(1))
     for name in NODES[1:]:
         del world.listed[name]
-    assert begin(world, nodes(1)), "they have left, and `up` was killed"
+    begin(world, nodes(1))  # they have left, and `up` was killed
 
 
 def wait(world: World) -> None:
-    asyncio.run(wait_for_new_servers(sample.settings(), client(), world, "abcdef.0123456789abcdef"))
+    asyncio.run(wait_for_new_servers(sample.settings().cluster, client(), world, "abcdef.0123"))
 
 
 def test_up_waits_for_new_servers_and_for_no_others(
@@ -175,17 +177,8 @@ def test_up_waits_for_new_servers_and_for_no_others(
 
 def leaving(world: World, *changes: sample.Change) -> Any:
     """What Pulumi calls before it deletes a server."""
-
-    async def known() -> Any:
-        return world.nodes()
-
-    async def cluster() -> World:
-        return world
-
-    outputs = {"nodes": SimpleNamespace(future=known), "cluster": SimpleNamespace(future=cluster)}
-    access = cast(Access, SimpleNamespace(**outputs))
-    hooks = Leaving(sample.settings(*changes), client(), access).hooks
-    assert hooks
+    cluster = sample.settings(*changes).cluster
+    hooks = Leaving(cluster, client(), known(world), known(world.nodes())).hooks()
     (hook,) = cast(Any, hooks.before_delete)
 
     def leave(name: str) -> None:
@@ -202,7 +195,7 @@ def test_a_node_leaves_and_only_then_may_its_server_be_deleted(
     for name in ("honeydue-2", "honeydue-3"):
         leave(name)
     assert [*world.nodes()] == ["honeydue-1"]
-    protected = {name: server["protection"]["delete"] for name, server in project().items()}
+    protected = {name: server["protection"]["delete"] for name, server in project().ours.items()}
     assert protected == {"honeydue-1": True, "honeydue-2": False, "honeydue-3": False}
 
 
@@ -223,5 +216,3 @@ def test_a_preview_refuses_to_leave_too_few_managers(
 def test_no_plan_replaces_a_server(world: World) -> None:
     with pytest.raises(NodeError, match="nothing may delete or replace its server"):
         leaving(world)("honeydue-2")
-    with pytest.raises(AssertionError):  # `pulumi destroy` refuses a server that has a hook
-        leaving(world, sample.config("protect", "false"))

@@ -16,8 +16,8 @@ from .test_whole_program import run
 def test_it_opens_a_healthy_manager() -> None:
     world = World(health={"honeydue-1": SILENT})
     servers = {f"honeydue-{number}": f"203.0.113.{number}" for number in (1, 2, 3)}
-    assert access._healthy(servers, world.nodes()) == "honeydue-2"
-    assert access._healthy(servers, {}) == "honeydue-1", "nobody answers"
+    assert access.first_healthy(servers, world.nodes()) == "honeydue-2"
+    assert access.first_healthy(servers, {}) == "honeydue-1", "nobody answers"
 
 
 def with_people(monkeypatch: pytest.MonkeyPatch, **people: int) -> Recording:

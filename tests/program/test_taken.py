@@ -7,12 +7,13 @@ from typing import Any
 import pytest
 
 from honeydue.cloudflare import guard
-from honeydue.cloudflare import taken as hosts
 from honeydue.cloudflare.client import Cloudflare
-from honeydue.errors import RefusedError
+from honeydue.cloudflare.taken import Claim
+from honeydue.errors import OpsError, RefusedError
 from tests.settings import sample
 
-SETTINGS = sample.settings()
+DNS = sample.settings().dns
+GUARD = guard.GuardArgs(dns=DNS, token="t", stack="prod", cluster="honeydue", operator_cidrs=())
 
 
 def record(name: str, content: str, comment: str = "", type_: str = "A") -> dict[str, Any]:
@@ -22,24 +23,18 @@ def record(name: str, content: str, comment: str = "", type_: str = "A") -> dict
 def test_each_record_that_also_has_our_host_is_told_with_what_it_means() -> None:
     by_staging = "honeydue-staging-1, made by Pulumi stack staging"
     found = [
-        record("api.myhoneydue.com", "203.0.113.1", "honeydue-1, made by Pulumi stack prod"),
-        record("api.myhoneydue.com", "203.0.113.9", "the old server"),
-        record("admin.myhoneydue.com", "203.0.113.5", by_staging),
+        record("api.myhoneydue.com", "192.0.2.1", "honeydue-1, made by Pulumi stack prod"),
+        record("admin.myhoneydue.com", "192.0.2.9", "the old server"),
+        record("admin.myhoneydue.com", "192.0.2.5", by_staging),
         record("myhoneydue.com", "pages.vendor.net", type_="CNAME"),
-        record("myhoneydue.com", "hello", type_="TXT"),
-        record("mail.myhoneydue.com", "203.0.113.8"),
+        record("mail.myhoneydue.com", "192.0.2.8"),
     ]
-    (left, old, staging, cname), refused = hosts.look(SETTINGS, found, set())
-    assert "203.0.113.1, which a broken run" in left
-    assert "also leads to 203.0.113.9" in old
-    assert "25 %" in old
-    assert "of the stack staging, which gets a part of your users" in staging
-    assert "leads to pages.vendor.net" in cname
-    assert refused == [], "nobody else's mistake stops production"
-    known = {("api.myhoneydue.com", "A", "203.0.113.1")}
-    assert left not in hosts.look(SETTINGS, found, known)[0]
-    other = SETTINGS.model_copy(update={"stack": "try"})
-    assert "203.0.113.5, of the stack staging" in "".join(hosts.look(other, found, known)[1])
+    left, others, cname = Claim(DNS, "prod", "honeydue").warnings(found)
+    assert "192.0.2.1, which a broken run" in left
+    assert "192.0.2.9, 192.0.2.5, which gets a part of your users" in others
+    assert "beside a CNAME" in cname
+    with pytest.raises(OpsError, match=r"192.0.2.1, of another stack.*\n.*dns.api api-try"):
+        Claim(DNS, "try", "honeydue-try").warnings(found)
 
 
 # --- what a zone has once ---
@@ -60,19 +55,19 @@ def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, [])
-    assert guard.rate_rules(SETTINGS) == guard.hidden_hosts(SETTINGS) == ""
+    assert guard.rate_rules(GUARD) == guard.hidden_hosts(GUARD) == ""
     zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
-    assert "give the token more" in guard.rate_rules(SETTINGS)
-    assert "give the token more" in guard.hidden_hosts(SETTINGS)
+    assert "give the token more" in guard.rate_rules(GUARD)
+    assert "give the token more" in guard.hidden_hosts(GUARD)
     for theirs in ("default", "honeydue-staging"):
         zone_has(monkeypatch, {"name": theirs, "rules": ["theirs"]})
-        assert "the zone's own rate limiting rules" in guard.rate_rules(SETTINGS)
+        assert "the zone's own rate limiting rules" in guard.rate_rules(GUARD)
 
 
 def test_what_a_broken_run_has_left_in_the_zone_does_not_keep_ops_repair_from_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, {"name": "honeydue", "rules": ["ours"]})
-    assert guard.rate_rules(SETTINGS) == guard.LEFT
-    zone_has(monkeypatch, [{"domain": SETTINGS.dns.admin}])
-    assert guard.hidden_hosts(SETTINGS) == guard.LEFT
+    assert guard.rate_rules(GUARD) == guard.LEFT
+    zone_has(monkeypatch, [{"domain": DNS.admin}])
+    assert guard.hidden_hosts(GUARD) == guard.LEFT

@@ -77,7 +77,7 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     """Pulumi shows what is new, and each resource with another or an unknown input, but for those
     that it ignores. test_nodes.py asks Pulumi itself."""
     new = ("honeydue-4", "honeydue-5")
-    monkeypatch.setattr("honeydue.cloudflare.taken.show", lambda *_: None)  # it asks Pulumi
+    monkeypatch.setattr("honeydue.cloudflare.taken.Claim.check", lambda *_: None)  # it asks Pulumi
 
     def made(resource: Recorded) -> Mapping[str, Any]:
         if any(name in resource.name for name in new):

@@ -36,7 +36,7 @@ def stack(
             sample.config("release", world.release), sample.config("app.path", str(world.app))
         )
         options = pulumi.ResourceOptions(providers=[command.Provider("command")])
-        images = Release("release", ReleaseArgs(settings=settings), options).images
+        images = Release("release", ReleaseArgs(inputs=settings.build_inputs), options).images
         pulumi.export("images", images)
 
     (tmp_path / "state").mkdir()
