@@ -24,9 +24,9 @@ $(VENV)/.operator $(STAMP):
 	  echo "error: Python 3.11 or newer is needed"; \
 	  echo "  fix: on a Mac: brew install python; on Linux: apt install python3-venv; if you have one: make PYTHON=python3.12 $(MAKECMDGOALS)"; \
 	  exit 1; }
-	@echo "setting up $(VENV) (once, about a minute)"
+	@echo "setting up $(VENV) (once, half a minute)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(BIN)/pip install --quiet --disable-pip-version-check --require-hashes -r $^
+	@$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r $^
 	@touch $@
 
 update: $(STAMP) ## newer packages, images, Pulumi for the runner and actions, with their checksums; shows what changes
@@ -48,10 +48,9 @@ rehearse: $(STAMP) ## preview and deploy the whole production on this machine (I
 	@$(BIN)/python -m rehearsal $(IMAGES:%=--images)
 
 test: test-program ## the program, the verbs and the rehearsal (IMAGES=1: images too; ALL=1: every test)
-	@$(BIN)/python -m rehearsal.tools
+	@$(BIN)/python -m rehearsal.tools $(IMAGES:%=images)
 	@$(PYTEST) --ignore=tests/program --ignore=tests/settings -m "not images$(if $(ALL),, and not long)"
 ifdef IMAGES
-	@$(BIN)/python -m rehearsal.registry.binaries
 	@$(PYTEST) -m images
 endif
 

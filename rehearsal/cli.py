@@ -13,12 +13,10 @@ from urllib.parse import urlencode
 
 from rehearsal import images, serve, tour
 from rehearsal.environment import environment, prepare, variables
-from rehearsal.home import Home
+from rehearsal.home import Home, RehearsalError
 from rehearsal.kubelet.trouble import KINDS
 from rehearsal.lose import lose
-from rehearsal.registry.gitea import ForgeError
-from rehearsal.tools.cache import ToolError, make, wait
-from rehearsal.tour import PulumiError
+from rehearsal.tools.cache import make, waiting
 
 Verb = Callable[[argparse.Namespace, Home], int]
 
@@ -28,7 +26,7 @@ def main(arguments: Sequence[str]) -> int:
     verb: Verb = options.verb
     try:
         return verb(options, Home.current())
-    except (ToolError, serve.ServeError, ForgeError, PulumiError) as error:
+    except RehearsalError as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
     except KeyboardInterrupt:
@@ -106,7 +104,8 @@ def old_verb(_options: argparse.Namespace, home: Home) -> int:
     from rehearsal import old  # noqa: PLC0415 - the other verbs need not wait for it
 
     environment(home)
-    wait("the sample application is built (once)", lambda: make(old.PROGRAMS, home))
+    with waiting("The sample application is built (once)"):
+        make(*old.PROGRAMS.values())
     made = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
     print(old.next_steps(made["kubeconfig"]))
     return 0
@@ -125,7 +124,7 @@ def reset(_options: argparse.Namespace, home: Home) -> int:
 
 def lose_verb(options: argparse.Namespace, home: Home) -> int:
     if options.what == "server" and not options.name:
-        raise serve.ServeError("which server? python -m rehearsal lose server honeydue-2")
+        raise RehearsalError("which server? python -m rehearsal lose server honeydue-2")
     print(lose(home, options.what, options.name))
     return 0
 
@@ -138,7 +137,7 @@ def refuse_verb(options: argparse.Namespace, home: Home) -> int:
 
 def behave_verb(options: argparse.Namespace, home: Home) -> int:
     if images.is_on(home):
-        raise serve.ServeError(
+        raise RehearsalError(
             "this rehearsal's containers are real, and do what their images do\n"
             f"  fix: break {images.app_folder(home)}, commit that, and deploy it"
         )

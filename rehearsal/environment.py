@@ -10,8 +10,8 @@ from typing import Final
 
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
-from rehearsal.tools import kubernetes, pulumi
-from rehearsal.tools.cache import wait
+from rehearsal.tools import programs, pulumi
+from rehearsal.tools.cache import waiting
 
 STACK: Final = "rehearsal"
 PASSPHRASE: Final = "rehearsal"
@@ -19,17 +19,17 @@ PASSPHRASE: Final = "rehearsal"
 
 
 def environment(home: Home) -> dict[str, str]:
-    """Starts what is missing, and says where everything is. Raises ToolError or ServeError."""
+    """Starts what is missing, and says where everything is."""
     prepare(home)
     serve.ensure_serving(home)
     return variables(home)
 
 
 def prepare(home: Home) -> None:
-    """All that has to be there before the stand-ins are served. Raises ToolError or ServeError."""
+    """All that has to be there before the stand-ins are served."""
     serve.refuse_older(home)
-    wait("Pulumi's CLI is fetched or built (once)", lambda: pulumi.install(home))
-    wait("Kubernetes and etcd are fetched or built (once)", lambda: kubernetes.ensure(home))
+    with waiting("Pulumi, Kubernetes and some smaller programs are fetched or built (once)"):
+        pulumi.install(home, *programs.PRODUCTION)
     if not serve.serving(home):
         pulumi.download_plugins(home, variables(home))
     images.prepare(home)
@@ -57,8 +57,7 @@ def variables(home: Home) -> dict[str, str]:
     """The same, without a look at whether anything runs."""
     home.state.mkdir(parents=True, exist_ok=True)  # Pulumi refuses a backend that is not there
     virtualenv = Path(sys.executable).parent  # last: its kubectl is for machines that have none
-    restic = kubernetes.program("restic").parent
-    path = [home.programs, restic, *os.get_exec_path(), virtualenv]
+    path = [home.programs, programs.RESTIC.folder, *os.get_exec_path(), virtualenv]
     return {
         "PATH": os.pathsep.join(dict.fromkeys(map(str, path))),
         "PULUMI_HOME": str(home.pulumi),

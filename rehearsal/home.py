@@ -17,11 +17,16 @@
 """
 
 import os
+import shutil
 from pathlib import Path
 from typing import Self
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 EXAMPLE = REPOSITORY / "rehearsal" / "app"
+
+
+class RehearsalError(Exception):
+    """Why the rehearsal cannot go on, and the line that fixes it."""
 
 
 class Home:
@@ -41,6 +46,11 @@ class Home:
         self.serve_file = root / "serve.json"
         self.lock_file = root / "serve.lock"
         self.logs = root / "logs"
+
+    def machines_own(self, program: str) -> str | None:
+        """Where this machine has the program, apart from the rehearsal's."""
+        path = [part for part in os.get_exec_path() if Path(part) != self.programs]
+        return shutil.which(program, path=os.pathsep.join(path))
 
     @classmethod
     def current(cls) -> Self:

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Final
 
 from rehearsal import serve
-from rehearsal.home import EXAMPLE, Home, replace_file
-from rehearsal.registry import base, binaries
-from rehearsal.registry.gitea import ForgeError
+from rehearsal.home import EXAMPLE, Home, RehearsalError, replace_file
+from rehearsal.registry import base
+from rehearsal.tools import programs
 
 PROGRAMS: Final = ("docker", "trivy")
 
@@ -69,18 +69,16 @@ def prepare(home: Home) -> None:
 
 def turn_on(home: Home) -> None:
     """Starts the registry and the builder, and waits until they work; the home keeps them until
-    `reset`. Raises ForgeError, ServeError, ToolError."""
+    `reset`."""
     states = (home.state / ".pulumi" / "stacks").rglob("*.json")
     if not is_on(home) and any("command:local:Command" in file.read_text() for file in states):
-        raise ForgeError(
+        raise RehearsalError(
             "this rehearsal has a release whose images are made up, and `pulumi up` keeps it\n"
             "  fix: make reset && make rehearse IMAGES=1"
         )
     write_docker(home, serve.ensure_registry(home))
     os.environ.update(serve.addresses(home))  # Pulumi asks the real registry from now on
-    path = [part for part in os.get_exec_path() if Path(part) != home.programs]
-    trivy = shutil.which("trivy", path=os.pathsep.join(path))
-    if trivy:
+    if trivy := home.machines_own("trivy"):
         replace_file(home.programs / "trivy", f'#!/bin/sh\nexec {shlex.quote(trivy)} "$@"\n', 0o755)
     else:
         print("images are not scanned: there is no trivy on this machine", flush=True)
@@ -92,7 +90,7 @@ def write_docker(home: Home, build_args: Mapping[str, str]) -> None:
     docker = REAL_DOCKER.format(
         arguments=shlex.join(arguments),
         configuration=shlex.quote(str(base.folder_of(home) / "buildx")),
-        buildx=shlex.quote(binaries.program("buildx")),
+        buildx=shlex.quote(str(programs.BUILDX.path)),
     )
     replace_file(home.programs / "docker", docker, 0o755)
 
@@ -142,4 +140,4 @@ def _git(home: Home, *words: str) -> None:
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     if done.returncode:
-        raise ForgeError(f"`git {words[0]}` failed: {done.stderr.strip()}\n  fix: make reset")
+        raise RehearsalError(f"`git {words[0]}` failed: {done.stderr.strip()}\n  fix: make reset")

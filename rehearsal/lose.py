@@ -5,8 +5,8 @@ What to do after each is in docs/rebuild.md.
 
 import shutil
 
-from rehearsal.home import Home
-from rehearsal.serve import ServeError, ask, place, serving
+from rehearsal.home import Home, RehearsalError
+from rehearsal.serve import ask, place, serving
 
 
 def lose(home: Home, what: str, name: str | None = None) -> str:
@@ -22,11 +22,13 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
 def lose_servers(home: Home, name: str | None) -> list[str]:
     """One by its name, or all of them."""
     if not serving(home):
-        raise ServeError("no rehearsal runs here\n  fix: make rehearse")
+        raise RehearsalError("no rehearsal runs here\n  fix: make rehearse")
     hetzner = place(home).hcloud
     there = sorted(server["name"] for server in ask(hetzner, "GET", "/state")["servers"].values())
     if name and name not in there:
-        raise ServeError(f"no server is called {name!r} ({', '.join(there) or 'there is none'})")
+        raise RehearsalError(
+            f"no server is called {name!r} ({', '.join(there) or 'there is none'})"
+        )
     lost = [name] if name else there
     for server in lost:
         ask(hetzner, "DELETE", f"/servers/{server}")

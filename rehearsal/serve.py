@@ -27,7 +27,7 @@ from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
-from rehearsal.home import REPOSITORY, Home, replace_file
+from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 
 FORMAT: Final = 6
 """Of a home. It grows when the stand-ins keep their records in another form."""
@@ -45,10 +45,6 @@ END_SECONDS: Final = 60.0
 """Nodes end their API servers one after the other's patience; then they are killed."""
 RUNS, ANSWERS = 0, 1
 """The bytes of serve.lock that the serving process locks: at its start, and when it answers."""
-
-
-class ServeError(Exception):
-    """Why the stand-ins cannot be served, and the line that fixes it."""
 
 
 @dataclass(frozen=True)
@@ -101,7 +97,7 @@ def place(home: Home) -> Place:
         if not any(block == found.block or port in ports for block, port in listening):
             write(home, {"format": FORMAT, "place": asdict(found)})
             return found
-    raise ServeError(
+    raise RehearsalError(
         "rehearsals listen on every address that there is for them\n"
         "  fix: end one that is not needed: python -m rehearsal down"
     )
@@ -118,9 +114,9 @@ def _listening() -> Iterator[tuple[int, int]]:
 
 
 def refuse_older(home: Home) -> None:
-    """Raises ServeError when an older version of this repository left a rehearsal here."""
+    """Raises RehearsalError when an older version of this repository left a rehearsal here."""
     if home.serve_file.exists() and read(home).get("format") != FORMAT:
-        raise ServeError(
+        raise RehearsalError(
             f"{home.root} is of an older version of this repository, which Pulumi cannot go on with"
             "\n  fix: make reset; it deletes that rehearsal, which has nothing real in it"
         )
@@ -177,20 +173,20 @@ def serving(home: Home, how: int = ANSWERS) -> int | None:
 
 
 def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
-    """The operator's side of the stand-in on this port. ServeError."""
+    """The operator's side of the stand-in on this port."""
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=seconds)
     try:
         connection.request(method, f"/_rehearsal{path}")
         answer = connection.getresponse()
         said = json.loads(answer.read())
     except (OSError, http.client.HTTPException, ValueError) as error:
-        raise ServeError(
+        raise RehearsalError(
             f"the stand-ins do not answer ({error})\n  fix: python -m rehearsal serve"
         ) from None
     finally:
         connection.close()
     if answer.status >= 400:
-        raise ServeError(f"the stand-in refused {method} {path}: {said}")
+        raise RehearsalError(f"the stand-in refused {method} {path}: {said}")
     return said
 
 
@@ -198,8 +194,7 @@ def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
 
 
 def ensure_serving(home: Home) -> int:
-    """Starts the serving process unless it is there, and waits until it answers. Its id.
-    ServeError."""
+    """Starts the serving process unless it is there, and waits until it answers. Its id."""
     if found := serving(home):
         return found
     home.logs.mkdir(parents=True, exist_ok=True)
@@ -222,23 +217,23 @@ def ensure_serving(home: Home) -> int:
             return found
         if child.poll() is not None and not serving(home, RUNS):  # nor does somebody else start it
             why = log.read_text(errors="replace").rpartition("error: ")[2]
-            raise ServeError(f"{why.strip()[-1000:]}\n  see {log}")
+            raise RehearsalError(f"{why.strip()[-1000:]}\n  see {log}")
         time.sleep(0.05)
     child.kill()  # it may not listen; all that it has started ends with it
     child.wait()
-    raise ServeError(f"the stand-ins did not answer within {START_SECONDS:.0f} s; see {log}")
+    raise RehearsalError(f"the stand-ins did not answer within {START_SECONDS:.0f} s; see {log}")
 
 
 def ensure_registry(home: Home) -> dict[str, str]:
     """A serving process with registry and builder, which work. The arguments that images are built
-    with. ServeError."""
+    with."""
     at = place(home)
     if at.registry is None:
         write(home, {"place": asdict(replace(at, registry=REGISTRY_PORT))})
     ensure_serving(home)
     said = ask(at.hcloud, "POST", "/registry", BUILD_SECONDS)
     if "error" in said:
-        raise ServeError(said["error"])
+        raise RehearsalError(said["error"])
     return dict(said["build_args"])
 
 

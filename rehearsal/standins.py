@@ -23,13 +23,13 @@ from rehearsal.clouds.http import Call, Listener, Reply
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.environment import variables
-from rehearsal.home import REPOSITORY, Home
+from rehearsal.home import REPOSITORY, Home, RehearsalError
 from rehearsal.old import OldProduction, wait
 from rehearsal.plugins import PACKAGES
 from rehearsal.registry.made_up import Registry
 from rehearsal.registry.service import Forge
-from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, ServeError, place, serving, write
-from rehearsal.tools import kubernetes
+from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, serving, write
+from rehearsal.tools.programs import S3
 from rehearsal.tools.pulumi import without_official_plugin
 from rehearsal.traffic.way import Way
 
@@ -40,7 +40,7 @@ ZONES: Final = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
 def serve(home: Home, on_ready: Callable[[], None] = lambda: None) -> None:
     """Serves until SIGTERM or Ctrl-C, then ends every node in order. Main thread only.
 
-    Raises ServeError when another process serves this home or one of its ports is taken.
+    Raises RehearsalError when another process serves this home or one of its ports is taken.
     """
     home.root.mkdir(parents=True, exist_ok=True)
     ended = threading.Event()
@@ -50,7 +50,7 @@ def serve(home: Home, on_ready: Callable[[], None] = lambda: None) -> None:
         try:
             fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, RUNS)
         except OSError:
-            raise ServeError(
+            raise RehearsalError(
                 f"{home.root} is served already, by process {serving(home, RUNS)}\n"
                 "  fix: python -m rehearsal down"
             ) from None
@@ -93,7 +93,7 @@ def serve(home: Home, on_ready: Callable[[], None] = lambda: None) -> None:
 def _refuse_taken_ports(at: Place) -> None:
     for port in range(at.hcloud, at.plugins + len(PACKAGES)):
         if listens(port):
-            raise ServeError(
+            raise RehearsalError(
                 f"port {port} on 127.0.0.1, which this rehearsal uses, is taken\n"
                 f"  fix: end what listens there (`ss -ltnp 'sport = :{port}'` names it)"
             )
@@ -103,7 +103,7 @@ def _s3_vendor(home: Home, at: Place) -> Supervised:
     """With one bucket, `honeydue`."""
     options = ["-host", at.s3, "-initialbucket", "honeydue", "-quiet"]
     options += ["-backend", "fs", "-fs.create", "-fs.path", str(home.clouds / "s3")]
-    command = [str(kubernetes.program("gofakes3")), *options]
+    command = [str(S3.path), *options]
     return Supervised("s3", command, log=home.logs / "s3.log").start()
 
 
@@ -121,7 +121,7 @@ def start_plugins(home: Home, at: Place) -> Supervised:
     while not listens(max(ports.values())):  # they start one after the other
         if why := plugins.reason():
             plugins.stop()
-            raise ServeError(why)
+            raise RehearsalError(why)
         time.sleep(0.02)
     return plugins
 
@@ -158,5 +158,5 @@ if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s")
     try:
         serve(Home.current())
-    except ServeError as error:
+    except RehearsalError as error:
         sys.exit(f"error: {error}")

@@ -21,8 +21,8 @@ from typing import IO, Any, Final, Self
 
 from rehearsal import images
 from rehearsal.container import readable
-from rehearsal.home import REPOSITORY, Home
-from rehearsal.tools.cache import wait
+from rehearsal.home import REPOSITORY, Home, RehearsalError
+from rehearsal.tools.cache import waiting
 
 Event = Mapping[str, Any]
 PROGRAM: Final = "pulumi:pulumi:Stack"
@@ -56,18 +56,14 @@ Where to look
 """
 
 
-class PulumiError(Exception):
-    """What Pulumi says of its failure, and where the rest is."""
-
-
 def rehearse(home: Home, *, with_images: bool) -> int:
-    """The exit code of `python -m ops status`. Raises PulumiError."""
+    """The exit code of `python -m ops status`."""
     clock = Clock()
     print("What is planned (pulumi preview)\n")
     plan = preview(home, clock)
     if with_images:
-        what = "Gitea and BuildKit start (they and buildx are built once)"
-        wait(what, lambda: images.turn_on(home))
+        with waiting("Gitea and BuildKit start (they and buildx are built once)"):
+            images.turn_on(home)
     print("\nWhat is being made (pulumi up)\n")
     up(home, clock, plan)
     for _ in pulumi(home, "preview", "--expect-no-changes"):
@@ -215,7 +211,7 @@ def log(home: Home) -> Path:
 
 
 def pulumi(home: Home, *command: str) -> Iterator[Event]:
-    """Yields its events, and {} twice a second meanwhile. Raises PulumiError."""
+    """Yields its events, and {} twice a second meanwhile."""
     errors: list[str] = []
     with log(home).open("a+") as text, tempfile.NamedTemporaryFile("r") as events:
         print(f"\n$ pulumi {' '.join(command)}", file=text, flush=True)
@@ -234,7 +230,7 @@ def pulumi(home: Home, *command: str) -> Iterator[Event]:
         if process.returncode:
             text.seek(begin)
             essence = "\n".join(errors) or "".join(text.readlines()[-15:])
-            raise PulumiError(
+            raise RehearsalError(
                 f"`pulumi {command[0]}` failed:\n\n{textwrap.indent(essence, '  ')}\n\n"
                 f"All that Pulumi has said: {readable(log(home))}\n"
                 "  fix: correct the cause, then run `make rehearse` again: it goes on from here"

@@ -24,7 +24,8 @@ class Runner:
 
     def start(self, event: str, checkout: Path, *options: str, **secrets: str) -> str:
         """Runs every workflow that the event starts, to its end. What they print."""
-        command = [str(cache.make([ACT])["act"] / "bin/act"), event, *options]
+        cache.make(ACT)
+        command = [str(ACT.folder / "bin/act"), event, *options]
         command += ["--workflows=.gitea/workflows", "--no-cache-server"]
         command += ["--platform=ubuntu-latest=-self-hosted"]
         command += ["--platform=honeydue-production=-self-hosted"]

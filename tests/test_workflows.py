@@ -18,11 +18,13 @@ import pytest
 import yaml
 
 from rehearsal.tools import cache
-from rehearsal.tools.go import Program
+from rehearsal.tools.go import WRAPPERS, GoProgram
 from tests.runner import Runner
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-ACTIONLINT: Final = Program("actionlint", package="github.com/rhysd/actionlint/cmd/actionlint")
+ACTIONLINT: Final = GoProgram(
+    "actionlint", WRAPPERS / "actionlint", "github.com/rhysd/actionlint/cmd/actionlint"
+)
 
 
 def run(command: list[str] | str, folder: Path, **variables: str) -> str:
@@ -33,12 +35,12 @@ def run(command: list[str] | str, folder: Path, **variables: str) -> str:
 
 
 def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
-    actionlint = cache.make([ACTIONLINT])["actionlint"] / "actionlint"
+    cache.make(ACTIONLINT)
     (tmp_path / ".git").mkdir()
     for place in (".github", ".gitea"):  # it looks for workflows, and for a repository, in GitHub's
         (tmp_path / place).symlink_to(ROOT / ".gitea")
     done = subprocess.run(
-        [actionlint, "-no-color"], cwd=tmp_path, capture_output=True, text=True, check=False
+        [ACTIONLINT.path, "-no-color"], cwd=tmp_path, capture_output=True, text=True, check=False
     )
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 

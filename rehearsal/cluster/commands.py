@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from rehearsal.cluster.boot import TLS, Disk, ServerConfig
-from rehearsal.tools import kubernetes
+from rehearsal.tools.programs import KUBERNETES
 
 API_PORT: Final = 6443
 ETCD_PORT: Final = 2379
@@ -158,7 +158,7 @@ def _command(
     arguments = [*(f"{flag}={value}" for flag, value in flags.items()), *extra]
     if address:
         arguments.append(f"bind-address={address}")
-    return [str(kubernetes.program(program)), *(f"--{argument}" for argument in arguments)]
+    return [str(KUBERNETES.folder / program), *(f"--{argument}" for argument in arguments)]
 
 
 # --- files that K3s composes -----------------------------------------------------------------

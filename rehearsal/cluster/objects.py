@@ -10,7 +10,7 @@ import yaml
 from rehearsal.clouds.machines import Machine
 from rehearsal.cluster.boot import AgentConfig
 from rehearsal.cluster.clients import Api, now
-from rehearsal.tools import kubernetes
+from rehearsal.tools.programs import HELM_CONTROLLER
 
 USABLE_MEMORY: Final = 0.95
 """Of a server's nominal memory, what Linux reports: the kernel keeps some (8 GB: 7.6 GiB)."""
@@ -107,12 +107,9 @@ LAST_PACKAGED: Final = f"{_DEPLOYMENTS}/coredns"
 def install_packaged(api: Api) -> None:
     """What K3s leaves in a cluster, as far as the program uses it: the definition of
     HelmChartConfig, and CoreDNS."""
-    for file in kubernetes.custom_resources():
-        for document in yaml.load_all(file.read_text(), yaml.CSafeLoader):
-            if document:
-                name = document["metadata"]["name"]
-                path = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{name}"
-                api.apply(path, document)
+    (file,) = HELM_CONTROLLER.folder.iterdir()
+    definition = yaml.safe_load(file.read_text())
+    api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
     api.create(_DEPLOYMENTS, _coredns())
 
 

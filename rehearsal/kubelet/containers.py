@@ -26,8 +26,9 @@ from rehearsal.cluster.processes import Supervised
 from rehearsal.kubelet.network import Network
 from rehearsal.kubelet.pod import Place
 from rehearsal.kubelet.relay import Relay
-from rehearsal.registry import base, binaries
+from rehearsal.registry import base
 from rehearsal.registry.buildkit import APART, path
+from rehearsal.tools import programs
 
 APPLICATION: Final = "(api,worker,admin)"
 """Whose images are built here, as a label selector lists them."""
@@ -125,7 +126,7 @@ class Containers:
             f" mount --bind /run/kernel/{key} /proc/sys/{key.replace('.', '/')} || exit"
             for key, value in KERNEL_DEFAULTS.items()
         ]
-        pause, kubelet = base.pause_file(self._node.kubelets.home), binaries.program("kubelet")
+        pause, kubelet = base.pause_file(self._node.kubelets.home), str(programs.KUBELET.path)
         for file, text in {
             "containerd/pods.conflist": json.dumps(network),
             "containerd.toml": CONTAINERD.format(root=json.dumps(str(root)), pause=base.PAUSE),

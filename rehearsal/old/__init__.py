@@ -35,8 +35,7 @@ from rehearsal.cluster.boot import CONFIG, NODE_ENV, TLS
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.home import EXAMPLE, Home, replace_file
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
-from rehearsal.tools import go
-from rehearsal.tools.cache import places
+from rehearsal.tools.go import GoProgram
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -54,16 +53,10 @@ NETWORK: Final = 2**31 - 1  # and number of its server: Hetzner's stand-in count
 AUTHORITIES: Final = (
     *("server-ca", "client-ca", "request-header-ca", "etcd/peer-ca", "etcd/server-ca"),
 )
-PROGRAMS: Final = [
-    go.Program(
-        service,
-        ldflags=f"-s -w -X main.api=https://api.{ZONE}",
-        wrappers=EXAMPLE.parent,
-        wrapper=EXAMPLE.name,
-        package=f"./{service}",
-    )
-    for service in ("api", "worker", "admin")
-]
+PROGRAMS: Final = {
+    name: GoProgram(name, EXAMPLE, f"./{name}", ldflags=f"-X main.api=https://api.{ZONE}")
+    for name in ("api", "worker", "admin")
+}
 
 
 class OldProduction:
@@ -86,8 +79,8 @@ class OldProduction:
         first = not self.folder.exists()
         self.folder.mkdir(parents=True, exist_ok=True)
         self._cluster.programs["redis"] = self._redis
-        for each in PROGRAMS:
-            self._cluster.programs[f"honeydue-{each.name}"] = partial(self._service, each.name)
+        for name in PROGRAMS:
+            self._cluster.programs[f"honeydue-{name}"] = partial(self._service, name)
         self._cluster.start(self._machine())
         for address in self._addresses:
             self._listeners.append(Listener(self._serve, address).start())
@@ -190,7 +183,7 @@ class OldProduction:
         return Program(command, {"PATH": path}, {6379: ("127.0.0.1", port)})
 
     def _service(self, name: str, container: Container, kubelets: Kubelets) -> Program:
-        binary, port = str(places(PROGRAMS)[name] / name), _port(kubelets, container.address)
+        binary, port = str(PROGRAMS[name].path), _port(kubelets, container.address)
         redis = f"127.0.0.1:{_port(kubelets, container.namespace)}"
         url = re.sub(r"[\w.-]+:6379", redis, container.environment.get("REDIS_URL", ""))
         variables = {"REDIS_URL": url, "HOST": "127.0.0.1", "PORT": str(port)}

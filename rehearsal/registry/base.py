@@ -10,9 +10,9 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-from rehearsal.home import EXAMPLE, Home
+from rehearsal.home import EXAMPLE, Home, RehearsalError
 from rehearsal.registry.buildkit import BuildKit
-from rehearsal.registry.gitea import USER, ForgeError
+from rehearsal.registry.gitea import USER
 from rehearsal.tools.go import download_modules, find_go
 
 PAUSE: Final = "honeydue.test/pause:1"
@@ -44,7 +44,7 @@ _PACKED: Final = (
 def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
     """The reference, with digest, of the `go` image in the registry; pushed if it is not there.
 
-    `scratch`: a folder for the build's context, emptied again. Raises ForgeError or ToolError."""
+    `scratch`: a folder for the build's context, emptied again."""
     busybox, go = _busybox(), Path(find_go()).parents[1]
     version = (go / "VERSION").read_text().split()[0].removeprefix("go")
     recipe = hashlib.sha256(
@@ -62,7 +62,7 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
             builder.build(["--provenance=false", *epoch, "--output", output, folder], server)
         digest = builder.digest(image)
     if digest is None:
-        raise ForgeError(f"{server} took {image}, and does not have it")
+        raise RehearsalError(f"{server} took {image}, and does not have it")
     return f"{image}@{digest}"
 
 
@@ -108,7 +108,7 @@ def _busybox() -> Path:
     found = shutil.which("busybox")
     if found and b"/ld-" not in Path(found).read_bytes()[: 1 << 12]:  # no program interpreter
         return Path(found)
-    raise ForgeError(
+    raise RehearsalError(
         "the base image needs a shell that stands alone, and there is no static busybox\n"
         "  fix: apt-get install -y busybox-static"
     )

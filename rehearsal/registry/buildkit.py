@@ -22,8 +22,9 @@ from pathlib import Path
 from typing import Final
 
 from rehearsal.cluster.processes import Supervised
-from rehearsal.registry import binaries
-from rehearsal.registry.gitea import PASSWORD, USER, ForgeError, wait_for
+from rehearsal.home import RehearsalError
+from rehearsal.registry.gitea import PASSWORD, USER, wait_for
+from rehearsal.tools import programs
 from rehearsal.tools.system import dying_with_parent
 
 BUILDER: Final = "honeydue-builder"
@@ -47,7 +48,7 @@ class BuildKit:
         self._lock = threading.Lock()
 
     def start(self, asked_to_stop: Callable[[], bool] = lambda: False) -> None:
-        """Returns when it answers. Raises ForgeError, also when it is asked to stop before."""
+        """Returns when it answers. Raises RehearsalError, also when it is asked to stop before."""
         socket_file = socket_of(self._folder)
         socket_file.parent.mkdir(mode=0o700, exist_ok=True)
         self._root.mkdir(parents=True, exist_ok=True)
@@ -55,7 +56,7 @@ class BuildKit:
         configuration.write_text(self._toml(socket_file))
         self._process = Supervised(
             "buildkitd",
-            [*APART, binaries.program("buildkitd"), "--config", str(configuration)],
+            [*APART, str(programs.BUILDKITD.path), "--config", str(configuration)],
             log=self._log,
             environment={"HOME": str(self._root), "PATH": path()},
         ).start()
@@ -75,15 +76,15 @@ class BuildKit:
             shutil.rmtree(socket_of(self._folder).parent, ignore_errors=True)
 
     def build(self, arguments: Sequence[str], server: str = "") -> None:
-        """`buildx build` by our builder, allowed to push to that registry. Raises ForgeError."""
+        """`buildx build` by our builder, allowed to push to that registry."""
         self._buildx(["build", "--builder", BUILDER, "--progress=plain", *arguments], server)
 
     def digest(self, image: str) -> str | None:
-        """None: the registry has no such tag. Raises ForgeError."""
+        """None: the registry has no such tag."""
         words = ["imagetools", "inspect", image, "--format", "{{json .Manifest.Digest}}"]
         try:
             return str(json.loads(self._buildx(words, image.partition("/")[0])))
-        except ForgeError as error:
+        except RehearsalError as error:
             if "not found" in str(error):
                 return None
             raise
@@ -91,7 +92,7 @@ class BuildKit:
     # --- its surroundings ---
 
     def _buildx(self, arguments: Sequence[str], server: str = "") -> str:
-        """What it prints, logged in to that registry. Raises ForgeError with its last lines."""
+        """What it prints, logged in to that registry. Raises RehearsalError with its last lines."""
         login = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
         environment = {
             "PATH": path(),
@@ -103,9 +104,9 @@ class BuildKit:
         }
         with self._lock:
             if not self._open:
-                raise ForgeError("the builder was stopped")
+                raise RehearsalError("the builder was stopped")
             client = subprocess.Popen(
-                dying_with_parent([binaries.program("buildx"), *arguments]), env=environment,
+                dying_with_parent([str(programs.BUILDX.path), *arguments]), env=environment,
                 stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
             )  # fmt: skip
             self._clients.add(client)
@@ -115,7 +116,7 @@ class BuildKit:
             self._clients.discard(client)
         if client.returncode:
             last = [line[:300] for line in error.splitlines() if line.strip()][-6:]
-            raise ForgeError("buildx failed:\n    " + "\n    ".join(last))
+            raise RehearsalError("buildx failed:\n    " + "\n    ".join(last))
         return out
 
     def _toml(self, socket_file: Path) -> str:

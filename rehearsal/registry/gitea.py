@@ -20,7 +20,8 @@ from pathlib import Path
 from typing import Final
 
 from rehearsal.cluster.processes import Supervised, answers, listens
-from rehearsal.registry import binaries
+from rehearsal.home import RehearsalError
+from rehearsal.tools import programs
 
 USER: Final = "admin"
 PASSWORD: Final = "rehearsal-registry"
@@ -28,10 +29,6 @@ PULL_TOKEN: Final = "0123456789abcdef0123456789abcdef01234567"
 """Of the same user, with read:package alone."""
 START_SECONDS: Final = 180.0
 """Its first start makes a hundred tables, each with an fsync."""
-
-
-class ForgeError(Exception):
-    """Why there is no registry or no builder, and the line that fixes it."""
 
 
 class Gitea:
@@ -49,9 +46,9 @@ class Gitea:
         self._process: Supervised | None = None
 
     def start(self, asked_to_stop: Callable[[], bool] = lambda: False) -> None:
-        """Returns when it answers. Raises ForgeError, also when it is asked to stop before."""
+        """Returns when it answers. Raises RehearsalError, also when it is asked to stop before."""
         if listens(self._port):
-            raise ForgeError(
+            raise RehearsalError(
                 f"port {self._port} on 127.0.0.1, the registry's, is taken\n"
                 f"  fix: end what listens there (`ss -ltnp 'sport = :{self._port}'` names it)"
             )
@@ -98,7 +95,7 @@ class Gitea:
             database.commit()
 
     def _say(self, *arguments: str) -> None:
-        """One command of Gitea's own CLI. Raises ForgeError without repeating it."""
+        """One command of Gitea's own CLI. Raises RehearsalError without repeating it."""
         answer = subprocess.run(
             [*self._command, *arguments],
             env=self._environment,
@@ -109,7 +106,7 @@ class Gitea:
         )
         if answer.returncode:
             last = (answer.stderr.strip() or answer.stdout.strip()).splitlines()[-1:]
-            raise ForgeError(
+            raise RehearsalError(
                 f"`gitea {' '.join(arguments[:3])}` failed: {' '.join(last)[:300]}\n"
                 f"  fix: python -m rehearsal reset, or delete {self._folder}"
             )
@@ -118,7 +115,7 @@ class Gitea:
 
     @property
     def _command(self) -> list[str]:
-        return [binaries.program("gitea"), "--config", str(self._configuration)]
+        return [str(programs.GITEA.path), "--config", str(self._configuration)]
 
     @property
     def _environment(self) -> dict[str, str]:
@@ -140,7 +137,7 @@ I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = {str(os.geteuid() == 0).lower()}
 HTTP_ADDR = 127.0.0.1
 HTTP_PORT = {self._port}
 ROOT_URL = http://{self.server}/
-STATIC_ROOT_PATH = {binaries.gitea_static()}
+STATIC_ROOT_PATH = {programs.GITEA_FILES.folder}
 DISABLE_SSH = true
 OFFLINE_MODE = true
 
@@ -187,12 +184,12 @@ def wait_for(
     log: Path,
     asked_to_stop: Callable[[], bool],
 ) -> None:
-    """Raises ForgeError when it ends, or is asked to, before it is ready."""
+    """Raises RehearsalError when it ends, or is asked to, before it is ready."""
     limit = time.monotonic() + START_SECONDS
     while not ready():
         if asked_to_stop() or process.reason() or time.monotonic() > limit:
             process.stop()
-            raise ForgeError(
+            raise RehearsalError(
                 f"{name} does not answer: {process.reason() or 'it was not ready in time'}\n"
                 f"  fix: see {log}, then run again"
             )

@@ -13,12 +13,12 @@ import shutil
 import subprocess
 import threading
 
-from rehearsal.home import Home
-from rehearsal.registry import base, binaries, buildkit
+from rehearsal.home import Home, RehearsalError
+from rehearsal.registry import base, buildkit
 from rehearsal.registry.base import folder_of
 from rehearsal.registry.buildkit import BuildKit
-from rehearsal.registry.gitea import ForgeError, Gitea
-from rehearsal.tools import system
+from rehearsal.registry.gitea import Gitea
+from rehearsal.tools import cache, programs, system
 
 
 class Forge:
@@ -35,10 +35,10 @@ class Forge:
         self._starting = threading.Lock()
 
     def start(self) -> None:
-        """Returns when all of it works. Raises ForgeError or ToolError."""
+        """Returns when all of it works."""
         if reason := why_not():
-            raise ForgeError(reason)
-        binaries.ensure(self._home)  # `stop` does not wait for it: it dies with us
+            raise RehearsalError(reason)
+        cache.make(*programs.IMAGES)  # `stop` does not wait for it: it dies with us
         with self._starting:
             if self.build_args:
                 return

@@ -1,14 +1,14 @@
-"""`python -m rehearsal.tools`: fetches or builds what is missing, so that no test waits for it."""
+"""`python -m rehearsal.tools [images]`: makes the programs, so that no test waits for them."""
 
 import sys
 
-from rehearsal.home import Home
-from rehearsal.tools import kubernetes, pulumi
-from rehearsal.tools.cache import ToolError, wait
+from rehearsal.home import Home, RehearsalError
+from rehearsal.tools import programs, pulumi
+from rehearsal.tools.cache import waiting
 
 try:
-    home = Home.current()
-    wait("Pulumi's CLI is fetched or built (once)", lambda: pulumi.install(home))
-    wait("Kubernetes and etcd are fetched or built (once)", lambda: kubernetes.ensure(home))
-except ToolError as error:
+    with waiting("The programs of the tests are fetched or built (once)"):
+        more = programs.IMAGES if "images" in sys.argv else ()
+        pulumi.install(Home.current(), *programs.PRODUCTION, *more)
+except RehearsalError as error:
     sys.exit(f"error: {error}")

@@ -7,17 +7,20 @@ it is whole. Meanwhile its `.lock` lets a second run wait for the first one's wo
 """
 
 import fcntl
-import os
+import hashlib
+import platform
 import shutil
 import sys
-import tempfile
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Final
 
-from rehearsal.home import Home, cache_folder
+from rehearsal.home import RehearsalError, cache_folder
 
 NO_SPACE: Final = (
     "free 4 GiB (`go clean -cache` empties Go's own cache), or set HONEYDUE_REHEARSAL_CACHE to a"
@@ -25,90 +28,80 @@ NO_SPACE: Final = (
 )
 
 
-class ToolError(Exception):
-    """Why a program cannot be had, and the line that fixes it."""
-
-
-class Part(Protocol):
+@dataclass(frozen=True)
+class Part:
     """One folder of the cache."""
 
+    name: str
+
     @property
-    def name(self) -> str: ...
+    def folder(self) -> Path:
+        """Where it is, or will be."""
+        key = hashlib.sha256(f"{self.recipe()} {platform.machine()}".encode()).hexdigest()
+        return cache_folder() / f"{self.name}-{key[:12]}"
 
-    def key(self) -> str:
-        """A hash of everything that decides what is in the folder."""
+    def recipe(self) -> str:
+        """Everything that decides what is in the folder."""
+        return repr(self)
 
-    def fill(self, folder: Path, logs: Path) -> None:
+    def fill(self, folder: Path) -> None:
         """Downloads or builds it into an empty folder."""
+        raise NotImplementedError
 
 
-def places(parts: Sequence[Part]) -> dict[str, Path]:
-    """By name, where the parts are or will be."""
-    return {part.name: cache_folder() / f"{part.name}-{part.key()}" for part in parts}
-
-
-def make(parts: Sequence[Part], home: Home | None = None) -> dict[str, Path]:
-    """The parts' folders by name; makes what is missing, for minutes. Raises ToolError."""
-    cache, folders = cache_folder(), places(parts)
-    missing = [part for part in parts if not folders[part.name].is_dir()]
+def make(*parts: Part) -> None:
+    """Makes the missing ones, all at once: one compiles while another downloads."""
     try:
-        for part in missing:
-            cache.mkdir(parents=True, exist_ok=True)
-            folder = folders[part.name]
-            with folder.with_suffix(".lock").open("a") as lock:
-                fcntl.flock(lock, fcntl.LOCK_EX)
-                os.utime(lock.fileno())  # `progress` counts from here
-                if not folder.is_dir():
-                    _fill(part, folder, (home or Home.current()).logs)
+        with ThreadPoolExecutor(len(parts) or 1) as pool:
+            list(pool.map(_make, [part for part in parts if not part.folder.is_dir()]))
     except OSError as error:
-        raise ToolError(f"{cache}: {error.strerror or error}\n  fix: {NO_SPACE}") from error
-    return folders
+        raise RehearsalError(f"{cache_folder()}: {error.strerror}\n  fix: {NO_SPACE}") from error
 
 
-def _fill(part: Part, target: Path, logs: Path) -> None:
-    """Fills a temporary folder, then renames it: a killed run leaves no half program behind."""
-    for leftover in target.parent.glob(f".{target.name}.*"):  # ours alone: we hold the lock
-        shutil.rmtree(leftover, ignore_errors=True)
-    fresh = Path(tempfile.mkdtemp(prefix=f".{target.name}.", dir=target.parent))
-    try:
-        logs.mkdir(parents=True, exist_ok=True)
-        part.fill(fresh, logs)
-        fresh.chmod(0o755)
-        fresh.rename(target)
-    finally:
-        shutil.rmtree(fresh, ignore_errors=True)
+def _make(part: Part) -> None:
+    target, fresh = part.folder, part.folder.with_suffix(".new")
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with target.with_suffix(".lock").open("a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not target.is_dir():
+            shutil.rmtree(fresh, ignore_errors=True)  # of a run that was killed
+            fresh.mkdir()
+            part.fill(fresh)
+            fresh.rename(target)
 
 
 def progress() -> str:
-    """What is being made at this moment, and for how long; "" when nothing is."""
+    """Names the parts that are being made at this moment."""
     making = []
     for file in sorted(cache_folder().glob("*.lock")):
         with file.open() as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
-                minutes, seconds = divmod(int(time.time() - file.stat().st_mtime), 60)
-                making.append(f"{file.stem.rpartition('-')[0]}: {minutes}:{seconds:02d} minutes")
+                making.append(file.stem.rpartition("-")[0])
     return ", ".join(making)
 
 
-def wait(what: str, work: Callable[[], object]) -> None:
-    """Does the work. When it takes longer than a second, says what it is, and shows how far it is:
-    on a terminal in one line, elsewhere twice a minute."""
-    done = threading.Event()
+@contextmanager
+def waiting(what: str) -> Iterator[None]:
+    """For work that may take minutes. After a second it says what that is, and then shows its
+    progress: on a terminal in one line, elsewhere twice a minute."""
+    done, began = threading.Event(), time.monotonic()
     begin, end, pause = ("\r\x1b[K", "", 1) if sys.stderr.isatty() else ("", "\n", 30)
 
     def show() -> None:
         if not done.wait(1):
             print(what, file=sys.stderr, flush=True)
         while not done.wait(pause):
-            print(f"{begin}  {progress()}", end=end, file=sys.stderr, flush=True)
+            minutes, seconds = divmod(int(time.monotonic() - began), 60)
+            line = f"{begin}  {minutes}:{seconds:02}  {progress()}"
+            print(line, end=end, file=sys.stderr, flush=True)
         print(begin, end="", file=sys.stderr, flush=True)
 
     watcher = threading.Thread(target=show, daemon=True)
     watcher.start()
     try:
-        work()
+        yield
     finally:
         done.set()
         watcher.join()

@@ -17,7 +17,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.node import K3sNode
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
-from rehearsal.tools import kubernetes
+from rehearsal.tools.programs import TRAEFIK
 from rehearsal.traffic import chart
 from rehearsal.traffic.edge import Edge
 from rehearsal.traffic.pods import Pods
@@ -88,7 +88,7 @@ class Way:
             "HTTP_PROXY": self._pods(kubelets).url,
             "KUBECONFIG": str(node.disk.path(kubeconfig)),
         }
-        return Program([str(kubernetes.traefik()), *arguments], environment, ports)
+        return Program([str(TRAEFIK.folder / "bin/traefik"), *arguments], environment, ports)
 
 
 def of_service_account(manager: K3sNode, name: str) -> bytes:

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Final
 
-from rehearsal.tools import pulumi
+from rehearsal.tools.programs import PULUMI_VERSION
 from tests.bench.measure import Cost, Step
 
 TEXT: Final = """\
@@ -120,7 +120,7 @@ def page(found: Results) -> str:
     ]
     return TEXT.format(
         date=f"{datetime.now(UTC):%Y-%m-%d}",
-        pulumi=pulumi.VERSION,
+        pulumi=PULUMI_VERSION,
         python=platform.python_version(),
         cores=cores,
         busy=f"**Other work kept the machine busy (load {found.load:.0f}): wall times say little.**"

@@ -19,7 +19,7 @@ from honeydue.settings import DatabaseBackups
 from ops import database
 from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
-from rehearsal.tools import cache, kubernetes
+from rehearsal.tools import cache, programs
 
 SETTINGS: Final = {
     **{"endpoint": "s3.vendor.net", "region": "eu", "bucket": "honeydue"},
@@ -61,12 +61,12 @@ class Bucket:
 
 @pytest.fixture
 def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Bucket]:
-    places = cache.make([kubernetes.RESTIC, kubernetes.S3])
-    monkeypatch.setenv("PATH", f"{places['restic']}:{os.environ['PATH']}")
+    cache.make(programs.RESTIC, programs.S3)
+    monkeypatch.setenv("PATH", f"{programs.RESTIC.folder}:{os.environ['PATH']}")
     monkeypatch.setenv("HOME", str(tmp_path))
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    command = [str(places["gofakes3"] / "gofakes3"), "-host", f"127.0.0.1:{port}"]
+    command = [str(programs.S3.path), "-host", f"127.0.0.1:{port}"]
     command += ["-backend", "memory", "-initialbucket", "honeydue"]
     s3 = Supervised("s3", command, log=tmp_path / "log").start()
     while not listens(port):

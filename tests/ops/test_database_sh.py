@@ -18,7 +18,7 @@ import pytest
 
 from rehearsal.database import NAME, Server, as_postgres, path
 from rehearsal.tools import cache
-from rehearsal.tools.kubernetes import POSTGRES, RESTIC
+from rehearsal.tools.programs import POSTGRES, RESTIC
 from tests.program.cluster_program import declared
 from tests.program.conftest import _nothing_runs
 
@@ -66,7 +66,7 @@ class Pods:
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
-    cache.make([POSTGRES, RESTIC])
+    cache.make(POSTGRES, RESTIC)
     with Server(tmp_path_factory.mktemp("server")) as server:
         yield server
 

@@ -25,7 +25,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.gitea import PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
-from rehearsal.tools import kubernetes
+from rehearsal.tools import cache, programs
 from tests.rehearsal.machines import machine, real_keys, user_data
 
 pytestmark = [pytest.mark.images, pytest.mark.long]
@@ -42,7 +42,7 @@ def home(forge: Forge, forge_home: Home) -> Iterator[Home]:
         def images_server(self) -> str:
             return forge.server
 
-    kubernetes.ensure(forge_home)
+    cache.make(*programs.PRODUCTION)
     cluster = Real(forge_home)
     cluster.start(machine(user_data(address=ADDRESS, keys=real_keys()), ADDRESS))
     try:

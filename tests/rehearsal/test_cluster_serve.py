@@ -13,14 +13,13 @@ import pytest
 
 from rehearsal import serve, standins
 from rehearsal.environment import environment
-from rehearsal.home import Home
-from rehearsal.serve import ServeError
-from rehearsal.tools import cache, kubernetes
+from rehearsal.home import Home, RehearsalError
+from rehearsal.tools import cache, programs
 
 
 @pytest.fixture
 def home(tmp_path: Path) -> Iterator[Home]:
-    cache.make([kubernetes.S3])
+    cache.make(programs.S3)
     home = Home(tmp_path / "home")
     yield home
     serve.down(home)
@@ -42,7 +41,9 @@ def test_reset_forgets_all_of_the_rehearsal_but_its_address_and_what_is_not_its_
 
 def test_a_rehearsal_of_an_older_version_is_reset_on_request(home: Home) -> None:
     serve.write(home, {"place": {"hcloud": 1234, "block": 77}})
-    with pytest.raises(ServeError, match=r"older version of this repository.*\n  fix: make reset"):
+    with pytest.raises(
+        RehearsalError, match=r"older version of this repository.*\n  fix: make reset"
+    ):
         environment(home)
     serve.reset(home)
     serve.refuse_older(home)
@@ -62,7 +63,7 @@ def test_serving_begins_once_and_down_ends_it(home: Home) -> None:
     assert serve.serving(home) is None
     first = serve.ensure_serving(home)
     assert serve.ensure_serving(home) == first
-    with pytest.raises(ServeError, match=rf"served already, by process {first}\n  fix: "):
+    with pytest.raises(RehearsalError, match=rf"served already, by process {first}\n  fix: "):
         standins.serve(home)
     assert serve.down(home)
     assert serve.serving(home) is None
@@ -91,6 +92,6 @@ def test_a_taken_port_is_named_with_the_fix(home: Home) -> None:
     port = serve.place(home).hcloud
     with (
         socket.create_server(("127.0.0.1", port)),
-        pytest.raises(ServeError, match=rf"^port {port} on 127.0.0.1, .*taken\n  fix: end"),
+        pytest.raises(RehearsalError, match=rf"^port {port} on 127.0.0.1, .*taken\n  fix: end"),
     ):
         serve.ensure_serving(home)

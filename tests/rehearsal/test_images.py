@@ -9,8 +9,7 @@ import pytest
 import yaml
 
 from rehearsal import images
-from rehearsal.home import REPOSITORY, Home
-from rehearsal.registry.gitea import ForgeError
+from rehearsal.home import REPOSITORY, Home, RehearsalError
 
 
 def git(home: Home, *words: str) -> str:
@@ -32,5 +31,5 @@ def test_made_up_images_are_not_mixed_with_real_ones(tmp_path: Path) -> None:
     state = home.state / ".pulumi" / "stacks" / "honeydue" / "rehearsal.json"
     state.parent.mkdir(parents=True)
     state.write_text('{"type": "command:local:Command"}')
-    with pytest.raises(ForgeError, match="make reset"):
+    with pytest.raises(RehearsalError, match="make reset"):
         images.turn_on(home)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from rehearsal import tour
-from rehearsal.home import Home
+from rehearsal.home import Home, RehearsalError
 
 PULUMI = """#!/bin/sh
 for word; do
@@ -33,7 +33,7 @@ def test_a_failure_shows_the_cause_and_where_the_whole_text_is(
     program.write_text(PULUMI.format(event=json.dumps(event)))
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
-    with pytest.raises(tour.PulumiError) as error:
+    with pytest.raises(RehearsalError) as error:
         list(tour.pulumi(home, "up"))
     assert str(error.value).startswith(f"`pulumi up` failed:\n\n  {essence}\n\n")
     assert f"{home.logs}/pulumi.log" in str(error.value)

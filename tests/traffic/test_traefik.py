@@ -26,7 +26,7 @@ from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Address, Known, Kubelets
 from rehearsal.tools import cache
-from rehearsal.tools.kubernetes import TRAEFIK
+from rehearsal.tools.programs import TRAEFIK
 from rehearsal.traffic.chart import DAEMON_SET, render
 from rehearsal.traffic.pods import Pods
 from rehearsal.traffic.way import CLOUDFLARE, listening
@@ -167,7 +167,8 @@ def running(folder: Path, pod: Pod, old: str = "", new: str = "") -> Iterator[Tr
     ]
     assert not old or new in " ".join(wanted)
     arguments, ports = listening(wanted, address, edge)
-    program = cache.make([TRAEFIK])["traefik"] / "bin" / "traefik"
+    cache.make(TRAEFIK)
+    program = TRAEFIK.folder / "bin/traefik"
     pods = Pods(kubelets)
     with subprocess.Popen(
         [program, *arguments], env={"HTTP_PROXY": pods.url}, stdout=subprocess.DEVNULL

@@ -1,14 +1,13 @@
-// One binary that is each of the Kubernetes programs the rehearsal runs,
-// chosen by the name it is started under (as busybox does). The commands are
-// upstream's own; nothing here changes what they do.
+// One binary for etcd and Kubernetes' control plane, so that their common packages are compiled
+// once. The name that it is started by chooses the program. The programs are upstream's own.
 package main
 
 import (
-	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 
-	"github.com/spf13/cobra"
+	"go.etcd.io/etcd/server/v3/etcdmain"
 	"k8s.io/component-base/cli"
 	apiserver "k8s.io/kubernetes/cmd/kube-apiserver/app"
 	controllermanager "k8s.io/kubernetes/cmd/kube-controller-manager/app"
@@ -21,16 +20,16 @@ import (
 )
 
 func main() {
-	commands := map[string]func() *cobra.Command{
-		"kube-apiserver":          apiserver.NewAPIServerCommand,
-		"kube-controller-manager": controllermanager.NewControllerManagerCommand,
-		"kube-scheduler":          func() *cobra.Command { return scheduler.NewSchedulerCommand() },
+	switch filepath.Base(os.Args[0]) {
+	case "etcd":
+		etcdmain.Main(os.Args)
+	case "kube-apiserver":
+		os.Exit(cli.Run(apiserver.NewAPIServerCommand()))
+	case "kube-controller-manager":
+		os.Exit(cli.Run(controllermanager.NewControllerManagerCommand()))
+	case "kube-scheduler":
+		os.Exit(cli.Run(scheduler.NewSchedulerCommand()))
+	default:
+		log.Fatal("start it as etcd, kube-apiserver, kube-controller-manager or kube-scheduler")
 	}
-	name := filepath.Base(os.Args[0])
-	command, known := commands[name]
-	if !known {
-		fmt.Fprintf(os.Stderr, "started as %q: link this binary as kube-apiserver, kube-controller-manager or kube-scheduler\n", name)
-		os.Exit(2)
-	}
-	os.Exit(cli.Run(command()))
 }
