@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic.fields import FieldInfo
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
-from honeydue.variables import ENVIRONMENT, SECRETS, Error, Place
+from honeydue.variables import ENVIRONMENT, REMOVE, SECRETS, Error, Place
 
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
@@ -82,36 +82,45 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
         # Such a name may be a secret that was pasted there, so it is not shown.
         cause = "contains a key that is not a name"
         return Problem(_key(place[:-1] or ("",)), cause, f"delete that key in Pulumi.{stack}.yaml")
-    if names not in known and names[0] not in ("environment", "secrets"):
-        cause = "is unknown"
-    if re.match("belongs into|is unknown; is it|is set by|is no name", cause):
+    if right == REMOVE:
         return Problem(_key(place), cause, _remove(place, stack))
-    return Problem(_key(place), cause, _fix(place, names, right, known, stack))
-
-
-def _fix(place: Place, names: tuple[str, ...], right: str, known: Fields, stack: str) -> str:
     if names[1:] and names[0] in _VARIABLES:
-        variable = next((each for each in _VARIABLES[names[0]] if each.name == names[1]), None)
-        if names[0] == "secrets":
-            return _set(place, variable.source if variable else "", stack, secret=True)
-        return _set(place, right or (variable and variable.example) or "VALUE", stack)
-    field = known.get(names)
-    if field is None:
-        beside = [str(other[-1]) for other in known if other[:-1] == names[:-1]]
-        close = difflib.get_close_matches(names[-1], beside, n=1)
-        rename = f"write {close[0]} instead of {names[-1]} in Pulumi.{stack}.yaml" if close else ""
-        return rename or _remove(place, stack)
-    if inside := sorted(str(other[-1]) for other in known if other[:-1] == names):
-        return f"correct {names[-1]} in Pulumi.{stack}.yaml; it has {', '.join(inside)}"
+        return Problem(_key(place), cause, _set_variable(place, right, stack))
+    if names not in known:
+        return Problem(_key(place), "is unknown", _rename_or_remove(place, names, known, stack))
+    if keys := _keys_in(names, known):
+        fix = f"correct {names[-1]} in Pulumi.{stack}.yaml; it has {', '.join(keys)}"
+        return Problem(_key(place), cause, fix)
+    return Problem(_key(place), cause, _set_field(place, known[names], right, stack))
+
+
+def _keys_in(section: Place, known: Fields) -> list[str]:
+    return sorted(str(place[-1]) for place in known if place[:-1] == section)
+
+
+def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack: str) -> str:
+    if close := difflib.get_close_matches(names[-1], _keys_in(names[:-1], known), n=1):
+        return f"write {close[0]} instead of {names[-1]} in Pulumi.{stack}.yaml"
+    return _remove(place, stack)
+
+
+def _set_variable(place: Place, right: str, stack: str) -> str:
+    """Each variable of the application knows its own example."""
+    variable = next((each for each in _VARIABLES[str(place[0])] if each.name == place[1]), None)
+    if place[0] == "secrets":
+        return _set(place, variable.source if variable else "", stack, secret=True)
+    return _set(place, right or (variable and variable.example) or "VALUE", stack)
+
+
+def _set_field(place: Place, field: FieldInfo, right: str, stack: str) -> str:
+    example = str(field.examples[0]) if field.examples else ""
     if is_secret(field):
-        source = f"{field.examples[0]} |" if field.examples else ""
-        return _set(place, source, stack, secret=True)
-    if get_origin(field.annotation) is tuple and place[-1] == names[-1]:
+        return _set(place, example, stack, secret=True)
+    if get_origin(field.annotation) is tuple and isinstance(place[-1], str):
         place = (*place, 0)  # the first entry of a list
-    usual = "VALUE"
-    if field.default and not field.is_required():
-        usual = shlex.quote(str(field.default).lower())
-    return _set(place, right or (field.examples or [usual])[0], stack)
+    has_default = field.default and not field.is_required()
+    default = shlex.quote(str(field.default).lower()) if has_default else "VALUE"
+    return _set(place, right or example or default, stack)
 
 
 def _remove(place: Place, stack: str) -> str:

@@ -272,7 +272,7 @@ class DatabaseBackups(_Section):
     secret_key: Secret = Field(description="that key")
     bucket: Annotated[str, AfterValidator(validators.bucket)]
     password: BackupPassword = Field(
-        examples=["openssl rand -base64 48"],
+        examples=["openssl rand -base64 48 |"],
         description="a random one. Take a new bucket with it: the old backups keep the old one",
     )
     # The database itself (host or host:port), when DB_HOST is a pooler.

@@ -111,6 +111,8 @@ PUBLIC: Final = "NEXT_PUBLIC_"
 
 Place = tuple[str | int, ...]  # in the settings: ("operator", "apiCidrs", 0)
 Error = tuple[Place, str, str]  # the place, the cause, and the right value or ""
+REMOVE: Final = "remove it"
+"""Stands for the right value of a setting that must not be there."""
 
 
 def complete(given: Mapping[str, object], **names: str) -> dict[str, object]:
@@ -158,11 +160,13 @@ def _errors(
 ) -> Iterator[Error]:
     checks_by_name = {variable.name: variable.check for variable in variables}
     for name, value in ((str(name), value) for name, value in values.items()):
+        if name in elsewhere:
+            yield (name,), f"belongs into {other_setting}", REMOVE
+            continue
+        if name not in checks_by_name and (cause := _wrong_name(name, checks_by_name)):
+            yield (name,), cause, REMOVE
+            continue
         try:
-            if name in elsewhere:
-                raise ValueError(f"belongs into {other_setting}")
-            if name not in checks_by_name:
-                _check_unknown(name, checks_by_name)
             if not isinstance(value, str):
                 raise ValueError("must be text, in quotes")
             checks_by_name.get(name, validators.text_or_json)(value)
@@ -173,14 +177,14 @@ def _errors(
             yield (variable.name,), f"is missing: {variable.meaning}", ""
 
 
-def _check_unknown(name: str, known: Collection[str]) -> None:
+def _wrong_name(name: str, known: Collection[str]) -> str:
     """The application may have variables that are in no table. A misspelt name is refused."""
     if not re.fullmatch(r"[A-Z][A-Z0-9_]{0,63}", name):
-        raise ValueError("is no name of a variable: capital letters, digits and _")
+        return "is no name of a variable: capital letters, digits and _"
     if name in MADE_BY_THE_PROGRAM:
-        raise ValueError("is set by this program")
-    if close := difflib.get_close_matches(name, known, n=1, cutoff=0.85):
-        raise ValueError(f"is unknown; is it {close[0]}?")
+        return "is set by this program"
+    close = difflib.get_close_matches(name, known, n=1, cutoff=0.85)
+    return f"is unknown; is it {close[0]}?" if close else ""
 
 
 def mismatches(environment: Mapping[str, str], secrets: Mapping[str, object]) -> Iterator[Error]:

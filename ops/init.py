@@ -13,12 +13,12 @@ import re
 import secrets
 import subprocess
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import count
 from pathlib import Path
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import httpx
 import typer
@@ -46,7 +46,8 @@ from ops.vendors import k3s
 
 MISSING: Final = "CHANGE_ME"
 MOVING_IN: Final = "docs/moving-in.md"
-_REGISTRY_TOKENS: Final = ("honeydue:registry.token", "docker:registryAuth[0].password")
+_WRITING_TOKEN: Final = "honeydue:registry.token"
+_READING_TOKEN: Final = "docker:registryAuth[0].password"
 # Each permission that Cloudflare's token needs, and a request that needs it. The writing requests
 # send an empty body, which Cloudflare refuses: nothing changes.
 PERMISSIONS: Final = {
@@ -80,41 +81,15 @@ def init(
     ] = "",
 ) -> None:
     """Set production up: some questions, then a preview. `--stack staging` sets a staging up."""
-    known = _begin_beside_production(stack) if stack.name != stacks.PRODUCTION else {}
-    if not known and "encryptionsalt:" not in stack.file.read_text():
+    shared = _begin_beside_production(stack) if stack.name != stacks.PRODUCTION else {}
+    if not shared and "encryptionsalt:" not in stack.file.read_text():
         passphrase.for_a_new_stack()  # a second stack shares production's
     _open(stack)
-    config = stack.config(secrets=True)
-
-    def fill(path: str, ask: Callable[[], str], *, hidden: bool = False) -> None:
-        if MISSING in str(value(config, path.removesuffix("[0]")) or MISSING):
-            answer = ask()
-            stack.set(path, answer, secret=hidden)
-            print(f"  {path}  {'set' if hidden else answer}")
-
-    for path, shared in known.items():
-        fill(path, partial(str, shared), hidden=True)
-    config = stack.config(secrets=True)
+    _fill(stack, [Question(path, partial(str, shared[path]), secret=True) for path in shared])
     print("Each answer is kept at once: you can stop, and run this again.")
-    fill("honeydue:hcloudToken", hetzner_token, hidden=True)
-    fill("honeydue:cloudflareToken", cloudflare_token, hidden=True)
-    fill("honeydue:dns.zoneId", partial(zone_id, stack))
+    _fill(stack, _about_the_vendors(stack))
     left_out = take_over(stack, running) if running else []
-    config = stack.config(secrets=True)
-    if not stack.outputs():
-        fill(K3S, lambda: str(k3s.newest("stable")))
-    fill("honeydue:operator.apiCidrs[0]", own_address)
-    fill("honeydue:operator.sshPublicKey", partial(ssh_key, stack))
-    fill("honeydue:app.path", partial(checkout, stack.folder))
-    for variable in ENVIRONMENT:
-        if _is_needed(variable, config):
-            fill(f"honeydue:environment.{variable.name}", partial(plain, variable))
-    fill(RELEASE, lambda: Checkout(stack).short("HEAD"))
-    fill("honeydue:registry.token", partial(registry_token, config, "write"), hidden=True)
-    fill("docker:registryAuth[0].password", partial(registry_token, config, "read"), hidden=True)
-    for variable in SECRETS:
-        if _is_needed(variable, config):
-            fill(f"honeydue:secrets.{variable.name}", partial(secret, variable), hidden=True)
+    _fill(stack, _about_the_rest(stack))
 
     print("\nNothing is missing. This is what `pulumi up` would do:\n", flush=True)
     stack.preview()
@@ -128,50 +103,57 @@ def init(
         print(f"That touches no user. The next step: {MOVING_IN}")
 
 
-def _is_needed(variable: Variable, config: Mapping[str, Any]) -> bool:
-    """False also for a variable without which the old cluster ran."""
-    ran_without = fingerprint(variable.name, None) in config.get("honeydue:inherited", "")
-    return variable.required and not variable.default and not ran_without
+class Question(NamedTuple):
+    path: str  # of its setting
+    answer: Callable[[], str]  # finds the value, or asks for it
+    secret: bool = False
+
+
+def _fill(stack: Stack, questions: Iterable[Question]) -> None:
+    """Answers the questions whose settings are missing."""
+    config = stack.config(secrets=True)
+    for question in questions:
+        if MISSING in str(value(config, question.path.removesuffix("[0]")) or MISSING):
+            answer = question.answer()
+            stack.set(question.path, answer, secret=question.secret)
+            print(f"  {question.path}  {'set' if question.secret else answer}")
+
+
+def _about_the_vendors(stack: Stack) -> Iterator[Question]:
+    yield Question("honeydue:hcloudToken", hetzner_token, secret=True)
+    yield Question("honeydue:cloudflareToken", cloudflare_token, secret=True)
+    yield Question("honeydue:dns.zoneId", lambda: zone_id(stack))
+
+
+def _about_the_rest(stack: Stack) -> Iterator[Question]:
+    config = stack.config(secrets=True)
+    if not stack.outputs():
+        yield Question(K3S, lambda: str(k3s.newest("stable")))
+    yield Question("honeydue:operator.apiCidrs[0]", own_address)
+    yield Question("honeydue:operator.sshPublicKey", lambda: ssh_key(stack))
+    yield Question("honeydue:app.path", lambda: checkout(stack.folder))
+    for each in _needed(ENVIRONMENT, config):
+        yield Question(f"honeydue:environment.{each.name}", partial(plain, each))
+    yield Question(RELEASE, lambda: Checkout(stack).short("HEAD"))
+    yield Question(_WRITING_TOKEN, lambda: registry_token(config, "write"), secret=True)
+    yield Question(_READING_TOKEN, lambda: registry_token(config, "read"), secret=True)
+    for each in _needed(SECRETS, config):
+        yield Question(f"honeydue:secrets.{each.name}", partial(secret, each), secret=True)
+
+
+def _needed(variables: Iterable[Variable], config: Mapping[str, Any]) -> Iterator[Variable]:
+    """Leaves out a variable without which the old cluster ran."""
+    for variable in variables:
+        ran_without = fingerprint(variable.name, None) in config.get("honeydue:inherited", "")
+        if variable.required and not variable.default and not ran_without:
+            yield variable
 
 
 def _begin_beside_production(stack: Stack) -> Mapping[str, str]:
-    """Writes the settings of a second stack, with one node. Returns the secrets that it shares with
-    production. Its names follow from the stack's own."""
+    """Writes the settings of a second stack. Returns the secrets that it shares with production."""
     production = Stack(stacks.PRODUCTION, stack.folder)
     if not stack.file.exists():
-        config = production.config()
-        copied = {name: config.get(name) or {} for name in _COPIED}
-        for setting, names in (
-            ("honeydue:operator", ("sshPublicKey",)),
-            ("honeydue:environment", _NOT_COPIED),
-            ("honeydue:dns", (*stacks.HOSTS, "clientLimit")),  # a zone has one limit
-        ):
-            for name in names:
-                copied[setting].pop(name, None)
-        if copied[RELEASE] == build.INHERITED:  # only production has those images
-            del copied[RELEASE]
-        variables = copied["honeydue:environment"]
-        for name in [*variables]:
-            if name.startswith(PUBLIC) and copied["honeydue:dns"]["zone"] in str(variables[name]):
-                print(f"{name} leads to production, and is not copied.")
-                del variables[name]
-        node = {"name": f"{stacks.cluster(stack.name)}-1"}
-        text = yaml.safe_dump(
-            {
-                "config": {
-                    "honeydue:protect": "false",  # so that one command ends it
-                    "honeydue:cluster": {"nodes": [node]},
-                    **_without_secrets(copied),
-                }
-            },
-            sort_keys=False,
-        )
-        stack.file.write_text(
-            f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
-        )
-        print(
-            f"{stack.name} gets one node. While that is maintained or lost, {stack.name} is down."
-        )
+        _write_second_stack(stack, production.config())
     try:
         config = production.config(secrets=True)
     except OpsError:  # it has another passphrase
@@ -181,9 +163,36 @@ def _begin_beside_production(stack: Stack) -> Mapping[str, str]:
     known = {each.name for each in SECRETS} | {*(value(config, "honeydue:app.files") or ())}
     if unknown := sorted(secrets.keys() - known):
         print(f"Not copied from {SECRETS_SETTING} of production: {', '.join(unknown)}")
-    shared = [f"{SECRETS_SETTING}.{name}" for name in sorted(known) if name not in _NOT_COPIED]
-    paths = ("honeydue:cloudflareToken", "honeydue:inherited", *_REGISTRY_TOKENS, *shared)
+    paths = ["honeydue:cloudflareToken", "honeydue:inherited", _WRITING_TOKEN, _READING_TOKEN]
+    paths += [f"{SECRETS_SETTING}.{name}" for name in sorted(known) if name not in _NOT_COPIED]
     return {path: str(found) for path in paths if (found := value(config, path))}
+
+
+def _write_second_stack(stack: Stack, production: Mapping[str, Any]) -> None:
+    """It has one node, and its names follow from the stack's own."""
+    copied = {name: production.get(name) or {} for name in _COPIED}
+    for setting, names in (
+        ("honeydue:operator", ("sshPublicKey",)),
+        ("honeydue:environment", _NOT_COPIED),
+        ("honeydue:dns", (*stacks.HOSTS, "clientLimit")),  # a zone has one limit
+    ):
+        for name in names:
+            copied[setting].pop(name, None)
+    if copied[RELEASE] == build.INHERITED:  # only production has those images
+        del copied[RELEASE]
+    variables = copied["honeydue:environment"]
+    for name in [*variables]:
+        if name.startswith(PUBLIC) and copied["honeydue:dns"]["zone"] in str(variables[name]):
+            print(f"{name} leads to production, and is not copied.")
+            del variables[name]
+    config = {
+        "honeydue:protect": "false",  # so that one command ends it
+        "honeydue:cluster": {"nodes": [{"name": f"{stacks.cluster(stack.name)}-1"}]},
+        **_without_secrets(copied),
+    }
+    text = yaml.safe_dump({"config": config}, sort_keys=False)
+    stack.file.write_text(f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}")
+    print(f"{stack.name} gets one node. While that is maintained or lost, {stack.name} is down.")
 
 
 def _without_secrets(section: Any) -> Any:

@@ -113,7 +113,7 @@ class Cluster(Kubernetes):
         try:
             nodes = self.nodes()
         except NoAnswerError as error:
-            return [str(error).partition("\n")[0]]
+            return [error.what]
         unknown = "the cluster does not know it yet"
         problems = {name: nodes[name].problem if name in nodes else unknown for name in names}
         return [f"{name}: {problem}" for name, problem in problems.items() if problem]

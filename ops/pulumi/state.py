@@ -9,15 +9,17 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator
 from typing import Any, Final
 
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Exported, Stack
-from ops.vendors.inventory import Vendors
+from ops.vendors.inventory import Found, Vendors
 
 Resource = dict[str, Any]
 """An entry of the state."""
+Resources = dict[str, Resource]
+"""Entries by their URNs."""
 VENDORS: Final = ("hcloud:", "cloudflare:")
 """How the types of their resources begin."""
 TOKENS: Final = {
@@ -33,38 +35,39 @@ def complete_state(stack: Stack) -> None:
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
     vendors = Vendors(stack.config(secrets=True))
     state = stack.export()
-    killed = [
-        operation["resource"]
-        for operation in state.get("pending_operations") or []
-        if operation["type"] == "creating"
-    ]
+    interrupted = _interrupted(state)
     _refresh(stack, state)
-    while found := _missing(stack, vendors, killed):  # some are only found by an earlier one's id
-        names = [_name(each) for each in found if each["type"].startswith(VENDORS)]
-        print("Added to the state:", ", ".join(sorted(names)), flush=True)
-        state = stack.export()
-        for resource in found:
+    # Some resources are found only by the id of an earlier one, so this takes several rounds.
+    while True:
+        planned, state = {each["urn"]: each for each in stack.planned()}, stack.export()
+        lost = list(_lost(planned, interrupted, vendors, state))
+        if not lost:
+            return
+        print("Added to the state:", ", ".join(sorted(map(_name, lost))), flush=True)
+        for resource in (*_parents(planned), *lost):
             put(state, resource)
         drop_dead_links(state)
         _refresh(stack, state)
 
 
-def _missing(stack: Stack, vendors: Vendors, killed: Sequence[Resource]) -> list[Resource]:
-    """Resources that `up` would create although the vendor has them. `killed`: interrupted
-    creations, with the settings of that run."""
-    state = stack.export()
-    planned = {resource["urn"]: resource for resource in stack.planned()}
-    created = planned | {resource["urn"]: resource for resource in killed}
-    known = {(resource["type"], resource.get("id")) for resource in state["resources"]}
-    found = []
-    for resource in created.values():
-        if resource in killed or _has_all_inputs(resource, planned):
-            there = vendors.find(resource)
-            if there and (resource["type"], there.id) not in known:
-                if there.lacks:
-                    raise _somebody_elses(resource, there.id, there.lacks)
-                found.append({**resource, "id": there.id})
-    return [*_parents(planned), *found] if found else []
+def _interrupted(state: Exported) -> Resources:
+    """The creations that a killed run had begun, with the settings of that run."""
+    begun = [each for each in state.get("pending_operations") or () if each["type"] == "creating"]
+    return {each["resource"]["urn"]: each["resource"] for each in begun}
+
+
+def _lost(
+    planned: Resources, interrupted: Resources, vendors: Vendors, state: Exported
+) -> Iterator[Resource]:
+    """Resources that the vendor has and the state lacks, each with the vendor's id."""
+    known = {(each["type"], each.get("id")) for each in state["resources"]}
+    complete = {urn: each for urn, each in planned.items() if _has_all_inputs(each, planned)}
+    for resource in (complete | interrupted).values():
+        found = vendors.find(resource)
+        if found and (resource["type"], found.id) not in known:
+            if found.lacks:
+                raise _somebody_elses(resource, found)
+            yield {**resource, "id": found.id}
 
 
 def _has_all_inputs(resource: Resource, planned: Collection[str]) -> bool:
@@ -73,23 +76,22 @@ def _has_all_inputs(resource: Resource, planned: Collection[str]) -> bool:
     return not any(urn in planned for urns in sources.values() for urn in urns)
 
 
-def _parents(planned: Mapping[str, Resource]) -> Iterator[Resource]:
+def _parents(planned: Resources) -> Iterator[Resource]:
     """Components and providers exist in the state alone, and the entry of each resource names its
     own. They are missing when the state is lost."""
     for resource in planned.values():
+        is_provider = resource["type"].startswith("pulumi:providers:")
         if not resource["custom"]:
             yield resource
-        elif resource["type"].startswith("pulumi:providers:") and _has_all_inputs(
-            resource, planned
-        ):
+        elif is_provider and _has_all_inputs(resource, planned):
             yield {**resource, "id": str(uuid.uuid4())}
 
 
-def _somebody_elses(resource: Resource, id_: str, lacks: str) -> OpsError:
+def _somebody_elses(resource: Resource, found: Found) -> OpsError:
     kind = resource["type"].rpartition(":")[2]
     return OpsError(
-        f"{kind} {_name(resource)} cannot be created: {id_} has that name already, and without the "
-        f"{lacks} it is not this stack's",
+        f"{kind} {_name(resource)} cannot be created: {found.id} has that name already, and "
+        f"without the {found.lacks} it is not this stack's",
         "rename or delete it at its vendor; if it is this stack's after all, add what it lacks. "
         "Then run this again",
     )
