@@ -12,7 +12,7 @@ HEADERS: Final = {"User-Agent": "honeydue-infrastructure"}
 
 
 def stopped_by_cloudflare(response: httpx.Response) -> str:
-    """Why Cloudflare has answered instead of the server behind it; "" when it has not."""
+    """Says why Cloudflare has answered instead of the server behind it. Empty when it has not."""
     if response.url.host.endswith(".cloudflareaccess.com"):
         return (
             "Cloudflare Access asks for a login: this address is not in honeydue:operator.apiCidrs"

@@ -43,12 +43,12 @@ class SettingsError(Exception):
 
 
 def _numbered(setting: str) -> str:
-    """For sorting: entry 9 comes before entry 10."""
+    """A key for sorting, with which entry 9 comes before entry 10."""
     return re.sub(r"\d+", lambda number: number[0].zfill(5), setting)
 
 
 def refuse(*errors: Error) -> None:
-    """For pydantic's validators: several errors at once, each at its own place in the value."""
+    """Lets a validator of pydantic raise several errors at once, each at its own place."""
     details = [
         InitErrorDetails(
             type=PydanticCustomError("value_error", cause, {"value": right}), loc=place, input=None

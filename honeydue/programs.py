@@ -32,7 +32,7 @@ _EVERY: Final = (
 )
 """The variables that every program gets, besides those that begin with its own name."""
 _LOGIN: Final = r"REGISTRY_AUTH_FILE|DOCKER_CONFIG|GNUPGHOME|PASSWORD_STORE_DIR"
-"""Where a login to a registry may be; the last two are for docker's helper `pass`."""
+"""Variables that lead to a registry's login. The last two are for docker's helper `pass`."""
 _ALSO: Final = {
     "docker": rf"{_LOGIN}|BUILDX_\w+|BUILDKIT_\w+|SSH_\w+",
     "git": r"SSH_\w+",

@@ -44,7 +44,7 @@ class Providers:
 
     @property
     def all(self) -> list[pulumi.ProviderResource]:
-        """For `ResourceOptions(providers=…)` of a component: each child takes its package's."""
+        """The `providers` of a component. Each child takes the provider of its package."""
         return [
             *(self.hetzner, self.cloudflare),
             *(self.tls, self.random, self.command),

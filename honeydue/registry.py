@@ -34,14 +34,14 @@ class Login:
 
     @staticmethod
     def read(docker_config: str) -> Login:
-        """From the text that `docker_config` makes."""
+        """Reads the text that `docker_config` makes."""
         ((server, login),) = json.loads(docker_config)["auths"].items()
         username, _, token = base64.b64decode(login["auth"]).decode().partition(":")
         return Login(server, username, token)
 
     @property
     def docker_config(self) -> str:
-        """What `docker login` writes into ~/.docker/config.json. Kubelet reads it, too.
+        """The text of ~/.docker/config.json after `docker login`. Kubelet reads it, too.
 
         In DOCKER_AUTH_CONFIG, Docker ignores a login that has any field beside `auth`."""
         return json.dumps({"auths": {self.server: {"auth": self._basic}}})
@@ -75,7 +75,7 @@ class Login:
 
 
 def may(login: Login, namespace: str, right: Literal["read", "write"]) -> bool | None:
-    """Whether its token has this right to packages; None without an answer. Changes nothing: Gitea
+    """True when the token has this right; None without an answer. This changes nothing: Gitea
     knows no such upload, and says so only to those who may write."""
     path = {"read": "token", "write": f"{namespace}/honeydue-api/blobs/uploads/0"}[right]
     try:

@@ -91,5 +91,5 @@ class Release(pulumi.ComponentResource):
 
 
 def docker_is_here() -> bool:
-    """Whether Pulumi's plugin finds it. Colima and a builder on another machine build, too."""
+    """True when Pulumi's plugin finds Docker. Colima and a remote builder work without that."""
     return "DOCKER_HOST" in os.environ or any(Path(each).expanduser().exists() for each in SOCKETS)

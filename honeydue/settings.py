@@ -434,7 +434,7 @@ class Settings(_Section):
 
     @property
     def reader(self) -> Login:
-        """For nodes, pods and look-ups."""
+        """The registry's login of nodes, pods and look-ups."""
         return self.registry_auth[0].login
 
     @property

@@ -21,7 +21,7 @@ def database(stack: str) -> str:
 
 
 def hosts(stack: str, zone: str) -> dict[str, str]:
-    """One level below the zone, because Cloudflare's free certificate covers no more."""
+    """The default hosts. Cloudflare's free certificate covers only one level below the zone."""
     if stack == PRODUCTION:
         return {"api": f"api.{zone}", "admin": f"admin.{zone}", "landing": zone}
     own = f"{_label(stack)}.{zone}"

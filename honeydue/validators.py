@@ -49,7 +49,7 @@ def plain(value: str) -> str:
 
 
 def text_or_json(value: str) -> str:
-    """For a variable that this program does not know. It may be a whole file."""
+    """Checks a variable that this program does not know. Its value may be a whole file."""
     plain(" ".join(value.split()) if value.lstrip().startswith("{") else value)
     return value
 

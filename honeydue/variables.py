@@ -47,7 +47,7 @@ _apple_id = matching(r"[A-Z0-9]{10}", "ten capital letters and digits")
 def _optional(
     name: str, check: Check, example: str = "", services: tuple[Service, ...] = _BOTH
 ) -> Variable:
-    """Without it, the application uses its own default."""
+    """A variable for which the application has its own default."""
     return Variable(name, check, example=example, services=services, required=False)
 
 

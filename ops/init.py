@@ -169,7 +169,7 @@ def _begin_beside_production(stack: Stack) -> Mapping[str, str]:
 
 
 def _write_second_stack(stack: Stack, production: Mapping[str, Any]) -> None:
-    """It has one node, and its names follow from the stack's own."""
+    """Writes settings with one node. All names follow from the stack's name."""
     copied = {name: production.get(name) or {} for name in _COPIED}
     for setting, names in (
         ("honeydue:operator", ("sshPublicKey",)),
@@ -331,7 +331,7 @@ def zone_id(stack: Stack) -> str:
 
 
 def registry_token(config: Mapping[str, Any], right: Literal["read", "write"]) -> str:
-    """Not checked while the registry does not answer."""
+    """Asks for a token, and checks its rights if the registry answers."""
     place = config["docker:registryAuth"][0]
     namespace = config["honeydue:registry"]["namespace"]
 

@@ -239,7 +239,7 @@ class Maintenance:
         self._come_back(name, "")
 
     def _leave(self, name: str, *, for_good: bool) -> None:
-        """When the node cannot be emptied, all becomes as it was."""
+        """Takes users and pods off the node. If that fails, the node gets them back."""
         node, patience = self.cluster.nodes().get(name), Patience(JOIN_SECONDS)
         try:
             with phase("can the others do without it?"):
@@ -296,7 +296,7 @@ class Maintenance:
         return server
 
     def _ordered(self, work: str, name: str) -> bool:
-        """Whether Hetzner has done this since the plan was made, and the node may still start by
+        """True when Hetzner has done this since the plan was made, and the node may still start by
         it. Otherwise it is ordered again."""
         since = max(self.began, datetime.now(UTC) - timedelta(seconds=BOOT_SECONDS))
         path = f"/servers/{self._server(name)['id']}/actions?sort=id:desc"

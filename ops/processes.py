@@ -27,7 +27,7 @@ def run(
 
 
 def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.CompletedProcess[bytes]:
-    """For `exec`, which needs more than HTTP. The key goes by the environment, as from a credential
+    """Runs kubectl, for `exec`. The key goes by the environment, as from a credential
     plugin, because a killed verb would leave a file behind."""
     (user,), version = cluster.config["users"], {"apiVersion": "client.authentication.k8s.io/v1"}
     pair = {

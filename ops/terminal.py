@@ -42,7 +42,7 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def plain(text: str) -> str:
-    """Without colors."""
+    """Removes the colors."""
     return _CODES.sub("", text)
 
 
@@ -113,7 +113,7 @@ def choose(question: str, options: Collection[str], usual: str = "") -> str:
 
 @contextmanager
 def phase(what: str) -> Iterator[None]:
-    """One line: what is done, and how long it took."""
+    """Prints one line: the step, and how long it took."""
     began = time.monotonic()
     print(f"  {what:<44}", end="", flush=True)
     try:

@@ -99,7 +99,7 @@ def _look_first(
     look: Callable[[GuardArgs], str],
     args: GuardArgs,
 ) -> None:
-    """A preview that would create it ends when Cloudflare would refuse. `look` says why."""
+    """Ends a preview that creates a resource which Cloudflare would refuse. `look` says why."""
 
     async def ask(_: object) -> Any:
         if await resource.id.is_known():
@@ -115,7 +115,7 @@ def _look_first(
 
 
 def rate_rules(args: GuardArgs) -> str:
-    """Why the zone cannot have ours; "" when it can, or Cloudflare does not say."""
+    """Says why the zone cannot get our rate limit. Empty when it can, or Cloudflare is silent."""
     off = f"pulumi config set -s {args.stack} --path honeydue:dns.clientLimit 0"
     found, lacks = _ask(args, "rulesets/phases/http_ratelimit/entrypoint")
     if lacks:
@@ -131,7 +131,7 @@ def rate_rules(args: GuardArgs) -> str:
 
 
 def hidden_hosts(args: GuardArgs) -> str:
-    """Why Cloudflare would not hide the admin panel; as above."""
+    """Says why Cloudflare would not hide the admin panel. Empty when it would, or is silent."""
     found, lacks = _ask(args, f"access/apps?domain={args.dns.admin}")
     if lacks:
         return (

@@ -17,7 +17,7 @@ from honeydue.errors import OpsError
 from honeydue.settings import DnsSettings
 
 MADE_BY: Final = ", made by Pulumi stack "
-"""In the comment of each of our records, between the node's name and the stack's."""
+"""Stands in the comment of each of our records, between the node's name and the stack's."""
 
 
 def parked(side: str, host: str, zone: str) -> str:

@@ -46,7 +46,7 @@ class Claim:
         ids.apply(ask, run_with_unknowns=True)
 
     def warnings(self, found: Sequence[Record]) -> list[str]:
-        """One for each host that has one of these records. Raises OpsError when a stack other than
+        """Warns of each host that has one of these records. Raises OpsError when a stack other than
         production wants the host of another stack."""
         warnings = []
         for key, host in zip(stacks.HOSTS, self.dns.hosts, strict=True):

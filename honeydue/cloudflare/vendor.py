@@ -15,7 +15,7 @@ import pulumi
 from pydantic.alias_generators import to_camel
 
 VERSION: Final = version("pulumi-cloudflare")
-"""With the type's first word, this is what the engine chooses the plugin by."""
+"""The engine chooses the plugin by this version, and by the first word of the type."""
 
 
 class Provider(pulumi.ProviderResource):

@@ -31,7 +31,7 @@ FIXES: Final = {
     **dict.fromkeys(("maintenance", "unavailable", "resource_unavailable"), _LATER),
     **dict.fromkeys(("server_error", "service_error", "timeout"), _LATER),
 }
-"""By the code of an error: https://docs.hetzner.cloud/reference/cloud#errors"""
+"""The code of an error → its fix: https://docs.hetzner.cloud/reference/cloud#errors"""
 ACTION_SECONDS: Final = 600  # a rebuild may take minutes
 
 Thing = Mapping[str, Any]
@@ -48,7 +48,7 @@ class Hetzner:
         self._client._client._retry_max_retries = 0
 
     def all(self, kind: str, **query: str) -> Sequence[Thing]:
-        """All of a kind (`servers`) in the project, or those that fit to the query."""
+        """Lists the project's resources of a kind (`servers`), filtered by the query."""
         found: list[Thing] = []
         page = 1
         while page:
@@ -82,7 +82,7 @@ class Hetzner:
             raise NoAnswerError(f"Hetzner did not {order}: {why}", "run the same again")
 
     def protect(self, kind: str, thing: Thing, *, on: bool) -> None:
-        """From being deleted, and a server from being rebuilt. Hetzner wants both to be equal."""
+        """Sets the delete protection, and a server's rebuild protection: both must be equal."""
         if thing["protection"]["delete"] != on:
             self.act(kind, thing, "change_protection", **dict.fromkeys(thing["protection"], on))
 

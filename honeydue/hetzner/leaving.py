@@ -57,7 +57,7 @@ class Leaving:
             self._gone.add(name)
 
     def _refuse(self, name: str, nodes: Mapping[str, Node]) -> None:
-        """In a preview. By then new managers will have joined."""
+        """Checks etcd's majority in a preview. New managers count, because they join first."""
         new = {
             node.name: Node(node.name, manager=True, ready=True, problem="")
             for node in self._cluster.managers

@@ -34,7 +34,7 @@ class Project:
 
 
 def refuse_new_keys(project: Project, stack: str) -> None:
-    """For a plan that makes the cluster's keys."""
+    """Refuses a plan that makes the cluster's keys, while the cluster has servers."""
     # `ops rebuild` only looks for what exists. It deletes the servers before it makes keys.
     if project.ours and "HONEYDUE_NEW_KEYS" not in os.environ:
         raise NodeError(

@@ -41,7 +41,7 @@ STAY_SECONDS: Final = 15
 
 @dataclass(frozen=True, kw_only=True)
 class NodeBoot:
-    """What one node must know. Addresses without prefix length; `tls_files` is PEM by path below
+    """The values of one node. Addresses have no prefix length; `tls_files` is PEM by path below
     K3s's `server/tls`; `peers` are the other managers' private addresses, all of them.
 
     A worker gets no key of the cluster: of `tls_files` the CA's certificate alone.
@@ -382,7 +382,7 @@ WantedBy=multi-user.target
 
 
 def _script() -> str:
-    """Without its comments: they would take a sixth of Hetzner's limit."""
+    """Reads node.sh without its comments: they would take a sixth of Hetzner's limit."""
     text = Path(__file__).with_name("node.sh").read_text(encoding="utf-8")
     return re.sub(r"^ *#(?!!).*\n", "", text, flags=re.MULTILINE)
 

@@ -25,7 +25,7 @@ ETCD: Final = "node-role.kubernetes.io/etcd"
 JOIN_SECONDS: Final = 60
 """A node that has just started may still join etcd."""
 EMPTY_SECONDS: Final = 3 * GRACE_SECONDS
-"""For pods that start elsewhere, and for uploads that end here."""
+"""The time for pods to start elsewhere, and for uploads to end here."""
 WHERE_TO_LOOK: Final = (
     "look at its console in https://console.hetzner.cloud, and there at "
     "/var/log/cloud-init-output.log and `journalctl -u k3s`"
@@ -228,7 +228,7 @@ def _is_daemon(pod: Any) -> bool:
 
 
 def _node_of(name: str, member: Any) -> Any:
-    """For a member whose node died before it had one: all that K3s reads when a Node is deleted."""
+    """A Node for a member of etcd that has none. K3s removes a member when its Node is deleted."""
     return {
         "metadata": {
             "name": name,

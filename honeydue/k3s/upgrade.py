@@ -34,7 +34,7 @@ CARRIED: Final = K3s.read(versions.K3S)
 
 
 def numbers(version: str) -> list[int]:
-    """For comparing versions."""
+    """The numbers in a version, by which versions are compared."""
     return [int(each) for each in re.findall(r"\d+", version)]
 
 

@@ -1,4 +1,4 @@
-"""What runs in the namespace: one table, and the manifests that follow from it.
+"""The application's workloads: one table, and the manifests that follow from it.
 
 Everything here is plain data in Kubernetes' own spelling, so that a golden file reads as what
 `kubectl get -o yaml` shows. Where a name is only known later (a Secret's, say), the program passes

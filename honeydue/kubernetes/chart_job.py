@@ -17,7 +17,7 @@ PODS: Final = f"{SYSTEM}/pods?labelSelector=job-name%3Dhelm-install-traefik"
 SECONDS: Final = 60
 """The job takes about 20."""
 FIRST_SECONDS: Final = 300
-"""In a new cluster it first waits for the one that installs Traefik."""
+"""In a new cluster, the job first waits for the job that installs Traefik."""
 
 
 async def wait(cluster: Cluster, values: str) -> None:

@@ -148,7 +148,7 @@ class Kubernetes:
 
 
 def _trust(cluster: Mapping[str, str], user: Mapping[str, str]) -> ssl.SSLContext:
-    """Not Python's default context, which refuses some of K3s's certificates since 3.13."""
+    """Makes the TLS context. Python's default one refuses some of K3s's certificates since 3.13."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     # The kubeconfig of a cluster that was set up by hand may have these two options.
     unverified = cluster.get("insecure-skip-tls-verify")
@@ -191,7 +191,7 @@ def name_of(thing: Object) -> str:
 
 
 def is_true(thing: Object, kind: str) -> bool:
-    """Whether its condition of that type (`Ready`, `EtcdIsVoter`) is true."""
+    """True when the object's condition of that type (`Ready`, `EtcdIsVoter`) holds."""
     return bool(condition(thing, kind).get("status") == "True")
 
 

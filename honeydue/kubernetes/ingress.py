@@ -1,4 +1,4 @@
-"""Which name leads to which Service."""
+"""The Ingress, which leads each public host to its Service."""
 
 from __future__ import annotations
 

@@ -2,9 +2,8 @@
 
 Kubernetes cannot revoke a certificate, and lets in one of the group `system:masters` whatever its
 rules say. So that one is only for Pulumi and `python -m ops`, which read it from the state. A
-person's certificate names a group that belongs to this one key. Who is not in the list of these
-groups any more is refused at once, and no older settings or snapshot can let an old key in again:
-`up` makes a new one.
+person's certificate names a group that belongs to this one key. A key whose group is not in the
+list any more is refused at once. Older settings do not let it in again: `up` makes a new key.
 """
 
 from __future__ import annotations

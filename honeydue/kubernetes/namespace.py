@@ -35,7 +35,7 @@ class Namespace(pulumi.ComponentResource):
     """Its name in the cluster, known once it exists: whatever uses it comes after it. What names a
     PriorityClass must besides depend on this component as a whole."""
     resource: KubernetesObject
-    """For `deleted_with`: Kubernetes deletes it with the namespace, so Pulumi need not."""
+    """Objects name this in `deleted_with`: Kubernetes deletes them with the namespace."""
 
     def __init__(
         self, name: str, args: NamespaceArgs, opts: pulumi.ResourceOptions | None = None

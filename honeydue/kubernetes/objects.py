@@ -13,7 +13,7 @@ from typing import Any, Final
 import pulumi
 
 VERSION: Final = version("pulumi-kubernetes")
-"""With the type's first word, this is what the engine chooses the plugin by."""
+"""The engine chooses the plugin by this version, and by the first word of the type."""
 
 
 class KubernetesObject(pulumi.CustomResource):

@@ -22,4 +22,4 @@ TRAEFIK_IDLE_SECONDS: Final = 960
 """Cloudflare closes after 900:
 https://developers.cloudflare.com/fundamentals/reference/connection-limits/"""
 POD_IDLE_SECONDS: Final = 4
-"""After which Traefik closes its connection to a pod. Node.js closes after 5."""
+"""Traefik closes an idle connection to a pod after this time. Node.js closes after 5."""

@@ -1,4 +1,4 @@
-"""What is wrong with the pods: the likely cause, and the line that fixes it.
+"""The problems of pods, each with its likely cause and the line that fixes it.
 
 Takes Kubernetes' JSON and returns findings. The patterns match the messages of kubelet, containerd
 and the controllers of Kubernetes 1.34. Any other message is shown in Kubernetes' own words.
@@ -49,7 +49,7 @@ class Finding:
 
 
 class Explanation(NamedTuple):
-    """When Kubernetes' message matches `pattern`. `{node}` in `fix` is the pod's node."""
+    """Applies to messages that match `pattern`. `{node}` in `fix` is the pod's node."""
 
     pattern: str
     cause: str
@@ -129,7 +129,7 @@ def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = Non
 
 
 def _lives(pod: Object, lost: set[str]) -> bool:
-    """Whether the pod should be ready. On a lost node it is not: that is the node's own finding."""
+    """True when the pod should be ready. A lost node's pods are left to the node's own finding."""
     ended = dig(pod, "status", "phase") in ("Succeeded", "Failed")
     ending = dig(pod, "metadata", "deletionTimestamp")
     return not (ended or ending or dig(pod, "spec", "nodeName") in lost)
@@ -167,7 +167,7 @@ class _Pod:
         return None
 
     def _container(self, status: Object) -> Finding | None:
-        """One that is not ready."""
+        """Diagnoses a container that is not ready."""
         reason = dig(status, "state", "waiting", "reason") or ""
         said = dig(status, "state", "waiting", "message") or ""
         if "Image" in reason:

@@ -1,4 +1,4 @@
-"""Which servers are lost. `status`, `rebuild`, `repair` and `nodes` all ask here."""
+"""Finds the lost servers. `status`, `rebuild`, `repair` and `nodes` all ask here."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from honeydue.hetzner.client import Hetzner
 from ops.pulumi.stack import Stack
 
 KEYS: Final = ("tls:", "random:")
-"""How the types of the cluster's keys begin."""
+"""The prefixes of the resource types of the cluster's keys."""
 
 
 @dataclass(frozen=True)

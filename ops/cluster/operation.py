@@ -51,7 +51,7 @@ class Operation:
 
     @property
     def killed(self) -> bool:
-        """Whether its process has ended. Another machine's process may always be alive."""
+        """True when its process has ended. A process on another machine counts as alive."""
         if self.machine != socket.gethostname():
             return False
         return not _is_alive(str(self.process))
@@ -81,7 +81,7 @@ def alone(stack: Stack, title: str) -> Iterator[None]:
 
 
 def alone_if_possible(stack: Stack, title: str) -> AbstractContextManager[None]:
-    """For a verb that also has to work when no cluster answers, and so none can keep the lock."""
+    """Takes the lock if a cluster answers. `repair`, `rebuild` and `move` work without one, too."""
     answers = stack.outputs() and stack.connect().ask("GET", "/readyz").ok
     return alone(stack, title) if answers else nullcontext()
 

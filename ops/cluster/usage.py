@@ -61,6 +61,6 @@ def _memory(of: Any) -> tuple[int, int]:
 def _warning(
     about: str, used: float, limit: float, cause: str, fix: str, *, early: float = 0.9
 ) -> Iterator[Finding]:
-    """From the part `early` of the limit on."""
+    """Warns when the share `early` of the limit is used."""
     if used >= early * limit > 0:
         yield Finding(about, f"{used / limit:.0%} full", "", cause, fix, grave=False)

@@ -1,4 +1,4 @@
-"""What runs in a cluster, found as a request finds it: host → Ingress → Service → pod → process."""
+"""Finds a cluster's processes as a request does: host → Ingress → Service → pod → process."""
 
 from __future__ import annotations
 

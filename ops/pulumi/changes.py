@@ -28,7 +28,7 @@ Change = Mapping[str, Any]
 
 
 def write(stack: Stack, change: Change) -> None:
-    """Only values that differ: each one may cost a second."""
+    """Writes the values that differ. Each one may take a second."""
     now = stack.config(secrets=any(path.startswith(SECRETS) for path in change))
     for path, new in change.items():
         old = value(now, path)

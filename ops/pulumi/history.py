@@ -17,7 +17,7 @@ from ops.pulumi.stack import Stack
 
 UNDO: Final = "undo "
 ROLL_BACK: Final = "roll back to "
-"""How the messages of an automatic rollback begin, and of `ops rollback`."""
+"""The prefixes of the messages of an automatic rollback, and of `ops rollback`."""
 
 
 @dataclass(frozen=True)

@@ -33,7 +33,7 @@ def given() -> str | None:
 
 
 def is_weak() -> bool:
-    """Whether a thief could guess it. With a copy of the settings, he may try for years."""
+    """True when a thief could guess it. With a copy of the settings, he may try for years."""
     passphrase = given()
     return passphrase is not None and (len(passphrase) < 20 or len(set(passphrase)) < 8)
 
@@ -46,7 +46,7 @@ def find() -> None:
 
 
 def fix() -> str:
-    """For a passphrase that is missing or wrong."""
+    """The fix for a passphrase that is missing or wrong."""
     file = Path(PLACE).expanduser()
     if VALUE in os.environ or os.environ.get(FILE, str(file)) != str(file):
         return f"unset {VALUE} {FILE}"

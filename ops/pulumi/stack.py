@@ -196,7 +196,7 @@ class Stack:
         ]
 
     def planned_outputs(self, component: str) -> dict[str, Any]:
-        """What the component of that type would register in an `up`. Secrets are for `reveal`."""
+        """The outputs that this type of component would have after `up`. `reveal` opens secrets."""
         _, plans = self._plan()
         return next(p["state"] for urn, p in plans.items() if f"{component}::" in urn)
 

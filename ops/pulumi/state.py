@@ -21,7 +21,7 @@ Resource = dict[str, Any]
 Resources = dict[str, Resource]
 """Entries by their URNs."""
 VENDORS: Final = ("hcloud:", "cloudflare:")
-"""How the types of their resources begin."""
+"""The prefixes of the vendors' resource types."""
 TOKENS: Final = {
     "pulumi:providers:hcloud": ("token", "honeydue:hcloudToken"),
     "pulumi:providers:cloudflare": ("apiToken", "honeydue:cloudflareToken"),

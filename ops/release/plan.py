@@ -17,7 +17,7 @@ from ops.terminal import confirmed, say
 _NEVER_LOST: Final = ("hcloud:", "cloudflare:", "tls:", "random:")
 """Servers, addresses, records and keys: no release replaces them."""
 _OF_A_RELEASE: Final = ("Command::release", "::configuration-")
-"""In the URNs of the steps that follow from a new commit, variable or secret."""
+"""Parts of the URNs that change with each new commit, variable or secret."""
 
 
 @dataclass(frozen=True)

@@ -61,7 +61,7 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
 
 
 def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
-    """For `status`: a line about the backups, and what is wrong. It asks the bucket: whoever has
+    """Returns the backups' line of `status`, and findings. It asks the bucket: whoever has
     taken over the cluster has its key, and may have deleted there."""
     jobs = [each for each in resources if "::database-backup" in each["urn"]]
     if not jobs:

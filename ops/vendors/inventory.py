@@ -1,4 +1,4 @@
-"""What Hetzner and Cloudflare have by a resource's name, and whether it belongs to this stack.
+"""Finds a resource at Hetzner or Cloudflare by its name, and tells whether it is this stack's.
 
 Only for what a killed run or a lost answer can leave behind. Kubernetes' plugin takes over objects
 that exist already; a zone's settings always exist; keys, passwords and commands have no vendor.
@@ -24,7 +24,7 @@ KINDS: Final = {
     "servers": "hcloud:index/server:Server",
     "ssh_keys": "hcloud:index/sshKey:SshKey",
 }
-"""What Hetzner knows by its name, by its path in Hetzner's API."""
+"""The path in Hetzner's API → the resource type, for all types that have a unique name."""
 Inputs = Mapping[str, Any]
 """A resource's, as Pulumi's state has them."""
 
