@@ -21,8 +21,7 @@ A stand-in is a `Dialect` (how this vendor authenticates and refuses) and handle
 
 The handler's other parameters are the fields of the request's body, and pydantic holds the body
 against their types. A route, query parameter or field that nobody declared is refused with the
-dialect's own error and logged loudly: a stand-in that ignores what it does not know would prove
-nothing.
+dialect's own error: a stand-in that ignores what it does not know would prove nothing.
 
 Every stand-in also answers, beside the vendor's root and without a token, the operator's side:
 
@@ -91,7 +90,6 @@ class Store:
         if path.exists():
             self._saved = path.read_text(encoding="utf-8")
         else:
-            path.parent.mkdir(parents=True, exist_ok=True)
             self._saved = json.dumps(initial())
         self._state: State = json.loads(self._saved)
 
@@ -179,8 +177,7 @@ class _Route:
 
 
 class App:
-    """One vendor's API below `root`. `token` None accepts any; `shown` may take secrets out of a
-    copy of the store before an operator sees it."""
+    """One vendor's API below `root`. `token` None accepts any."""
 
     def __init__(
         self,
@@ -190,13 +187,10 @@ class App:
         dialect: Dialect,
         root: str,
         token: str | None,
-        shown: Callable[[State], State] = lambda state: state,
     ) -> None:
         self.name = name
         self.store = store
         self.root = root
-        self.unknown: list[str] = []
-        """What was asked that the stand-in does not know."""
         self.revoked: set[str] = set()
         self._played: list[tuple[str, Refusal]] = []
         self._dialect = dialect
@@ -205,7 +199,7 @@ class App:
 
         @self.operator("GET", "/state")
         def state(_call: Call) -> Reply:
-            return Reply(shown(self.store.snapshot()))
+            return Reply(self.store.snapshot())
 
         @self.operator("DELETE", "/tokens/<token>")
         def revoke(call: Call) -> Reply:
@@ -254,6 +248,7 @@ class App:
         try:
             response = self.answer(call)
         except Refusal as refusal:
+            log.info("%s refuses %s %s: %r", self.name, call.method, call.path, refusal)
             response = Reply(self._dialect.envelope(refusal), refusal.status)
         except ClientDisconnected:
             response = Response(status=500, headers={"Connection": "close"})
@@ -281,10 +276,8 @@ class App:
         try:
             route, call.matched = self._map.bind_to_environ(call.environ).match()
         except HTTPException:
-            self._note(call, "no such route")
             raise self._dialect.no_route(call) from None
         if unknown := [name for name in call.args if name not in route.query]:
-            self._note(call, f"unknown query parameters {unknown}")
             raise self._dialect.wrong(dict.fromkeys(unknown, "unknown parameter"))
         try:
             body = _OBJECT.validate_json(call.get_data().strip() or "{}")
@@ -292,15 +285,7 @@ class App:
             reply: Reply = route.handler(call, **used)
             return reply
         except ValidationError as error:
-            wrong = _by_path(error)
-            if unknown := [path for path, reason in wrong.items() if reason == UNKNOWN_FIELD]:
-                self._note(call, f"unknown fields {unknown}")
-            raise self._dialect.wrong(wrong) from None
-
-    def _note(self, call: Call, what: str) -> None:
-        line = f"{call.method} {call.path}: {what}"
-        log.error("%s stand-in does not know %s", self.name, line)
-        self.unknown.append(line)
+            raise self._dialect.wrong(_by_path(error)) from None
 
 
 def _strict(handler: Handler) -> Handler:
@@ -343,10 +328,7 @@ class Listener:
         port: int = 0,
         tls: ssl.SSLContext | None = None,
     ) -> None:
-        if not ip_address(host).is_loopback:
-            raise ValueError(
-                f"{host} is not a loopback address: a stand-in listens on nothing else"
-            )
+        assert ip_address(host).is_loopback
         self._server: BaseWSGIServer = make_server(
             host, port, app, threaded=True, request_handler=_QuietHandler, ssl_context=tls
         )

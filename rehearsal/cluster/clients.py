@@ -23,7 +23,6 @@ from rehearsal.cluster.certificates import Pair
 
 APPLY: Final = "application/apply-patch+yaml"
 """Server-side apply. (JSON is YAML.)"""
-MERGE: Final = "application/merge-patch+json"
 WATCH_SECONDS: Final = 240
 
 

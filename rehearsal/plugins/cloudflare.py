@@ -5,26 +5,21 @@ one, deleting a setting changes nothing in the zone, and what was deleted elsewh
 deleted until `pulumi refresh`.
 """
 
-import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar
 
 import cloudflare
 import httpx
 
 from rehearsal.plugins.provider import (
-    UNKNOWN,
     NotFoundError,
     Properties,
     Provider,
-    ProviderError,
     Resource,
     Step,
 )
 from rehearsal.plugins.rest import camel, endpoint, snake
-
-TOKEN: Final = re.compile(r"[0-9A-Za-z\-_]{40,80}")
 
 
 class CloudflareApi:
@@ -121,15 +116,7 @@ class CloudflareProvider(Provider):
     }
 
     def __init__(self, inputs: Properties) -> None:
-        token = inputs["apiToken"]
-        if token == UNKNOWN:
-            return
-        if not TOKEN.fullmatch(token):  # the official plugin looks at no more before it asks
-            raise ProviderError(
-                "the Cloudflare token must have 40 to 80 letters, digits, hyphens or underscores; "
-                "set it again: pulumi config set --secret honeydue:cloudflareToken"
-            )
-        self.api = CloudflareApi(token)
+        self.api = CloudflareApi(inputs["apiToken"])
 
     def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
         if token != "cloudflare:index/getIpRanges:getIpRanges":

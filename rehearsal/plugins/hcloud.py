@@ -14,7 +14,6 @@ from hcloud import APIException, Client
 from hcloud.actions import BoundAction
 
 from rehearsal.plugins.provider import (
-    UNKNOWN,
     HalfMadeError,
     NotFoundError,
     Properties,
@@ -160,7 +159,6 @@ class Server(ApiObject):
                 {"networkId": one["network"], "ip": one["ip"], "aliasIps": one["alias_ips"]}
                 for one in record["private_net"]
             ],
-            "ipv4Address": public["ipv4"] and public["ipv4"]["ip"],
         }
 
 
@@ -210,22 +208,13 @@ class HcloudProvider(Provider):
             changes={
                 *("name", "labels", "serverType", "networks"),
                 *("deleteProtection", "rebuildProtection"),
-                *("keepDisk", "shutdownBeforeDeletion"),
+                "shutdownBeforeDeletion",
                 *("firewallIds", "publicNets", "placementGroupId"),
             },
             replaces={"image", "location", "userData", "sshKeys"},
-            outputs={"ipv4Address"},
             deletes_first=True,
         ),
     }
 
     def __init__(self, inputs: Properties) -> None:
-        token = inputs["token"]
-        if token == UNKNOWN:
-            return
-        if len(token) != 64:  # the official plugin looks at no more before the first request
-            raise ProviderError(
-                f"the Hetzner Cloud token has {len(token)} characters, not 64; set it again: "
-                "pulumi config set --secret honeydue:hcloudToken"
-            )
-        self.api = HetznerApi(token)
+        self.api = HetznerApi(inputs["token"])

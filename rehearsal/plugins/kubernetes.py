@@ -1,8 +1,8 @@
 """The kubernetes plugin: server-side apply on the real API server, as the official plugin does it.
 
 It plays the kinds and the settings that the program uses: an object that exists already is taken
-over, and a Secret that is not immutable is changed in place. A refresh does not say whether a
-workload is ready.
+over, and a Secret that is not immutable is changed in place. It waits only for Deployments, and
+leaves fields alone that kubectl has added.
 """
 
 import json
@@ -10,10 +10,10 @@ import re
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from functools import reduce
 from typing import Any, Final
+from urllib.parse import urlencode
 
-from rehearsal.cluster.clients import APPLY, MERGE, Api, NoAnswer, Refused
+from rehearsal.cluster.clients import APPLY, Api, NoAnswer, Refused
 from rehearsal.plugins.provider import (
     UNKNOWN,
     HalfMadeError,
@@ -24,10 +24,6 @@ from rehearsal.plugins.provider import (
     Step,
 )
 
-OPTIONS: Final = {
-    *("kubeconfig", "clusterIdentifier", "enablePatchForce"),
-    *("enableSecretMutable", "enableServerSideApply", "upsertExistingObjects"),  # as it is anyway
-}
 # Kind → what cannot be changed in place (pulumi-kubernetes, provider/pkg/provider/diff.go). That
 # ConfigMaps and Secrets are replaced is the official plugin's own choice: their readers restart.
 REPLACES: Final[Mapping[str, tuple[str, ...]]] = {
@@ -36,9 +32,6 @@ REPLACES: Final[Mapping[str, tuple[str, ...]]] = {
     "Secret": ("type", "data", "stringData"),
     "Service": ("spec.clusterIP",),
 }
-# Field managers whose changes an update takes over, and so undoes.
-TAKEN_OVER: Final = ("kubectl", "before-first-apply", "pulumi-kubernetes")
-
 WAIT_SECONDS: Final = 600.0  # to be ready, or deleted, unless the program says otherwise
 LOOK_SECONDS: Final = 0.2
 CONTROLLER: Final = "its controller"
@@ -51,9 +44,6 @@ class KubernetesProvider(Provider):
     replaced_with = frozenset({"clusterIdentifier"})
 
     def __init__(self, inputs: Properties) -> None:
-        if unsupported := sorted(inputs.keys() - OPTIONS):
-            raise ProviderError(f"the rehearsal's plugin does not support {unsupported}")
-        self._forces = bool(inputs.get("enablePatchForce"))
         self._api: Api | None = None
         self._why = "its kubeconfig is not known yet"
         if inputs.get("kubeconfig") != UNKNOWN:
@@ -64,9 +54,8 @@ class KubernetesProvider(Provider):
             except (NoAnswer, Refused) as error:
                 self._why = str(error)
 
-    def check(self, step: Step) -> dict[str, str]:
-        has_name = UNKNOWN in json.dumps(step.new["metadata"]) or "name" in step.new["metadata"]
-        return {} if has_name else {"metadata": "has no name; in a rehearsal it needs one"}
+    def check(self, step: Step) -> dict[str, str]:  # noqa: ARG002 - the API server checks it
+        return {}
 
     def replaces(self, step: Step) -> tuple[list[str], bool]:
         """By the inputs alone: `read` puts into them what was changed in the cluster."""
@@ -77,21 +66,21 @@ class KubernetesProvider(Provider):
         fields += ("metadata.name", "metadata.namespace")
         replaces = [path for path in fields if _at(step.old, path) != _at(step.new, path)]
         # Two objects cannot have one name, not even while one replaces the other.
-        return replaces, _id(step.old) == _id(step.new)
+        return replaces, id_of(step.old) == id_of(step.new)
 
     def create(self, step: Step) -> tuple[str, Properties]:
         if step.is_preview:
             self._try(step)
             return "", step.new
-        return _id(step.new), self._put(step)
+        return id_of(step.new), self._put(step)
 
     def read(self, step: Step) -> tuple[Properties, Properties]:
-        path = _path(step.type, step.id)
+        path = path_of(step.type, step.id)
         live = self._reach().get(path)
         if live is None:
             raise NotFoundError(f"{step.id} is not in the cluster")
         try:
-            meant = self._apply(path, step.old, is_preview=True, force=True)
+            meant = self._apply(path, step.old, is_preview=True)
         except Refused:  # what is there cannot become ours any more: show all that differs
             meant = step.old
         return as_live(step.old, meant, live), live
@@ -103,7 +92,7 @@ class KubernetesProvider(Provider):
         return self._put(step)
 
     def delete(self, step: Step) -> None:
-        path = _path(step.type, step.id)
+        path = path_of(step.type, step.id)
         live = self._reach().get(path)
         if live is None or step.type.endswith("Patch"):  # a patch leaves what it has set
             return
@@ -124,34 +113,21 @@ class KubernetesProvider(Provider):
             )
         return self._api
 
-    def _apply(
-        self, path: str, inputs: Properties, *, is_preview: bool = False, force: bool = False
-    ) -> Properties:
-        """Server-side apply. Where somebody else owns a field that differs, the API server refuses,
-        unless it is forced."""
-        manager = _manager(inputs)
-        force |= self._forces or _mark(inputs, "patchForce") == "true"
-        if entries := taken_over(self._reach().get(path), manager):
-            if is_preview:
-                force = True  # the next line cannot be tried
-            else:
-                self._reach().call("PATCH", path, {"metadata": {"managedFields": entries}}, MERGE)
-        query = f"fieldManager={manager}&force={str(force).lower()}{'&dryRun=All' * is_preview}"
-        try:
-            answer: Properties = self._reach().call("PATCH", f"{path}?{query}", inputs, APPLY)
-            return answer
-        except Refused as refusal:
-            if "conflict with" not in str(refusal):
-                raise
-            fix = "To take these fields over, run once with PULUMI_K8S_ENABLE_PATCH_FORCE=true"
-            raise Refused(refusal.status, f"{refusal}. {fix}") from None
+    def _apply(self, path: str, inputs: Properties, *, is_preview: bool = False) -> Properties:
+        """Where somebody else owns a field that differs, the API server refuses, unless forced."""
+        query = {
+            "fieldManager": _mark(inputs, "patchFieldManager") or "pulumi-kubernetes",
+            "force": _mark(inputs, "patchForce") or "false",
+            **({"dryRun": "All"} if is_preview else {}),
+        }
+        return dict(self._reach().call("PATCH", f"{path}?{urlencode(query)}", inputs, APPLY))
 
     def _try(self, step: Step) -> None:
         """In a preview the API server checks what `up` would send, if all of it is known."""
         if self._api is None or UNKNOWN in json.dumps(step.new):
             return
         try:
-            self._apply(_path(step.type, _id(step.new)), step.new, is_preview=True)
+            self._apply(path_of(step.type, id_of(step.new)), step.new, is_preview=True)
         except Refused as refusal:
             # What is there now may be deleted first, and what is missing be made by then.
             later = refusal.status in {404, 409} or "field is immutable" in str(refusal)
@@ -160,7 +136,7 @@ class KubernetesProvider(Provider):
 
     def _put(self, step: Step) -> Properties:
         """Applies it, and waits until it is ready."""
-        path, live, began = _path(step.type, _id(step.new)), None, time.monotonic()
+        path, live, began = path_of(step.type, id_of(step.new)), None, time.monotonic()
         while live is None:
             try:
                 live = self._apply(path, step.new)
@@ -169,46 +145,39 @@ class KubernetesProvider(Provider):
                     raise
                 time.sleep(LOOK_SECONDS)
         until = time.monotonic() + (step.timeout or WAIT_SECONDS)
-        while _mark(live, "skipAwait") != "true" and (waits_for := self._waits_for(live)):
+        while waits_for := _waits_for(live):
             # Until its controller has seen a change, the status is about what was there before.
             late = "ProgressDeadlineExceeded" in str(live.get("status"))
             if (late and waits_for != CONTROLLER) or time.monotonic() > until or step.cancelled():
                 reason = f"it is not ready: it waits for {waits_for}\n  fix: python -m ops status"
-                raise HalfMadeError(reason, _id(step.new), live)
+                raise HalfMadeError(reason, id_of(step.new), live)
             time.sleep(LOOK_SECONDS)
             with suppress(NoAnswer):  # a node may restart meanwhile
                 live = self._reach().get(path) or live
         return live
 
-    def _waits_for(self, live: Properties) -> str:
-        """As `kubectl rollout status` has it; a Service, as the official plugin."""
-        about, spec, status = live["metadata"], live.get("spec") or {}, live.get("status") or {}
-        if live["kind"] == "Deployment":
-            if status.get("observedGeneration", 0) < about["generation"]:
-                return CONTROLLER
-            updated = status.get("updatedReplicas", 0)
-            ready = min(updated, status.get("availableReplicas", 0))
-            if ready < spec["replicas"]:
-                return f"pods, {ready} of {spec['replicas']} ready"
-            return "old pods to end" if status.get("replicas", 0) > updated else ""
-        if live["kind"] == "Service" and spec.get("selector") and spec.get("clusterIP") != "None":
-            slices = f"/apis/discovery.k8s.io/v1/namespaces/{about['namespace']}/endpointslices"
-            label = f"kubernetes.io%2Fservice-name%3D{about['name']}"
-            with suppress(NoAnswer):
-                found = self._reach().get(f"{slices}?labelSelector={label}") or {"items": []}
-                if any(one.get("endpoints") for one in found["items"]):
-                    return ""
-            return f"pods with the labels {spec['selector']}"
+
+def _waits_for(live: Properties) -> str:
+    """Says why a Deployment is not rolled out yet, as `kubectl rollout status` does."""
+    if live["kind"] != "Deployment" or _mark(live, "skipAwait") == "true":
         return ""
+    status, wanted = live.get("status") or {}, live["spec"]["replicas"]
+    if status.get("observedGeneration", 0) < live["metadata"]["generation"]:
+        return CONTROLLER
+    updated = status.get("updatedReplicas", 0)
+    ready = min(updated, status.get("availableReplicas", 0))
+    if ready < wanted:
+        return f"pods, {ready} of {wanted} ready"
+    return "old pods to end" if status.get("replicas", 0) > updated else ""
 
 
-def _id(inputs: Properties) -> str:
+def id_of(inputs: Properties) -> str:
     """`<namespace>/<name>`, or `<name>` of what is in no namespace."""
     metadata = inputs["metadata"]
     return "/".join(str(metadata[key]) for key in ("namespace", "name") if metadata.get(key))
 
 
-def _path(type_: str, id_: str) -> str:
+def path_of(type_: str, id_: str) -> str:
     """The object's address in the API."""
     version, _, kind = type_.removeprefix("kubernetes:").removeprefix("core/").rpartition(":")
     plural = re.sub("y$", "ie", re.sub("s$", "se", kind.removesuffix("Patch").lower())) + "s"
@@ -229,11 +198,6 @@ def _mark(thing: Properties, name: str) -> str | None:
     return (thing["metadata"].get("annotations") or {}).get(f"pulumi.com/{name}")
 
 
-def _manager(inputs: Properties) -> str:
-    """Whose the fields are that the inputs set, for the API server."""
-    return _mark(inputs, "patchFieldManager") or "pulumi-kubernetes"
-
-
 def as_live(inputs: Any, meant: Any, live: Any) -> Any:
     """The inputs, with what the cluster has where that differs from them.
 
@@ -248,29 +212,3 @@ def as_live(inputs: Any, meant: Any, live: Any) -> Any:
             if key in live or key not in meant
         }
     return live
-
-
-def taken_over(live: Properties | None, manager: str) -> list[Properties]:
-    """`managedFields` after kubectl's changes became `manager`'s; empty if there are none.
-
-    The official plugin does so before each update, and its apply then deletes what the program does
-    not name: the annotation of a `kubectl rollout restart`, for one.
-    """
-    entries = ((live or {}).get("metadata") or {}).get("managedFields") or []
-    theirs = [
-        entry
-        for entry in entries
-        if entry["manager"].startswith(TAKEN_OVER)
-        and entry["operation"] == "Update"
-        and not entry.get("subresource")
-    ]
-    if not theirs:
-        return []
-    ours = [e for e in entries if (e["manager"], e["operation"]) == (manager, "Apply")]
-    fields = reduce(_union, (entry["fieldsV1"] for entry in [*ours, *theirs]))
-    others = [entry for entry in entries if entry not in theirs and entry not in ours]
-    return [*others, {**theirs[0], "manager": manager, "operation": "Apply", "fieldsV1": fields}]
-
-
-def _union(one: Properties, other: Properties) -> Properties:
-    return {key: _union(one.get(key, {}), other.get(key, {})) for key in {**one, **other}}

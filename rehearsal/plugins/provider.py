@@ -16,7 +16,7 @@ Values are plain Python. Secrets come unwrapped, and the engine marks them again
 # ruff: noqa: ARG002 - every resource is asked the same, and few need it all
 
 from collections.abc import Callable, Mapping, Set
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any, ClassVar, Final
 
 from pulumi.runtime import rpc
@@ -79,21 +79,8 @@ class Resource:
     changes: Set[str] = frozenset()
     replaces: Set[str] = frozenset()
     outputs: Set[str] = frozenset()
-    only: Mapping[str, Any] = field(default_factory=dict)
-    """Inputs that must have one value here, because the program never gives another."""
-    defaults: Mapping[str, Any] = field(default_factory=dict)
-    """Inputs that the official plugin writes into the state when the program does not give them. A
-    state without them is replaced, for its plugin takes that for a changed input."""
     deletes_first: bool = False
     """Replaced under the same name, the old one is deleted first, as the official plugin does."""
-
-    def check(self, inputs: Properties) -> dict[str, str]:
-        """What is wrong before `up`: the names of inputs, and why."""
-        return {
-            name: f"must be {value!r}: the rehearsal's plugin can do nothing else"
-            for name, value in self.only.items()
-            if inputs.get(name) != value
-        }
 
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
         """Its id and outputs."""
@@ -135,22 +122,21 @@ class Provider:
         """What is wrong with the inputs: their names, and why."""
         resource = self._resource(step.type)
         unknown = sorted(step.new.keys() - resource.changes - resource.replaces)
-        return dict.fromkeys(unknown, _missing_in(step.type)) or resource.check(step.new)
+        return dict.fromkeys(unknown, _missing_in(step.type))
 
     def replaces(self, step: Step) -> tuple[list[str], bool]:
         """The inputs for which there must be a new resource, and whether the old one is deleted
         before that is made."""
         resource = self._resource(step.type)
-        missing = sorted(resource.defaults.keys() - step.outputs.keys() - {*step.changed})
         changed = [name for name in step.changed if name in resource.replaces]
-        return missing or changed, resource.deletes_first and "name" not in step.changed
+        return changed, resource.deletes_first and "name" not in step.changed
 
     def create(self, step: Step) -> tuple[str, Properties]:
         if step.is_preview:  # outputs that are missing are unknown to the program
             return "", step.new
         resource = self._resource(step.type)
         id_, found = resource.create(self.api, step)
-        return id_, {**resource.defaults, **step.new, **resource.kept(step.new, found)}
+        return id_, step.new | resource.kept(step.new, found)
 
     def read(self, step: Step) -> tuple[Properties, Properties]:
         """Inputs and outputs as the vendor has them now. Raises NotFoundError."""

@@ -18,7 +18,5 @@ class Password(Resource):
 
 class RandomProvider(Provider):
     resources: ClassVar = {
-        "RandomPassword": Password(
-            replaces={"length", "special"}, outputs={"result"}, only={"special": False}
-        )
+        "RandomPassword": Password(replaces={"length", "special"}, outputs={"result"})
     }

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import functools
 import threading
-from collections import OrderedDict
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -32,7 +31,6 @@ from rehearsal.plugins.provider import HalfMadeError, NotFoundError, Properties,
 
 LARGEST_MESSAGE: Final = 400 << 20  # bytes, the engine's own limit
 THREADS: Final = 128  # each waits for one resource; Cancel must still find a free one
-CONFIGURED: Final = 64  # provider resources kept; each preview and each `up` configures one anew
 
 _Answer = TypeVar("_Answer")
 
@@ -110,12 +108,16 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
         self._package = package
         module = import_module(f"rehearsal.plugins.{package}")
         self._kind: type[Provider] = getattr(module, f"{package.title()}Provider")
-        self._configured: OrderedDict[str, Configured] = OrderedDict()
+        self._configured: dict[str, Configured] = {}
         self._newest: Configured
+        options = [("grpc.max_receive_message_length", LARGEST_MESSAGE), ("grpc.so_reuseport", 0)]
+        self.server = grpc.server(ThreadPoolExecutor(THREADS), options=options)
+        provider_pb2_grpc.add_ResourceProviderServicer_to_server(self, self.server)
 
-    def cancel(self) -> None:
+    def stop(self) -> None:
         for configured in self._configured.values():
-            configured.cancelled.set()
+            configured.cancelled.set()  # so that no command is left behind
+        self.server.stop(grace=10).wait()
 
     def configured(self, context: Any) -> Configured:
         """A connection that was idle for half an hour comes back from another port. It is then the
@@ -124,8 +126,6 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
 
     def Handshake(self, request: Any, context: Any) -> Any:
         self._configured[context.peer()] = Configured(request.engine_address)
-        if len(self._configured) > CONFIGURED:
-            self._configured.popitem(last=False)
         # Without secrets: the engine marks outputs again whose inputs were secret.
         return provider_pb2.ProviderHandshakeResponse()
 
@@ -142,11 +142,7 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
     # The provider resource
 
     def CheckConfig(self, request: Any, context: Any) -> Any:
-        try:
-            self._load(request.news)
-            return _checked(request, {})
-        except Exception as error:
-            return _checked(request, {"": str(error)})
+        return _checked(request, {})
 
     def DiffConfig(self, request: Any, context: Any) -> Any:
         changed = self.configured(context).step(request).changed
@@ -154,16 +150,9 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
 
     @_of_resource
     def Configure(self, request: Any, configured: Configured) -> Any:
-        self._newest, configured.provider = configured, self._load(request.args)
+        self._newest, configured.provider = configured, self._kind(_properties(request.args))
         configured.provider.connect(configured.environment)
         return provider_pb2.ConfigureResponse(supportsPreview=True)
-
-    def _load(self, inputs: Struct) -> Provider:
-        """The SDK sends a provider's switches as text."""
-        switches = {"true": True, "false": False}
-        given = {name: switches.get(value, value) for name, value in _properties(inputs).items()}
-        given.pop("version", None)
-        return self._kind(given)
 
     # Resources
 
@@ -248,15 +237,9 @@ def _struct(properties: Properties) -> Struct:
     return struct
 
 
-def start(package: str, port: int = 0) -> tuple[Plugin, Any, int]:
-    """The plugin, its gRPC server and its port on loopback: another one if `port` is taken."""
+def start(package: str, port: int = 0) -> tuple[Plugin, int]:
+    """The running plugin, and its port on loopback."""
     plugin = Plugin(package)
-    options = [("grpc.max_receive_message_length", LARGEST_MESSAGE), ("grpc.so_reuseport", 0)]
-    server = grpc.server(ThreadPoolExecutor(THREADS), options=options)
-    provider_pb2_grpc.add_ResourceProviderServicer_to_server(plugin, server)
-    try:
-        port = server.add_insecure_port(f"127.0.0.1:{port}")
-    except RuntimeError:
-        port = server.add_insecure_port("127.0.0.1:0")
-    server.start()
-    return plugin, server, port
+    port = plugin.server.add_insecure_port(f"127.0.0.1:{port}")
+    plugin.server.start()
+    return plugin, port

@@ -25,7 +25,7 @@ from cryptography.x509.oid import NameOID
 from rehearsal.cluster.certificates import sign
 from rehearsal.plugins.provider import Properties, Provider, Resource, Step
 
-CURVES: Final = {"P256": ec.SECP256R1(), "P384": ec.SECP384R1()}
+CURVES: Final = {"P256": ec.SECP256R1()}
 SUBJECT: Final = {"commonName": NameOID.COMMON_NAME, "organization": NameOID.ORGANIZATION_NAME}
 
 
@@ -64,14 +64,12 @@ class LocallySignedCert(Resource):
 
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
         request = x509.load_pem_x509_csr(step.new["certRequestPem"].encode())
-        hosts = [name.value for extension in request.extensions for name in extension.value]
         authority = x509.load_pem_x509_certificate(step.new["caCertPem"].encode())
         return _signed(
             step.new,
             _key(step.new["caPrivateKeyPem"]),
             request.public_key(),
             subject=request.subject,
-            hosts=hosts,
             authority=authority,
         )
 
@@ -99,7 +97,6 @@ class TlsProvider(Provider):
         "PrivateKey": PrivateKey(
             replaces={"algorithm", "ecdsaCurve", "rsaBits"},
             outputs={"privateKeyPem", "publicKeyPem"},
-            defaults={"ecdsaCurve": "P224", "rsaBits": 2048},
         ),
         "CertRequest": CertRequest(
             replaces={"privateKeyPem", "subject", "dnsNames"}, outputs={"certRequestPem"}
@@ -110,8 +107,6 @@ class TlsProvider(Provider):
                 *("isCaCertificate", "setSubjectKeyId", "earlyRenewalHours"),
             },
             outputs={"certPem"},
-            defaults={"setAuthorityKeyId": False},
-            only={"isCaCertificate": True, "setSubjectKeyId": True, "earlyRenewalHours": 0},
         ),
         "LocallySignedCert": LocallySignedCert(
             replaces={
@@ -119,6 +114,5 @@ class TlsProvider(Provider):
                 *("allowedUses", "validityPeriodHours", "earlyRenewalHours"),
             },
             outputs={"certPem"},
-            only={"earlyRenewalHours": 0},
         ),
     }

@@ -40,11 +40,6 @@ class Running:
         url = f"{self.url}/_rehearsal{path}"
         self.session.request(method, url, json=body, timeout=60).raise_for_status()
 
-    def refusal(self, method: str, path: str, body: Any = None) -> tuple[int, str]:
-        """(status, error code) of a request that must be refused."""
-        status, answer = self.ask(method, path, body)
-        return status, answer["error"]["code"]
-
 
 @contextmanager
 def running(folder: Path, **options: Any) -> Iterator[Running]:

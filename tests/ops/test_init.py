@@ -147,7 +147,6 @@ def test_cloudflares_token_is_told_each_permission_that_it_lacks(
     assert "no token that Cloudflare knows" in said
     assert "lacks the permission DNS Edit, SSL and Certificates Edit" in said
     assert cloudflare.app.store.snapshot() == before
-    assert cloudflare.app.unknown == []
 
 
 def test_nodes_get_no_token_that_may_write_and_builds_one_that_may(

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.production.operator import NODES, OPS, Operator
+from tests.production.operator import NODES, OPS, ROOT, STACK_FILE, Operator
 from tests.production.user import User
 
 pytestmark = pytest.mark.cluster
@@ -31,6 +31,13 @@ def test_a_newcomer_sees_what_is_planned_what_is_made_and_what_runs(
     assert "https://api.honeydue.test" in running
     whole_text = Path(running.rpartition("All that Pulumi has said: ")[2].strip()).read_text()
     assert re.search(r"\+ \d+ created", whole_text)
+
+
+def test_the_committed_settings_name_the_samples_first_commit(operator: Operator) -> None:
+    """After a change of rehearsal/app: write the new commit into Pulumi.rehearsal.yaml."""
+    committed = yaml.safe_load((ROOT / STACK_FILE).read_text())["config"]["honeydue:release"]
+    first = operator.must("git", "-C", f"{operator.home}/app", "rev-list", "--max-parents=0", "@")
+    assert first.startswith(committed)
 
 
 def test_one_line_leads_a_shell_to_the_rehearsal(operator: Operator) -> None:

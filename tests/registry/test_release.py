@@ -14,8 +14,8 @@ from pulumi import automation
 
 from honeydue import release
 from honeydue.release import Release, ReleaseArgs
+from rehearsal.plugins.server import start
 from tests.ops.conftest import programs
-from tests.plugins.engine import serving
 from tests.program.test_build import World, world
 from tests.settings import sample
 
@@ -52,12 +52,14 @@ def stack(
     for name, value in {**world.environment, **variables}.items():
         monkeypatch.setenv(name, value)
     (world.folder / "fails.json").write_text("{}")
-    with serving("docker") as docker, serving("command") as commands:
-        monkeypatch.setenv("PULUMI_DEBUG_PROVIDERS", f"docker:{docker},command:{commands}")
-        made = automation.create_or_select_stack("test", "honeydue", program)
-        login = json.dumps(sample.CONFIG["docker:registryAuth"])
-        made.set_config("docker:registryAuth", automation.ConfigValue(login, secret=True))
-        yield made
+    (docker, docker_port), (commands, command_port) = start("docker"), start("command")
+    monkeypatch.setenv("PULUMI_DEBUG_PROVIDERS", f"docker:{docker_port},command:{command_port}")
+    made = automation.create_or_select_stack("test", "honeydue", program)
+    login = json.dumps(sample.CONFIG["docker:registryAuth"])
+    made.set_config("docker:registryAuth", automation.ConfigValue(login, secret=True))
+    yield made
+    docker.stop()
+    commands.stop()
 
 
 def daemon(world: World) -> str:

@@ -11,7 +11,7 @@ Where it differs from the vendor on purpose:
 * a change is made when it is asked for, and only its action takes time (the vendor makes it during
   the action); so a deleted server's addresses are free at once;
 * what no part of this project uses (volumes, load balancers, floating IPs, DNS, snapshots, routes)
-  is not there: asking for it is an error that is logged loudly.
+  is not there: asking for it is an error.
 
 The operator's side, beside that of rehearsal.clouds.http:
 
@@ -51,7 +51,6 @@ class Hetzner:
             dialect=dialect,
             root="/v1",
             token=token,
-            shown=_without_user_data,
         )
         self.wsgi_app = self.app.wsgi_app
         k3s.declare(self.app)
@@ -65,10 +64,3 @@ class Hetzner:
         for server in state["servers"].values():
             if server["power"] == "on":
                 self._cloud.datacenter.start(self._cloud.machine(state, server))
-
-
-def _without_user_data(state: State) -> State:
-    """It holds the cluster's keys."""
-    for server in state["servers"].values():
-        del server["user_data"]
-    return state

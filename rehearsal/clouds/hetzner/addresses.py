@@ -43,8 +43,6 @@ def assign(call: Call, address: Record, server: Record, version: str) -> None:
         # The code is older than the removal of datacenters; the vendor kept it.
         message = f"primary IP is in {here}, the server in {there}"
         raise refuse("primary_ip_datacenter_mismatch", message)
-    if server[version]:
-        raise refuse(f"server_has_{version}", "server already has such an address")
     server[version] = address["id"]
 
 
@@ -72,24 +70,15 @@ def declare(cloud: Cloud) -> None:
         address = create(cloud, call, type, location, **about)
         return Reply({"primary_ip": shown(call, address), "action": None}, 201)
 
-    def stopped(call: Call, server_id: int) -> Record:
-        server = get(call.state, "servers", server_id)
-        if server["power"] == "on":
-            raise refuse("server_not_stopped", "server is not stopped")
-        return server
-
-    @app.route("POST", "/primary_ips/<int:id>/actions/assign", ignored={"assignee_type"})
-    def assign_address(call: Call, assignee_id: int) -> Reply:
-        address, server = cloud.unlocked(call, "primary_ips"), stopped(call, assignee_id)
-        assign(call, address, server, address["type"])
-        return cloud.acted(call, "assign_primary_ip", primary_ip=address, server=server)
-
+    # The official plugin asks for this before it deletes an address that a server had.
     @app.route("POST", "/primary_ips/<int:id>/actions/unassign")
     def unassign_address(call: Call) -> Reply:
         address = cloud.unlocked(call, "primary_ips")
         owner = shown(call, address)["assignee_id"]
         if owner is None:
             raise refuse("primary_ip_not_assigned", "primary IP is not assigned")
-        server = stopped(call, owner)
+        server = get(call.state, "servers", owner)
+        if server["power"] == "on":
+            raise refuse("server_not_stopped", "server is not stopped")
         server[address["type"]] = None
         return cloud.acted(call, "unassign_primary_ip", primary_ip=address, server=server)

@@ -31,7 +31,7 @@ KINDS: Final = {
 REMEMBERED_ACTIONS: Final = 300
 LIST_QUERY: Final = {
     *("id", "name", "status", "type", "architecture"),  # by which things are picked
-    *("label_selector", "include_deprecated", "sort", "page", "per_page"),
+    *("include_deprecated", "sort", "page", "per_page"),
 }
 Labels = dict[str, str] | None
 
@@ -74,15 +74,10 @@ def get(state: State, kind: str, id_: int) -> Record:
 def listed(kind: str, found: Iterable[Record], call: Call) -> Reply:
     """One page of the things that fit the query."""
     asked = {name: call.args.getlist(name) for name in call.args}
-    terms = [term for term in call.args.get("label_selector", "").split(",") if term]
-    if not all("=" in term for term in terms):  # the vendor knows more
-        raise invalid("label_selector", "the rehearsal knows key=value only")
-    labels = dict(term.split("=") for term in terms).items()
     fitting = [
         one
         for one in found
         if all(str(one[name]) in asked[name] for name in asked.keys() & one.keys())
-        and labels <= one.get("labels", {}).items()
     ]
     fitting.sort(key=lambda one: one["id"], reverse="id:desc" in asked.get("sort", ()))
     page, size = call.args.get("page", 1, int), min(call.args.get("per_page", 25, int), 50)

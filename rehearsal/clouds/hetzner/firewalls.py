@@ -41,11 +41,6 @@ class Rule(TypedDict, total=False):
     description: Annotated[str, Field(max_length=255)] | None
 
 
-class Target(TypedDict):
-    type: Literal["server"]
-    server: dict[Literal["id"], int]
-
-
 def _checked(rules: Sequence[Rule]) -> list[Any]:
     """The rules as the API gives them back, or invalid_input that names the field."""
     for index, rule in enumerate(rules):
@@ -89,21 +84,3 @@ def declare(cloud: Cloud) -> None:
         firewall["rules"] = _checked(rules or [])  # hcloud-go sends null for none
         started = cloud.act(call, "set_firewall_rules", {"firewall": firewall})
         return Reply({"actions": [started]}, 201)
-
-    def change(call: Call, targets: list[Target], command: str) -> Reply:
-        firewall, started = get(call.state, "firewalls", call.matched["id"]), []
-        for target in targets:
-            server = get(call.state, "servers", target["server"]["id"])
-            server["firewalls"] = [id_ for id_ in server["firewalls"] if id_ != firewall["id"]]
-            if command == "apply_firewall":
-                server["firewalls"].append(firewall["id"])
-            started.append(cloud.act(call, command, {"firewall": firewall, "server": server}))
-        return Reply({"actions": started}, 201)
-
-    @app.route("POST", "/firewalls/<int:id>/actions/apply_to_resources")
-    def apply(call: Call, apply_to: list[Target]) -> Reply:
-        return change(call, apply_to, "apply_firewall")
-
-    @app.route("POST", "/firewalls/<int:id>/actions/remove_from_resources")
-    def remove(call: Call, remove_from: list[Target]) -> Reply:
-        return change(call, remove_from, "remove_firewall")

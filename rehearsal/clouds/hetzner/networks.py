@@ -123,13 +123,3 @@ def declare(cloud: Cloud) -> None:
         attach(call.state, found, server, ip)
         cloud.tell_update(call, server)
         return cloud.acted(call, "attach_to_network", server=server, network=found)
-
-    @app.route("POST", "/servers/<int:id>/actions/detach_from_network")
-    def detach_from_network(call: Call, network: int) -> Reply:
-        server, found = cloud.unlocked(call, "servers"), get(call.state, "networks", network)
-        attached = [one for one in server["private_net"] if one["network"] == network]
-        if not attached:
-            raise refuse("not_found", "server is not attached to network")
-        server["private_net"].remove(attached[0])
-        cloud.tell_update(call, server)
-        return cloud.acted(call, "detach_from_network", server=server, network=found)

@@ -176,7 +176,6 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
 
     power("poweron", "start_server", power_on)
     power("poweroff", "stop_server", power_off)
-    power("shutdown", "shutdown_server", power_off)
 
     def again(call: Call, server: Record) -> None:
         server["power"] = "on"

@@ -1,0 +1,36 @@
+"""The program's objects on a real API server."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from rehearsal.cluster.clients import APPLY, Api
+from rehearsal.plugins.kubernetes import id_of, path_of
+from tests.program.cluster_program import declared
+from tests.program.conftest import _nothing_runs
+
+__all__ = ["_nothing_runs"]
+
+pytestmark = pytest.mark.cluster
+
+
+def test_the_api_server_keeps_every_object_as_the_program_spells_it(kubeconfig: str) -> None:
+    """Else the official plugin could show a change in every preview."""
+    api = Api.of(kubeconfig)
+    for each in declared():
+        # The rule which images may run would refuse those of the other tests.
+        if each.type.startswith("kubernetes:") and "Admission" not in each.type:
+            path = f"{path_of(each.type, id_of(each.inputs))}?fieldManager=test&force=true"
+            live = api.call("PATCH", path, each.inputs, APPLY)
+            assert named_in(each.inputs, live) == each.inputs, each.type
+
+
+def named_in(inputs: Any, live: Any) -> Any:
+    """Of `live`, what the inputs name."""
+    if isinstance(inputs, dict) and isinstance(live, dict):
+        return {key: named_in(value, live.get(key)) for key, value in inputs.items()}
+    if isinstance(inputs, list) and isinstance(live, list) and len(inputs) == len(live):
+        return [named_in(one, other) for one, other in zip(inputs, live, strict=True)]
+    return live
