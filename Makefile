@@ -9,7 +9,7 @@ PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadscope --no-loadsc
 ON       = $(if $(STACK),--stack $(STACK))
 
 .DEFAULT_GOAL := help
-.PHONY: help setup update rehearse test test-program lint bench faults drill serve down reset kubeconfig
+.PHONY: help setup update rehearse test test-program lint bench faults drill down reset kubeconfig
 
 help: ## what there is to do
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -75,9 +75,6 @@ lint: $(STAMP) ## ruff and mypy --strict, for a Mac too
 	@$(BIN)/ruff format --check .
 	@$(BIN)/mypy
 	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/mac __main__.py honeydue ops
-
-serve: $(STAMP) ## the vendors' stand-ins until Ctrl-C, and the environment that leads to them
-	@$(BIN)/python -m rehearsal serve
 
 down: $(STAMP) ## end every process of the rehearsal, keep its state
 	@$(BIN)/python -m rehearsal down

@@ -8,11 +8,11 @@ import argparse
 import os
 import shlex
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from urllib.parse import urlencode
 
 from rehearsal import images, serve, tour
-from rehearsal.environment import environment, prepare, variables
+from rehearsal.environment import environment
 from rehearsal.home import Home, RehearsalError
 from rehearsal.kubelet.trouble import KINDS
 from rehearsal.lose import lose
@@ -54,7 +54,6 @@ def parser() -> argparse.ArgumentParser:
 
     add("env", env, 'lead a shell to the rehearsal: eval "$(python -m rehearsal env)"')
     add("old", old_verb, "set up a production by hand, to be moved (docs/moving-in.md)")
-    add("serve", serve_verb, "run the stand-ins until Ctrl-C, and print their environment")
     add("down", down, "end every process, keep the state")
     add("reset", reset, "end every process, delete the state and all that was made")
     lose_ = add("lose", lose_verb, "lose something without Pulumi's knowledge")
@@ -79,24 +78,8 @@ def rehearse(options: argparse.Namespace, home: Home) -> int:
 
 
 def env(_options: argparse.Namespace, home: Home) -> int:
-    show(environment(home))
-    return 0
-
-
-def show(variables: Mapping[str, str]) -> None:
-    for name, value in variables.items():
+    for name, value in environment(home).items():
         print(f"export {name}={shlex.quote(value)}")
-
-
-def serve_verb(_options: argparse.Namespace, home: Home) -> int:
-    from rehearsal import standins  # noqa: PLC0415 - the other verbs need not wait for it
-
-    def ready() -> None:
-        show(variables(home))
-        print("# Ctrl-C ends the stand-ins; their contents stay until `make reset`.", flush=True)
-
-    prepare(home)
-    standins.serve(home, ready)
     return 0
 
 

@@ -20,13 +20,6 @@ PASSPHRASE: Final = "rehearsal"
 
 def environment(home: Home) -> dict[str, str]:
     """Starts what is missing, and says where everything is."""
-    prepare(home)
-    serve.ensure_serving(home)
-    return variables(home)
-
-
-def prepare(home: Home) -> None:
-    """All that has to be there before the stand-ins are served."""
     serve.refuse_older(home)
     with waiting("Pulumi, Kubernetes and some smaller programs are fetched or built (once)"):
         pulumi.install(home, *programs.PRODUCTION)
@@ -40,6 +33,8 @@ def prepare(home: Home) -> None:
             cwd=REPOSITORY, env=os.environ | variables(home),
             stdout=subprocess.DEVNULL, check=True,
         )  # fmt: skip
+    serve.ensure_serving(home)
+    return variables(home)
 
 
 def _begin_with_the_first_release(home: Home) -> None:

@@ -45,6 +45,7 @@ class Home:
         """PEM: who vouches for the hosts of a rehearsal."""
         self.serve_file = root / "serve.json"
         self.lock_file = root / "serve.lock"
+        self.registry = root / "registry"
         self.logs = root / "logs"
 
     def machines_own(self, program: str) -> str | None:

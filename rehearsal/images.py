@@ -19,8 +19,8 @@ from typing import Final
 
 from rehearsal import serve
 from rehearsal.home import EXAMPLE, Home, RehearsalError, replace_file
-from rehearsal.registry import base
-from rehearsal.tools import programs
+from rehearsal.registry.service import Forge, why_not
+from rehearsal.tools import cache, programs
 
 PROGRAMS: Final = ("docker", "trivy")
 
@@ -76,7 +76,11 @@ def turn_on(home: Home) -> None:
             "this rehearsal has a release whose images are made up, and `pulumi up` keeps it\n"
             "  fix: make reset && make rehearse IMAGES=1"
         )
-    write_docker(home, serve.ensure_registry(home))
+    if reason := why_not():
+        raise RehearsalError(reason)
+    cache.make(*programs.IMAGES)
+    serve.ensure_registry(home)
+    write_docker(home, Forge(home, serve.REGISTRY_PORT).build_args)
     os.environ.update(serve.addresses(home))  # Pulumi asks the real registry from now on
     if trivy := home.machines_own("trivy"):
         replace_file(home.programs / "trivy", f'#!/bin/sh\nexec {shlex.quote(trivy)} "$@"\n', 0o755)
@@ -89,7 +93,7 @@ def write_docker(home: Home, build_args: Mapping[str, str]) -> None:
     arguments = [f"--build-arg={name}={value}" for name, value in build_args.items()]
     docker = REAL_DOCKER.format(
         arguments=shlex.join(arguments),
-        configuration=shlex.quote(str(base.folder_of(home) / "buildx")),
+        configuration=shlex.quote(str(home.registry / "buildx")),
         buildx=shlex.quote(str(programs.BUILDX.path)),
     )
     replace_file(home.programs / "docker", docker, 0o755)

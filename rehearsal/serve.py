@@ -39,8 +39,6 @@ PORTS: Final = 10
 FIRST_BLOCK: Final = 64
 PLACES: Final = 187
 START_SECONDS: Final = 120.0
-BUILD_SECONDS: Final = 3600.0
-"""A cold machine builds Gitea and BuildKit from their modules: ten minutes, or more when busy."""
 END_SECONDS: Final = 60.0
 """Nodes end their API servers one after the other's patience; then they are killed."""
 RUNS, ANSWERS = 0, 1
@@ -181,7 +179,7 @@ def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
         said = json.loads(answer.read())
     except (OSError, http.client.HTTPException, ValueError) as error:
         raise RehearsalError(
-            f"the stand-ins do not answer ({error})\n  fix: python -m rehearsal serve"
+            f"the stand-ins do not answer ({error})\n  fix: make rehearse"
         ) from None
     finally:
         connection.close()
@@ -224,17 +222,13 @@ def ensure_serving(home: Home) -> int:
     raise RehearsalError(f"the stand-ins did not answer within {START_SECONDS:.0f} s; see {log}")
 
 
-def ensure_registry(home: Home) -> dict[str, str]:
-    """A serving process with registry and builder, which work. The arguments that images are built
-    with."""
-    at = place(home)
-    if at.registry is None:
-        write(home, {"place": asdict(replace(at, registry=REGISTRY_PORT))})
+def ensure_registry(home: Home) -> None:
+    """Lets the serving process run the registry and the builder from now on."""
+    at = replace(place(home), registry=REGISTRY_PORT)
+    write(home, {"place": asdict(at)})
     ensure_serving(home)
-    said = ask(at.hcloud, "POST", "/registry", BUILD_SECONDS)
-    if "error" in said:
-        raise RehearsalError(said["error"])
-    return dict(said["build_args"])
+    if error := ask(at.hcloud, "POST", "/registry", START_SECONDS * 3).get("error"):
+        raise RehearsalError(error)
 
 
 def down(home: Home) -> bool:
@@ -254,19 +248,10 @@ def down(home: Home) -> bool:
 
 def reset(home: Home) -> None:
     """`down`, and everything of the rehearsal is deleted but the cache of programs."""
-    from rehearsal.registry import service  # noqa: PLC0415 - the other verbs need not wait for it
-
     down(home)
-    service.forget(home)
-    folders = (home.programs, home.pulumi, home.state, home.clouds, home.nodes, home.logs)
-    for folder in (
-        *folders,
-        home.edge_ca.parent,
-        home.root / "app",
-        home.root / "database",
-        home.root / "old",
-    ):
-        shutil.rmtree(folder, ignore_errors=True)
+    folders = "app bin clouds database edge logs nodes old pulumi registry state"
+    for name in folders.split():
+        shutil.rmtree(home.root / name, ignore_errors=True)
     files = (home.serve_file, home.lock_file, home.kubeconfig)
     for file in files:
         file.unlink(missing_ok=True)

@@ -11,8 +11,6 @@ import os
 import signal
 import sys
 import threading
-import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Final
 
@@ -21,7 +19,7 @@ from rehearsal.clouds.cloudflare import Cloudflare
 from rehearsal.clouds.hetzner import Hetzner
 from rehearsal.clouds.http import Call, Listener, Reply
 from rehearsal.cluster.datacenter import LocalDatacenter
-from rehearsal.cluster.processes import Supervised, listens
+from rehearsal.cluster.processes import Supervised, listens, refuse_taken
 from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home, RehearsalError
 from rehearsal.old import OldProduction, wait
@@ -37,7 +35,7 @@ ZONES: Final = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
 """Zone id → domain: the account that a rehearsal's Cloudflare token opens."""
 
 
-def serve(home: Home, on_ready: Callable[[], None] = lambda: None) -> None:
+def serve(home: Home) -> None:
     """Serves until SIGTERM or Ctrl-C, then ends every node in order. Main thread only.
 
     Raises RehearsalError when another process serves this home or one of its ports is taken.
@@ -57,7 +55,7 @@ def serve(home: Home, on_ready: Callable[[], None] = lambda: None) -> None:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: ended.set())
         at = place(home)
-        _refuse_taken_ports(at)
+        refuse_taken(*range(at.hcloud, at.plugins + len(PACKAGES)))
         forge = Forge(home, REGISTRY_PORT)
         running.callback(forge.stop)
         cluster = LocalDatacenter(home)
@@ -84,19 +82,9 @@ def serve(home: Home, on_ready: Callable[[], None] = lambda: None) -> None:
         if at.registry:
             threading.Thread(target=_started, args=(forge,), daemon=True).start()
         fcntl.lockf(lock, fcntl.LOCK_EX, 1, ANSWERS)
-        on_ready()
         while not ended.wait(1.0):  # a signal may come just before we wait for it
             pass
         fcntl.lockf(lock, fcntl.LOCK_UN, 1, ANSWERS)
-
-
-def _refuse_taken_ports(at: Place) -> None:
-    for port in range(at.hcloud, at.plugins + len(PACKAGES)):
-        if listens(port):
-            raise RehearsalError(
-                f"port {port} on 127.0.0.1, which this rehearsal uses, is taken\n"
-                f"  fix: end what listens there (`ss -ltnp 'sport = :{port}'` names it)"
-            )
 
 
 def _s3_vendor(home: Home, at: Place) -> Supervised:
@@ -118,12 +106,7 @@ def start_plugins(home: Home, at: Place) -> Supervised:
         folder=REPOSITORY,  # where the program's own commands run
         environment=os.environ | variables(home),
     ).start()
-    while not listens(max(ports.values())):  # they start one after the other
-        if why := plugins.reason():
-            plugins.stop()
-            raise RehearsalError(why)
-        time.sleep(0.02)
-    return plugins
+    return plugins.wait_until(lambda: listens(max(ports.values())))  # the last one to start
 
 
 def _declare_registry(hetzner: Hetzner, forge: Forge) -> None:
@@ -145,11 +128,11 @@ def _declare_old(hetzner: Hetzner, old: OldProduction) -> None:
         return Reply({"kubeconfig": str(old.kubeconfig)})
 
 
-def _started(forge: Forge) -> dict[str, object]:
-    """Starts it, and says what images are built with, or why there can be none."""
+def _started(forge: Forge) -> dict[str, str]:
+    """Starts it. The answer has the error, if there is one."""
     try:
         forge.start()
-        return {"build_args": forge.build_args}
+        return {}
     except Exception as error:  # whoever asked has to hear of it
         return {"error": str(error)}
 

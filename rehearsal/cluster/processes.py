@@ -7,12 +7,15 @@ import signal
 import socket
 import subprocess
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Self
 
+from rehearsal.home import RehearsalError
 from rehearsal.tools.system import dying_with_parent
 
+START_SECONDS: Final = 180.0
 TERM_SECONDS: Final = 5.0
 """How long a program may take to end by itself; an API server drains for longer than we wait."""
 LOG_LIMIT: Final = 32 * 1024**2
@@ -60,6 +63,17 @@ class Supervised:
     def reason(self) -> str:
         """How it last ended, with its last words; empty while it never did."""
         return self._ended
+
+    def wait_until(self, ready: Callable[[], bool]) -> Self:
+        """Raises RehearsalError when the program ends before it is ready."""
+        limit = time.monotonic() + START_SECONDS
+        while not ready():
+            if self.reason() or time.monotonic() > limit:
+                self.stop()
+                why = self.reason() or f"{self.name} was not ready in time"
+                raise RehearsalError(f"{why}\n  fix: see {self._log}, then run again")
+            time.sleep(0.05)
+        return self
 
     def ask_to_stop(self) -> None:
         """Begins the end of it; `stop` waits for it."""
@@ -113,9 +127,17 @@ class Supervised:
 
 
 def listens(port: int) -> bool:
-    """Whether a program has this port of 127.0.0.1."""
+    """True when a program has this port of 127.0.0.1."""
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def refuse_taken(*ports: int) -> None:
+    for port in filter(listens, ports):
+        raise RehearsalError(
+            f"port {port} on 127.0.0.1, which this rehearsal uses, is taken\n"
+            f"  fix: end what listens there (`ss -ltnp 'sport = :{port}'` names it)"
+        )
 
 
 def answers(host: str, port: int, path: str) -> bool:

@@ -1,71 +1,51 @@
-"""The registry and the builder of one home, as the serving process runs them.
-
-    forge = Forge(home, port)
-    forge.start()             binaries, Gitea, BuildKit, the base image: minutes on a cold cache
-    forge.server, .builder, .build_args
-    forge.stop()
-
-Everything is in <home>/registry, and `forget` deletes it.
-"""
+"""The registry and the builder of one home. Their files are in <home>/registry."""
 
 import os
 import shutil
 import subprocess
 import threading
+from functools import cached_property
 
-from rehearsal.home import Home, RehearsalError
-from rehearsal.registry import base, buildkit
-from rehearsal.registry.base import folder_of
+from rehearsal.cluster.processes import Supervised
+from rehearsal.home import Home
+from rehearsal.registry import base, buildkit, gitea
 from rehearsal.registry.buildkit import BuildKit
-from rehearsal.registry.gitea import Gitea
-from rehearsal.tools import cache, programs, system
+from rehearsal.tools import system
 
 
 class Forge:
-    """Gitea on 127.0.0.1:<port>, buildkitd, and the base image; each kept running until `stop`."""
+    """Gitea on 127.0.0.1:<port>, and buildkitd."""
 
     def __init__(self, home: Home, port: int) -> None:
         self.server = f"127.0.0.1:{port}"
-        self.builder = BuildKit(folder_of(home), home.logs / "buildkitd.log")
-        self.build_args: dict[str, str] = {}
-        """What the example application's Dockerfile builds on here, once all of it works."""
-        self._gitea = Gitea(folder_of(home) / "gitea", port, home.logs / "gitea.log")
-        self._home = home
-        self._stopping = threading.Event()
+        self.builder = BuildKit(home.registry)
+        self._home, self._port = home, port
+        self._running: dict[str, Supervised] = {}
         self._starting = threading.Lock()
 
     def start(self) -> None:
-        """Returns when all of it works."""
-        if reason := why_not():
-            raise RehearsalError(reason)
-        cache.make(*programs.IMAGES)  # `stop` does not wait for it: it dies with us
+        """Returns when both answer."""
+        folder, logs = self._home.registry, self._home.logs
         with self._starting:
-            if self.build_args:
-                return
-            try:
-                self._gitea.start(self._stopping.is_set)
-                self.builder.start(self._stopping.is_set)
-                scratch = folder_of(self._home) / "scratch"
-                image = base.go_image(self.builder, self.server, scratch)
-                base.pause_image(self.builder, base.pause_file(self._home))
-            except BaseException:
-                self._end()
-                raise
-            others = {"RUNTIME_IMAGE": "scratch"}
-            self.build_args = {"GO_IMAGE": image, **others}
+            if "gitea" not in self._running:
+                self._running["gitea"] = gitea.start(
+                    folder / "gitea", self._port, logs / "gitea.log"
+                )
+            if "buildkitd" not in self._running:
+                self._running["buildkitd"] = self.builder.start(logs / "buildkitd.log")
 
     def stop(self) -> None:
-        """Ends both processes; images, tokens and layers stay."""
-        self._stopping.set()
-        self._end()
-        with self._starting:
-            self._end()  # what was started in between
-            self.build_args = {}
-            self._stopping.clear()
+        """Images, tokens and layers stay."""
+        while self._running:
+            self._running.popitem()[1].stop()
+        shutil.rmtree(buildkit.socket_of(self._home.registry).parent, ignore_errors=True)
 
-    def _end(self) -> None:
-        self.builder.stop()
-        self._gitea.stop()
+    @cached_property
+    def build_args(self) -> dict[str, str]:
+        """The base images of the sample's Dockerfile. Makes those that are missing."""
+        base.pause_image(self.builder, base.pause_file(self._home))
+        image = base.go_image(self.builder, self.server, self._home.registry / "scratch")
+        return {"GO_IMAGE": image, "RUNTIME_IMAGE": "scratch"}
 
 
 def why_not() -> str:
@@ -87,9 +67,3 @@ def why_not() -> str:
             "  fix: run on the machine itself, or in a container started with --privileged"
         )
     return ""
-
-
-def forget(home: Home) -> None:
-    """Deletes the registry, its images and the layers. It must not be running."""
-    shutil.rmtree(folder_of(home), ignore_errors=True)
-    shutil.rmtree(buildkit.socket_of(folder_of(home)).parent, ignore_errors=True)

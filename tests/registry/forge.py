@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import shutil
 import socket
 from collections.abc import Iterator
 
 import pytest
 
 from rehearsal.home import Home
-from rehearsal.registry.service import Forge, forget, why_not
+from rehearsal.registry.service import Forge, why_not
+from rehearsal.tools import cache, programs
 
 
 @pytest.fixture(scope="session")
@@ -21,13 +23,15 @@ def forge(forge_home: Home) -> Iterator[Forge]:
     """Ready: Gitea, BuildKit, the base image. Leave it as you found it, but for new images."""
     if reason := why_not():
         pytest.skip(reason)
+    cache.make(*programs.IMAGES)
     running = Forge(forge_home, free_port())
     try:
         running.start()
+        assert running.build_args
         yield running
     finally:
         running.stop()
-        forget(forge_home)
+        shutil.rmtree(forge_home.registry)
 
 
 def free_port() -> int:

@@ -26,7 +26,7 @@ from pathlib import Path
 from rehearsal.clouds import k3s
 from rehearsal.clouds.hetzner import addresses, dialect, firewalls, networks, servers
 from rehearsal.clouds.hetzner.cloud import Cloud, empty
-from rehearsal.clouds.http import App, State, Store
+from rehearsal.clouds.http import App, Store
 from rehearsal.clouds.machines import Datacenter
 
 
