@@ -1,7 +1,7 @@
-"""`make bench`: how fast production is on Pulumi's own CLI. Writes docs/benchmarks.md.
+"""`make bench`: how long an operator waits. Writes docs/benchmarks.md.
 
 Everything runs in a rehearsal of its own, in a temporary folder. Each figure is a ratio of two
-things that were measured in the same session, because seconds say more about the machine.
+times from the same session, because seconds say more about the machine.
 """
 
 from __future__ import annotations
@@ -9,182 +9,133 @@ from __future__ import annotations
 import base64
 import json
 import os
-import subprocess
+import shlex
 import sys
 import tempfile
 import time
-from collections.abc import Callable
+from datetime import UTC, datetime
 from pathlib import Path
 from statistics import median
 from typing import Final
 
-from pulumi.automation.events import EngineEvent
-
-from ops.pulumi.stack import Stack
 from rehearsal import images, serve
-from rehearsal.environment import STACK, environment
-from rehearsal.home import Home
+from rehearsal.environment import STACK
+from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry import gitea, service
-from tests.bench.measure import Cost, Step, critical_path, measure, middle, python_seconds
-from tests.bench.page import Results, page
-from tests.production.operator import Operator
+from rehearsal.tools.programs import PULUMI_VERSION
+from tests.production.operator import OPS, Operator
 
 ROUNDS: Final = 3
 PREVIEW: Final = ("pulumi", "preview", "--expect-no-changes")
-UP: Final = ("pulumi", "up", "--yes", "--skip-preview")
-ROOT: Final = Path(__file__).resolve().parents[2]
-EMPTY: Final = "import pulumi\n"
-MANY: Final = """\
-from pulumi_random import RandomPassword
-
-for number in range({count}):
-    RandomPassword(f"password-{{number}}", length=8, special=False)
-"""
-MANAGERS: Final = 5
-NODES: Final = (15, 50)  # the rest are workers
 # Kubernetes admits images by their digest only.
 BY_HAND: Final = """\
+cd {app}
 tag={image}:$(git rev-parse --short=7 HEAD)
-export BUILDX_BUILDER=honeydue-builder
+export BUILDX_BUILDER=honeydue-builder DOCKER_AUTH_CONFIG={login}
 docker buildx build --target api --platform linux/amd64 --provenance=false --push --tag $tag .
 digest=$(docker buildx imagetools inspect $tag --format '{{{{json .Manifest.Digest}}}}' | tr -d '"')
 kubectl -n honeydue set image deployment/api api={image}@$digest
 kubectl -n honeydue rollout status deployment/api
 """
+PAGE: Final = """\
+# How fast it is
+
+Written by `make bench` on {date}: Pulumi {pulumi}, {cores} processors, in a rehearsal.
+
+Each figure is a ratio of two wall times from the same session, and a median of {rounds} runs.
+
+| this | takes so many times as long as | |
+|---|---|---|
+| a preview with nothing to change | a preview of an empty program | **{preview:.1f}** |
+| that preview with 5 managers and 10 workers | the one with 3 managers | **{nodes:.1f}** |
+| `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | {deploy} |
+
+`ops deploy` also shows a preview, checks whether the other two services have changed, and asks
+the public URLs. Both sides build and push the image, and both wait for the pods.
+"""
 
 
-def small_program(folder: Path, name: str, text: str) -> Path:
-    """A Pulumi project with a stack of its own."""
-    program = folder / name
-    program.mkdir()
-    settings = f"name: {name}\nruntime: {{name: python, options: {{virtualenv: {sys.prefix}}}}}\n"
-    (program / "Pulumi.yaml").write_text(settings)
-    (program / "__main__.py").write_text(text)
-    subprocess.run(["pulumi", "stack", "init", STACK], cwd=program, check=True, capture_output=True)
-    return program
-
-
-def imports(program: Path) -> float:
-    """CPU time that the program's own imports take, beside `import pulumi`."""
-    text = (program / "__main__.py").read_text()
-    code = "\n".join(line for line in text.splitlines() if line.startswith(("import ", "from ")))
-    return median(
-        python_seconds(code, program) - python_seconds(EMPTY, program) for _ in range(ROUNDS)
-    )
-
-
-def first_up(checkout: Path) -> tuple[float, list[Step]]:
-    """Production from nothing: how long `up` took, and the steps of its critical path."""
-    begun: dict[str, float] = {}
-    took: dict[str, float] = {}
-
-    def note(event: EngineEvent) -> None:
-        if event.resource_pre_event:
-            begun[event.resource_pre_event.metadata.urn] = time.monotonic()
-        if event.res_outputs_event:
-            urn = event.res_outputs_event.metadata.urn
-            took[urn] = time.monotonic() - begun[urn]
-
-    stack = Stack.open(STACK, checkout)
-    start = time.monotonic()
-    stack.up(message="bench", on_event=note, quiet=True)
-    return time.monotonic() - start, critical_path(stack.export()["resources"], took)
-
-
-def more_nodes(home: Home, checkout: Path) -> dict[int, tuple[Cost, Cost]]:
-    """How many nodes: the `up` that adds the last of them, and a preview after it."""
-    operator, found = Operator(checkout, home.root), {}
-    for count in (MANAGERS, *NODES):
-        nodes = [
-            {"name": f"honeydue-{n}", "role": "manager" if n <= MANAGERS else "worker"}
-            for n in range(1, count + 1)
-        ]
-        operator.edit("honeydue:cluster", lambda cluster, new=nodes: cluster | {"nodes": new})
-        found[count] = (measure(home, checkout, *UP), measure(home, checkout, *PREVIEW))
-    return found
-
-
-def releases(home: Home, checkout: Path) -> tuple[float, float]:
-    """Seconds of `ops deploy` of a change in the api, and of the same release by hand."""
-    app = images.app_folder(home)
-    page = app / "api" / "landing" / "index.html"  # in the api's binary; a comment would not be
-
-    def commit() -> None:
-        page.write_text(f"{page.read_text()}<!-- Another release -->\n")
-        who = ("-c", "user.name=bench", "-c", "user.email=bench@honeydue.test")
-        git = ["git", *who, "commit", "--quiet", "--all", "--message", "Another release"]
-        subprocess.run(git, cwd=app, check=True)
-
-    by_ops, by_hand = [], []
-    for _ in range(ROUNDS):
-        commit()
-        deploy = (sys.executable, "-m", "ops", "deploy", "--yes")
-        by_ops.append(measure(home, checkout, *deploy).wall)
-    # Afterwards: Pulumi does not overwrite what kubectl has changed.
-    image = Stack.open(STACK, checkout).outputs()["images"]["api"].partition("@")[0]
-    login = base64.b64encode(f"{gitea.USER}:{gitea.PASSWORD}".encode()).decode()
-    auths = {image.partition("/")[0]: {"auth": login}}
-    os.environ["DOCKER_AUTH_CONFIG"] = json.dumps({"auths": auths})
-    for _ in range(ROUNDS):
-        commit()
-        by_hand.append(measure(home, app, "sh", "-ec", BY_HAND.format(image=image)).wall)
-    return median(by_ops), median(by_hand)
-
-
-def run(folder: Path, say: Callable[[str], None]) -> Results:
-    load = os.getloadavg()[0]
-    checkout = Operator.in_folder(folder).checkout
-    home = Home(checkout / ".rehearsal")  # where the stack's settings look for the application
-    # The program's own commands run where this was started.
-    assert Operator(checkout, home.root).rehearsal("env").code == 0
-    try:
-        os.environ.update(environment(home))
-        if not service.why_not():
-            say("the registry and the builder")
-            images.turn_on(home)
-        say("the first up of production")
-        up, path = first_up(checkout)
-
-        say("previews with nothing to change, in turns with those of an empty program")
-        nothing = small_program(folder, "empty", EMPTY)
-        measure(home, nothing, *UP)
-        turns = [
-            (measure(home, checkout, *PREVIEW), measure(home, nothing, *PREVIEW))
-            for _ in range(ROUNDS)
-        ]
-        preview, empty = (middle(costs) for costs in zip(*turns, strict=True))
-
-        many = {}
-        for count in (100, 1000):
-            say(f"{count} resources")
-            program = small_program(folder, f"many-{count}", MANY.format(count=count))
-            many[count] = (measure(home, program, *UP), measure(home, program, *PREVIEW))
-
-        say("releases, by ops deploy and by hand")
-        deploy, by_hand = releases(home, checkout)
-        imported = imports(checkout)
-        say("more nodes")
-        nodes = more_nodes(home, checkout)
-        built = images.is_on(home)
-    finally:
-        serve.down(home)
-    return Results(
-        load, ROUNDS, up, path, preview, empty, imported, many, nodes, deploy, by_hand, built
-    )
-
-
-def main() -> int:
+def seconds(operator: Operator, *command: str) -> float:
     began = time.monotonic()
+    operator.must(*command)
+    return time.monotonic() - began
 
-    def say(line: str) -> None:
-        print(f"{time.monotonic() - began:5.0f} s  {line}", flush=True)
 
+def preview_against_empty(operator: Operator, folder: Path) -> float:
+    """The two take turns, so other work on the machine slows both."""
+    settings = f"name: empty\nruntime: {{name: python, options: {{virtualenv: {sys.prefix}}}}}\n"
+    folder.mkdir()
+    (folder / "Pulumi.yaml").write_text(settings)
+    (folder / "__main__.py").write_text("import pulumi\n")
+    empty = Operator(folder, operator.home)
+    empty.must("pulumi", "stack", "init", STACK)
+    empty.up()
+    return median(seconds(operator, *PREVIEW) / seconds(empty, *PREVIEW) for _ in range(ROUNDS))
+
+
+def more_nodes_against_three(operator: Operator) -> float:
+    three = median(seconds(operator, *PREVIEW) for _ in range(ROUNDS))
+    nodes = [
+        {"name": f"honeydue-{number}", "role": "manager" if number <= 5 else "worker"}
+        for number in range(1, 16)
+    ]
+    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
+    operator.up()
+    return median(seconds(operator, *PREVIEW) for _ in range(ROUNDS)) / three
+
+
+def deploy_against_by_hand(operator: Operator) -> float:
+    app = images.app_folder(Home(operator.home))
+
+    def release(*command: str) -> float:
+        source = app / "api" / "main.go"
+        source.write_text(source.read_text().replace('"honeyDue', '"honeyDue!'))
+        images.commit(Home(operator.home), "Another release")
+        return seconds(operator, *command)
+
+    by_ops = median(release(*OPS, "deploy", "--yes") for _ in range(ROUNDS))
+    image = operator.output("images")["api"].partition("@")[0]
+    password = base64.b64encode(f"{gitea.USER}:{gitea.PASSWORD}".encode()).decode()
+    login = json.dumps({"auths": {image.partition("/")[0]: {"auth": password}}})
+    script = BY_HAND.format(app=shlex.quote(str(app)), image=image, login=shlex.quote(login))
+    by_hand = median(release("sh", "-ec", script) for _ in range(ROUNDS))
+    operator.must(*OPS, "repair", "--yes")  # takes back what kubectl has changed
+    return by_ops / by_hand
+
+
+def measure(operator: Operator, folder: Path) -> str:
+    """The text of the page."""
+    no_images = service.why_not()
+    print("a rehearsal from nothing", flush=True)
+    rehearsed = operator.rehearsal(*([] if no_images else ["--images"]))
+    assert rehearsed.code == 0, rehearsed.text
+    print("previews", flush=True)
+    preview = preview_against_empty(operator, folder / "empty")
+    print("releases", flush=True)
+    deploy = "needs root" if no_images else f"**{deploy_against_by_hand(operator):.1f}**"
+    print("more nodes", flush=True)
+    return PAGE.format(
+        date=f"{datetime.now(UTC):%Y-%m-%d}",
+        pulumi=PULUMI_VERSION,
+        cores=os.cpu_count(),
+        rounds=ROUNDS,
+        preview=preview,
+        deploy=deploy,
+        nodes=more_nodes_against_three(operator),
+    )
+
+
+def main() -> None:
     with tempfile.TemporaryDirectory(prefix="honeydue-bench-") as folder:
-        found = run(Path(folder), say)
-    (ROOT / "docs" / "benchmarks.md").write_text(page(found))
-    say("docs/benchmarks.md is written")
-    return 0
+        checkout = Operator.in_folder(Path(folder)).checkout
+        home = checkout / ".rehearsal"  # where the stack's settings look for the application
+        try:
+            page = measure(Operator(checkout, home), Path(folder))
+        finally:
+            serve.down(Home(home))
+    (REPOSITORY / "docs" / "benchmarks.md").write_text(page)
+    print("docs/benchmarks.md is written")
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
