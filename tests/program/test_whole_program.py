@@ -21,7 +21,8 @@ from tests.program.recording import SECRET, Outputs, Recorded, Recording, record
 from tests.settings import sample
 
 MAIN = Path(__file__).resolve().parent.parent.parent / "__main__.py"
-URNS = Path(__file__).parent / "golden" / "urns.txt"
+PROMISE = Path(__file__).parent / "golden" / "urns.txt"
+IRREPLACEABLE = ("hcloud:index/server:", "hcloud:index/primaryIp:", "tls:", "random:")
 
 # Everything that the program can declare.
 EVERYTHING = sample.both(
@@ -64,11 +65,19 @@ def run_anew(
     )
 
 
-def test_logical_names_are_a_contract(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A changed URN is a deleted and a new resource to Pulumi: give the resource an alias, then
-    `GOLDEN=write` records the new name."""
-    declared = sorted({r.urn for r in (*run(monkeypatch, EVERYTHING), *run(monkeypatch))})
-    agrees(URNS, "\n".join(declared) + "\n")
+def test_a_newer_version_replaces_nothing_by_itself(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The promise of CHANGELOG.md. Pulumi replaces a resource whose URN changes, and may replace a
+    server, a key or an address whose input changes. So give the resource an alias, or add the
+    input to `ignore_changes` with the reason. Only then record it anew with `GOLDEN=write`."""
+    declared = {r.urn: r for r in (*run(monkeypatch, EVERYTHING), *run(monkeypatch))}
+    lines = []
+    for urn, resource in sorted(declared.items()):
+        lines.append(f"{urn}\n")
+        if resource.type.startswith(IRREPLACEABLE):
+            watched = resource.inputs.keys() - {*resource.ignore_changes, *resource.secrets}
+            for key in sorted(watched):
+                lines.append(f"  {key}: {json.dumps(resource.inputs[key], sort_keys=True)}\n")
+    agrees(PROMISE, "".join(lines))
 
 
 def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
