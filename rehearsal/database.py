@@ -34,7 +34,7 @@ def as_postgres(*command: str) -> list[str]:
     return ["unshare", "--user", "--map-user=1", "--map-group=1", *command]
 
 
-class Server:
+class Postgres:
     """Its data stays in `folder`. `programs`: of another PostgreSQL."""
 
     def __init__(self, folder: Path, programs: Path | None = None) -> None:
@@ -87,7 +87,7 @@ class Server:
         ).stdout.strip()  # fmt: skip
 
 
-def programs(server: Server, s3: str) -> Mapping[str, Start]:
+def programs(server: Postgres, s3: str) -> Mapping[str, Start]:
     """What runs in the place of the images that save the database. `s3`: the bucket's vendor."""
 
     def start(container: Container, _: Kubelets) -> Program:

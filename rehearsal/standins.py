@@ -15,8 +15,8 @@ from contextlib import ExitStack
 from typing import Final
 
 from rehearsal import database, images
-from rehearsal.clouds.cloudflare import Cloudflare
-from rehearsal.clouds.hetzner import Hetzner
+from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.hetzner import HetznerStandIn
 from rehearsal.clouds.http import Call, Listener, Reply
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens, refuse_taken
@@ -24,7 +24,7 @@ from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home, RehearsalError
 from rehearsal.old import OldProduction, wait
 from rehearsal.plugins import PACKAGES
-from rehearsal.registry.made_up import Registry
+from rehearsal.registry.made_up import RegistryStandIn
 from rehearsal.registry.service import Forge
 from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, serving, write
 from rehearsal.tools.programs import S3
@@ -60,13 +60,13 @@ def serve(home: Home) -> None:
         running.callback(forge.stop)
         cluster = LocalDatacenter(home)
         running.callback(cluster.close)
-        hetzner = Hetzner(home.clouds / "hetzner.json", None, cluster, at.block)
-        cloudflare = Cloudflare(home.clouds / "cloudflare.json", None, ZONES)
+        hetzner = HetznerStandIn(home.clouds / "hetzner.json", None, cluster, at.block)
+        cloudflare = CloudflareStandIn(home.clouds / "cloudflare.json", None, ZONES)
         _declare_registry(hetzner, forge)
         for app, port in ((hetzner.wsgi_app, at.hcloud), (cloudflare.wsgi_app, at.cloudflare)):
             running.callback(Listener(app, port=port).start().stop)
         host, _, port_of_images = at.images.partition(":")
-        registry = Registry(images.made_up(home)).wsgi_app
+        registry = RegistryStandIn(images.made_up(home)).wsgi_app
         running.callback(Listener(registry, host, int(port_of_images)).start().stop)
         store = cloudflare.app.store
         way = Way(home, port=at.edge, block=at.block, store=store, cluster=cluster)
@@ -75,7 +75,7 @@ def serve(home: Home) -> None:
         running.callback(old.stop)
         _declare_old(hetzner, old)
         running.callback(_s3_vendor(home, at).stop)
-        server = running.enter_context(database.Server(home.root / "database"))
+        server = running.enter_context(database.Postgres(home.root / "database"))
         cluster.programs |= database.programs(server, f"http://{at.s3}")
         running.callback(start_plugins(home, at).stop)
         hetzner.resume()
@@ -109,7 +109,7 @@ def start_plugins(home: Home, at: Place) -> Supervised:
     return plugins.wait_until(lambda: listens(max(ports.values())))  # the last one to start
 
 
-def _declare_registry(hetzner: Hetzner, forge: Forge) -> None:
+def _declare_registry(hetzner: HetznerStandIn, forge: Forge) -> None:
     """Its operator's side stands beside Hetzner's, like the nodes'."""
 
     @hetzner.app.operator("POST", "/registry")
@@ -120,7 +120,7 @@ def _declare_registry(hetzner: Hetzner, forge: Forge) -> None:
         return reply
 
 
-def _declare_old(hetzner: Hetzner, old: OldProduction) -> None:
+def _declare_old(hetzner: HetznerStandIn, old: OldProduction) -> None:
     @hetzner.app.operator("POST", "/old")
     def _start(call: Call) -> Reply:
         old.start()

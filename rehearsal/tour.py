@@ -58,7 +58,7 @@ Where to look
 
 def rehearse(home: Home, *, with_images: bool) -> int:
     """The exit code of `python -m ops status`."""
-    clock = Clock()
+    clock = Progress()
     print("What is planned (pulumi preview)\n")
     plan = preview(home, clock)
     if with_images:
@@ -124,7 +124,7 @@ class Change:
         return f"{self.operation} {self.kind} {self.urn.rpartition('::')[2]}"
 
 
-def preview(home: Home, clock: "Clock") -> Mapping[str, Change]:
+def preview(home: Home, clock: "Progress") -> Mapping[str, Change]:
     """Prints the plan. Its changes by URN."""
     plan: dict[str, Change] = {}
     messages = []
@@ -170,7 +170,7 @@ def fill(text: str, first: str) -> str:
 # Its execution
 
 
-def up(home: Home, clock: "Clock", plan: Mapping[str, Change]) -> None:
+def up(home: Home, clock: "Progress", plan: Mapping[str, Change]) -> None:
     """Prints a line whenever a part of the plan is complete."""
     left = dict(plan)
     for event in pulumi(home, "up", "--yes", "--skip-preview", "--message=make rehearse"):
@@ -181,7 +181,7 @@ def up(home: Home, clock: "Clock", plan: Mapping[str, Change]) -> None:
             clock.print(change.part)
 
 
-class Clock:
+class Progress:
     """Shows how long it has been running, before each line."""
 
     def __init__(self) -> None:

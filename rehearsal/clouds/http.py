@@ -3,7 +3,7 @@
 A stand-in is a `Dialect` (how this vendor authenticates and refuses) and handlers:
 
     store = Store(path, initial=lambda: {"records": {}})
-    app = App("cloudflare", store=store, dialect=dialect, root="/client/v4", token=None)
+    app = RestApi("cloudflare", store=store, dialect=dialect, root="/client/v4", token=None)
 
     @app.route("POST", "/zones/<zone_id>/dns_records")
     def create_record(call: Call, name: str, ttl: int = 1, comment: str | None = None) -> Reply:
@@ -176,7 +176,7 @@ class _Route:
     ignored: Collection[str]
 
 
-class App:
+class RestApi:
     """One vendor's API below `root`. `token` None accepts any."""
 
     def __init__(

@@ -3,7 +3,7 @@
 from typing import Final
 from urllib.parse import quote
 
-from rehearsal.clouds.http import App, Call, Reply
+from rehearsal.clouds.http import Call, Reply, RestApi
 
 RELEASES: Final = {
     "v1.34.10+k3s1": "e63a3511b2603fd1436a1ea8d228348a3b47334b45024801d41a8c0e2d22e8c4",
@@ -13,7 +13,7 @@ RELEASES: Final = {
 }
 
 
-def declare(app: App) -> None:
+def declare(app: RestApi) -> None:
     @app.operator("GET", "/v1-release/channels/<name>")
     def channel(call: Call) -> Reply:
         name = call.matched["name"]

@@ -30,7 +30,7 @@ from rehearsal.cluster.commands import API_PORT, CRED, ETCD_DATA, ETCD_PORT, Lay
 from rehearsal.cluster.processes import Supervised
 from rehearsal.kubelet.addresses import Kubelets
 from rehearsal.kubelet.agent import Kubelet
-from rehearsal.kubelet.pod import Place
+from rehearsal.kubelet.pod import NodeFacts
 
 POLL: Final = 0.25  # seconds between two looks at something that will soon be there
 HOUSEKEEPING: Final = 1.0
@@ -344,7 +344,7 @@ class K3sNode:
         api.patch(f"/api/v1/nodes/{config.node_name}/status", {"status": status})
 
     def _run_kubelet(self, api_server: str) -> None:
-        place = Place(
+        place = NodeFacts(
             name=self._k3s.node_name,
             address=self.address,
             host_ip=self._k3s.node_ip,

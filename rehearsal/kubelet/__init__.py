@@ -3,13 +3,13 @@
 agent.py       one node's kubelet: it watches, and keeps a thread per pod
 pod.py         one pretended pod's life, and what the API is told of it
 trouble.py     what is wrong with an image
-container.py   what a program gets that runs in a container's place
+invocation.py  what a program gets that runs in a container's place
 addresses.py   which programs there are, and where they listen
 logs.py        containerLogs, as the API server asks for them
 
 With IMAGES=1 the application's are real:
 
-containers.py  kubelet, containerd and runc, in namespaces of their own
+real.py        kubelet, containerd and runc, in namespaces of their own
 network.py     such a namespace
 relay.py       the ways out of it, and in
 """

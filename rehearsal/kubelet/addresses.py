@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from rehearsal.home import Home
-from rehearsal.kubelet.network import Network
+from rehearsal.kubelet.network import NetworkNamespace
 
 Address = tuple[str, int]
 
@@ -58,7 +58,7 @@ class Kubelets:
     pods: dict[str, Known] = field(default_factory=dict)
     """By address. One that has ended stays until another one gets its address, since Traefik asks
     it until it has heard of its end; those of a node without power are gone at once."""
-    networks: dict[str, Network] = field(default_factory=dict)
+    networks: dict[str, NetworkNamespace] = field(default_factory=dict)
     """Of the nodes with real containers, by the first three numbers of their pods' addresses."""
 
     def at(self, address: str, port: int) -> Address | None:

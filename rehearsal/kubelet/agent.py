@@ -20,8 +20,8 @@ from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair
 from rehearsal.cluster.clients import Api, NoAnswer, Refused, Watch, now
 from rehearsal.kubelet import logs
-from rehearsal.kubelet.containers import APPLICATION, Containers
-from rehearsal.kubelet.pod import Place, Pod, path_of
+from rehearsal.kubelet.pod import NodeFacts, Pod, path_of
+from rehearsal.kubelet.real import APPLICATION, RealKubelet
 
 Json = dict[str, Any]
 
@@ -32,7 +32,7 @@ BEAT_SECONDS: Final = 10.0  # as a kubelet renews its lease; after 40 the node i
 class Kubelet:
     """`registry`: whose images are run ("" for none)."""
 
-    def __init__(self, node: Place, registry: Callable[[], str]) -> None:
+    def __init__(self, node: NodeFacts, registry: Callable[[], str]) -> None:
         self._node = node
         self._registry = registry
         self._pods: dict[str, Pod] = {}  # by uid; the watching thread alone changes it
@@ -40,7 +40,7 @@ class Kubelet:
         self._off = threading.Event()
         self._watching: Watch | None = None
         self._logs: Listener | None = None
-        self._containers: Containers | None = None
+        self._containers: RealKubelet | None = None
         self._threads = [
             threading.Thread(target=work, name=f"kubelet {node.name}", daemon=True)
             for work in (self._live, self._beat)
@@ -58,7 +58,7 @@ class Kubelet:
             def pretended(namespace: str, name: str) -> int:
                 return listener.port if self._find(namespace, name) else 0
 
-            self._containers = Containers(self._node, server, tls, pretended)
+            self._containers = RealKubelet(self._node, server, tls, pretended)
         else:
             self._logs = Listener(app, self._node.address, tls=tls).start()
         for thread in self._threads:

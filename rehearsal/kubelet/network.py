@@ -16,7 +16,7 @@ _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _CLONE_NEWNET: Final = 0x40000000
 
 
-class Network:
+class NetworkNamespace:
     """With nothing but its own loopback. Takes root."""
 
     def __init__(self) -> None:

@@ -23,8 +23,8 @@ from rehearsal.cluster.clients import Api, NoAnswer, Refused, now
 from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
-from rehearsal.kubelet.container import given, here
-from rehearsal.kubelet.trouble import Trouble, trouble_of
+from rehearsal.kubelet.invocation import given, here
+from rehearsal.kubelet.trouble import ImageFault, trouble_of
 from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]
@@ -42,7 +42,7 @@ class _Ends(Exception):  # noqa: N818 - the way out of a pod's life, not an erro
 
 
 @dataclass
-class Place:
+class NodeFacts:
     """Where a pod is: its node, as far as pods know it. `api` changes when a manager is lost."""
 
     name: str
@@ -80,7 +80,7 @@ class _Container:
 
 
 class Pod:
-    def __init__(self, pod: Json, address: str, node: Place) -> None:
+    def __init__(self, pod: Json, address: str, node: NodeFacts) -> None:
         self.pod = pod
         self.address = address
         about, spec, known = pod["metadata"], pod["spec"], pod.get("status") or {}
@@ -163,7 +163,7 @@ class Pod:
         self._phase = "Failed" if code else "Succeeded"
         self._wait()
 
-    def _until_done(self, container: _Container, trouble: Trouble) -> int:
+    def _until_done(self, container: _Container, trouble: ImageFault) -> int:
         """Its exit code, when it is not to be started again."""
         again = self.pod["spec"].get("restartPolicy", "Always")
         for pause in chain(BACK_OFF, repeat(300)):
@@ -186,7 +186,7 @@ class Pod:
             container.restarts += 1
         return code
 
-    def _run(self, container: _Container, trouble: Trouble) -> int:
+    def _run(self, container: _Container, trouble: ImageFault) -> int:
         """Until it ends; returns its exit code."""
         start = self._node.kubelets.programs.get(image_name(container.spec["image"]))
         program = self._started(container, start) if start else None
@@ -213,7 +213,7 @@ class Pod:
         self._process = None
         return code if code >= 0 else 128 - code
 
-    def _pretend(self, container: _Container, trouble: Trouble, runs: Json) -> int:
+    def _pretend(self, container: _Container, trouble: ImageFault, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
         log.write_text("this container is pretended, so it writes no log\n")
         match trouble.kind:

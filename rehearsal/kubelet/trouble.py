@@ -21,16 +21,16 @@ KINDS: Final[Mapping[str, str]] = {
 
 
 @dataclass(frozen=True)
-class Trouble:
+class ImageFault:
     kind: str = "ok"
     seconds: float = 0.0
 
 
-def trouble_of(home: Home, image: str) -> Trouble:
+def trouble_of(home: Home, image: str) -> ImageFault:
     file = home.clouds / "images" / f"{image.partition('@')[2]}.trouble"
     match file.read_text().split() if file.exists() else []:
         case ["panic(", *_]:
-            return Trouble("crashes")
+            return ImageFault("crashes")
         case ["rehearsal:", kind, *seconds]:
-            return Trouble(kind, float(seconds[0]) if seconds else 60)
-    return Trouble()
+            return ImageFault(kind, float(seconds[0]) if seconds else 60)
+    return ImageFault()

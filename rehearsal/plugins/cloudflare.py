@@ -39,7 +39,7 @@ class CloudflareApi:
 
 
 @dataclass(frozen=True)
-class ApiObject(Resource):
+class CloudflareObject(Resource):
     """What is made, changed and deleted. `path` is its collection in the API; the inputs that it
     names are no fields of the requests."""
 
@@ -70,7 +70,7 @@ class ApiObject(Resource):
         api.ask("delete", f"{self.at(step.outputs)}/{step.id}")
 
 
-class Setting(ApiObject):
+class Setting(CloudflareObject):
     """What every zone has: it is changed, and never made or deleted."""
 
     def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
@@ -88,7 +88,7 @@ class Setting(ApiObject):
 
 class CloudflareProvider(Provider):
     resources: ClassVar = {
-        "DnsRecord": ApiObject(
+        "DnsRecord": CloudflareObject(
             "/zones/{zoneId}/dns_records",
             changes={"name", "content", "proxied", "ttl", "comment"},
             replaces={"zoneId", "type"},
@@ -98,17 +98,17 @@ class CloudflareProvider(Provider):
             changes={"value"},
             replaces={"zoneId", "settingId"},
         ),
-        "OriginCaCertificate": ApiObject(
+        "OriginCaCertificate": CloudflareObject(
             "/certificates",
             replaces={"csr", "hostnames", "requestType", "requestedValidity"},
             outputs={"certificate"},
         ),
-        "ZeroTrustAccessApplication": ApiObject(
+        "ZeroTrustAccessApplication": CloudflareObject(
             "/zones/{zoneId}/access/apps",
             changes={"name", "domain", "policies"},
             replaces={"zoneId", "type"},
         ),
-        "Ruleset": ApiObject(
+        "Ruleset": CloudflareObject(
             "/zones/{zoneId}/rulesets",
             changes={"name", "rules"},
             replaces={"zoneId", "kind", "phase"},

@@ -51,7 +51,7 @@ class HetznerApi:
 
 
 @dataclass(frozen=True)
-class ApiObject(Resource):
+class HetznerObject(Resource):
     """What has an id, a name and labels. `path` is its collection in the API."""
 
     path: str
@@ -107,13 +107,13 @@ class ApiObject(Resource):
                 raise
 
 
-class PrimaryIp(ApiObject):
+class PrimaryIp(HetznerObject):
     def properties(self, record: Record) -> Properties:
         address = ip_network(record["ip"])[0]  # an IPv6 one is a whole network
         return super().properties(record) | {"ipAddress": str(address)}
 
 
-class Firewall(ApiObject):
+class Firewall(HetznerObject):
     def finish(self, api: HetznerApi, at: str, old: Properties, new: Properties) -> None:
         if old and old["rules"] != new["rules"]:
             api.act(at, "set_rules", {"rules": snake(new["rules"])})
@@ -124,7 +124,7 @@ class Firewall(ApiObject):
         return found | {"rules": rules}
 
 
-class Server(ApiObject):
+class Server(HetznerObject):
     def body(self, inputs: Properties) -> Record:
         fields = ("name", "serverType", "image", "location", "labels", "sshKeys", "userData")
         (public,) = inputs["publicNets"]
@@ -185,17 +185,17 @@ class Subnet(Resource):
 
 class HcloudProvider(Provider):
     resources: ClassVar = {
-        "Network": ApiObject(
+        "Network": HetznerObject(
             "networks",
             changes={"name", "labels", "deleteProtection"},
             replaces={"ipRange"},
             deletes_first=True,
         ),
         "NetworkSubnet": Subnet(replaces={"networkId", "type", "networkZone", "ipRange"}),
-        "PlacementGroup": ApiObject(
+        "PlacementGroup": HetznerObject(
             "placement_groups", changes={"name", "labels"}, replaces={"type"}, deletes_first=True
         ),
-        "SshKey": ApiObject("ssh_keys", changes={"name", "labels"}, replaces={"publicKey"}),
+        "SshKey": HetznerObject("ssh_keys", changes={"name", "labels"}, replaces={"publicKey"}),
         "PrimaryIp": PrimaryIp(
             "primary_ips",
             changes={"name", "labels", "autoDelete", "deleteProtection"},

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from _typeshed.wsgi import StartResponse, WSGIEnvironment
 
 
-class Registry:
+class RegistryStandIn:
     """As much of it as production asks for, by the paths of the distribution specification."""
 
     def __init__(self, folder: Path) -> None:

@@ -37,7 +37,7 @@ OF_ONE_HOP: Final = (
 )
 
 
-class Failed(Exception):  # noqa: N818 - one of Cloudflare's own answers
+class ErrorPage(Exception):  # noqa: N818 - one of Cloudflare's own answers
     """`code`: of a 1xxx error."""
 
     def __init__(self, status: int, why: object, code: int | None = None) -> None:
@@ -69,16 +69,16 @@ def find(state: State, host: str) -> Site:
     """The site of `host` in the Cloudflare stand-in's store. Raises Failed."""
     records = _named(state, host)
     if not records:
-        raise Failed(530, f"{host} has no record", code=1016)
+        raise ErrorPage(530, f"{host} has no record", code=1016)
     # One proxied record is enough: the vendor then proxies them all ("Round-robin DNS").
     if not any(record["proxied"] for record in records):
-        raise Failed(530, f"{host} is not proxied: DNS leads past Cloudflare", code=1016)
+        raise ErrorPage(530, f"{host} is not proxied: DNS leads past Cloudflare", code=1016)
     if records[0]["type"] == "CNAME":
         records = _named(state, records[0]["content"])
     # Rehearsed servers have no IPv6 address that could be dialled (they are documentation's).
     origins = tuple(sorted(r["content"] for r in records if r["type"] == "A"))
     if not origins:
-        raise Failed(523, f"{host} leads to no A record, and no IPv6 is played")
+        raise ErrorPage(523, f"{host} leads to no A record, and no IPv6 is played")
     (settings,) = state["settings"].values()  # the account has one zone
     return Site(
         origins=origins,
@@ -88,7 +88,7 @@ def find(state: State, host: str) -> Site:
     )
 
 
-class Edge:
+class CloudflareProxy:
     """A WSGI application, asked by https. `reach`: where an origin's address and port really
     listen; `source`: the address that origins see; `pair`: the certificate that it shows them."""
 
@@ -110,7 +110,7 @@ class Edge:
     def __call__(self, environ: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
         try:
             answer = self._ask_origins(Request(environ))
-        except Failed as failure:
+        except ErrorPage as failure:
             answer = Response(f"error code: {failure.code}\n", failure.status)
             answer.headers["X-Rehearsal"] = str(failure)
         return answer(environ, start)
@@ -118,13 +118,13 @@ class Edge:
     def _ask_origins(self, request: Request) -> Response:
         host = request.host.partition(":")[0].lower()
         if request.user_agent.string.startswith("Python-urllib"):
-            raise Failed(403, "Browser Integrity Check", code=1010)
+            raise ErrorPage(403, "Browser Integrity Check", code=1010)
         site = find(self._look(), host)
         turn = next(self._turns)
         first, second = (site.origins[n % len(site.origins)] for n in (turn, turn + 1))
         try:
             return self._ask(first, site, host, request)
-        except Failed as failure:
+        except ErrorPage as failure:
             if failure.status not in FAILOVER:
                 raise
             return self._ask(second, site, host, request)
@@ -151,7 +151,7 @@ class Edge:
                 extensions={"sni_hostname": host, "timeout": waits},
             )
         except Exception as error:
-            raise Failed(_status(error), f"{address}: {error}") from None
+            raise ErrorPage(_status(error), f"{address}: {error}") from None
         told = [(key.decode("latin-1"), value.decode("latin-1")) for key, value in answer.headers]
         kept = [(key, value) for key, value in told if key.lower() not in OF_ONE_HOP]
         return Response([answer.content], answer.status, kept)

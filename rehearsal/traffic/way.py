@@ -19,7 +19,7 @@ from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
 from rehearsal.tools.programs import TRAEFIK
 from rehearsal.traffic import chart
-from rehearsal.traffic.edge import Edge
+from rehearsal.traffic.edge import CloudflareProxy
 from rehearsal.traffic.pods import Pods
 
 CLOUDFLARE: Final = "173.245.48.0/20"
@@ -42,7 +42,7 @@ class Way:
         pair = edge_pair(home, zones, self._address)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(pair.crt, pair.key)
-        edge = Edge(store.snapshot, self.reach, self._address, pair)
+        edge = CloudflareProxy(store.snapshot, self.reach, self._address, pair)
         self._pods = lru_cache(maxsize=None)(Pods)  # one for each private network
         self._listener = Listener(edge, port=port, tls=tls).start()
         cluster.programs[image_name(chart.IMAGE)] = self._traefik

@@ -16,7 +16,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from rehearsal.database import NAME, Server
+from rehearsal.database import NAME, Postgres
 from rehearsal.environment import STACK, variables
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.images import release
@@ -49,7 +49,7 @@ PHASE: Final = re.compile(r" *\d+:\d\d  (.+)")
 def drill(home: Home) -> int:
     """In a rehearsal that runs. The exit code."""
     os.environ.update(variables(home))
-    before, server = objects(), Server(home.root / "database")
+    before, server = objects(), Postgres(home.root / "database")
     server.ask(f"DROP TABLE IF EXISTS drill; CREATE TABLE drill AS {ROWS}")
     with tempfile.TemporaryDirectory() as folder:
         clone = Path(folder) / "honeydue"
@@ -83,14 +83,14 @@ def drill(home: Home) -> int:
     return 0
 
 
-def lose_everything(home: Home, server: Server) -> None:
+def lose_everything(home: Home, server: Postgres) -> None:
     """The database's vendor has given the operator a new server, which is empty."""
     print(lose(home, "everything"), flush=True)
     server.admin(f"DROP DATABASE {NAME} WITH (FORCE)")
     server.admin(f"CREATE DATABASE {NAME} OWNER {NAME}")
 
 
-def put_back(server: Server) -> None:
+def put_back(server: Postgres) -> None:
     """The database has the name again that the settings of this repository have."""
     assert server.ask("SELECT count(*) FROM drill", database="restored") == "100000"
     server.admin(f"DROP DATABASE {NAME} WITH (FORCE)")

@@ -10,11 +10,11 @@ from typing import Any
 
 import yaml
 
-from rehearsal.clouds.http import App, Call, Refusal, Reply
+from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
 
 class Contract:
-    def __init__(self, vendor: str, app: App) -> None:
+    def __init__(self, vendor: str, app: RestApi) -> None:
         written = yaml.safe_load(Path(__file__).with_name(f"{vendor}.yaml").read_text())
         self._operations, self._shapes = written["operations"], written["shapes"]
         self.unused = set(self._operations)

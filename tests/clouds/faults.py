@@ -17,7 +17,7 @@ from fnmatch import fnmatchcase
 
 from werkzeug.exceptions import ClientDisconnected
 
-from rehearsal.clouds.http import App, Call, Refusal, Reply
+from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
 
 @dataclass(frozen=True)
@@ -36,7 +36,7 @@ class Fault:
 RATE_LIMIT = Fault("status", status=429, code="rate_limit_exceeded")
 
 
-def inject(app: App, fault: Fault, silence: Callable[[], None] = lambda: None) -> None:
+def inject(app: RestApi, fault: Fault, silence: Callable[[], None] = lambda: None) -> None:
     """`silence`: what happens before the connection is closed."""
     answer, left = app.answer, iter(range(fault.times))
 

@@ -103,7 +103,7 @@ def test_a_list_has_all_its_pages(hetzner: Running) -> None:
 def test_cloudflare_refuses(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slept: list[float], code: str
 ) -> None:
-    cloud = cloudflare.Cloudflare(tmp_path / "cloudflare.json", None, ZONES)
+    cloud = cloudflare.CloudflareStandIn(tmp_path / "cloudflare.json", None, ZONES)
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
     cloud.app.refuse(code, "POST */dns_records/*", times=99)
     with pytest.raises(OpsError, match=OF_CLOUDFLARE[code].message) as refused:

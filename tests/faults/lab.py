@@ -20,10 +20,10 @@ from unittest import mock
 
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state
-from rehearsal.clouds.cloudflare import Cloudflare
-from rehearsal.clouds.hetzner import Hetzner
+from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.hetzner import HetznerStandIn
 from rehearsal.clouds.hetzner.cloud import KINDS
-from rehearsal.clouds.http import App, Listener
+from rehearsal.clouds.http import Listener, RestApi
 from rehearsal.environment import STACK, variables
 from rehearsal.home import Home
 from rehearsal.serve import ask, place
@@ -82,12 +82,12 @@ class Lab:
         _make_program(self.program)
         clouds, self._at = self.home.clouds, place(self.home)
         store = clouds / "hetzner.json"
-        self.hetzner = Hetzner(store, None, mock.Mock(), BLOCK, action_seconds=0)
-        self.cloudflare = Cloudflare(clouds / "cloudflare.json", None, ZONES)
+        self.hetzner = HetznerStandIn(store, None, mock.Mock(), BLOCK, action_seconds=0)
+        self.cloudflare = CloudflareStandIn(clouds / "cloudflare.json", None, ZONES)
 
     # The vendors
 
-    def _meeting_trouble(self, app: App) -> Any:
+    def _meeting_trouble(self, app: RestApi) -> Any:
         def answer(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
             trouble, method = self._trouble, environ["REQUEST_METHOD"]
             if trouble and trouble.fault and method != "GET":

@@ -16,7 +16,7 @@ from typing import Final
 
 import pytest
 
-from rehearsal.database import NAME, Server, as_postgres, path
+from rehearsal.database import NAME, Postgres, as_postgres, path
 from rehearsal.tools import cache
 from rehearsal.tools.programs import POSTGRES, RESTIC
 from tests.program.cluster_program import declared
@@ -34,7 +34,7 @@ Done = subprocess.CompletedProcess[str]
 class Pods:
     """`job` runs steps as the containers of one pod, and returns what they say."""
 
-    def __init__(self, folder: Path, server: Server) -> None:
+    def __init__(self, folder: Path, server: Postgres) -> None:
         self.folder, self.bucket, self.clients = folder / "pod", folder / "bucket", path()
         self.folder.mkdir()
         self.environment = {
@@ -65,14 +65,14 @@ class Pods:
 
 
 @pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Postgres]:
     cache.make(POSTGRES, RESTIC)
-    with Server(tmp_path_factory.mktemp("server")) as server:
+    with Postgres(tmp_path_factory.mktemp("server")) as server:
         yield server
 
 
 @pytest.fixture
-def pods(tmp_path: Path, server: Server) -> Iterator[Pods]:
+def pods(tmp_path: Path, server: Postgres) -> Iterator[Pods]:
     yield Pods(tmp_path, server)
     server.admin("DROP DATABASE IF EXISTS restored")
     server.ask(f"DROP OWNED BY {NAME}; GRANT ALL ON SCHEMA public TO PUBLIC", user="postgres")
@@ -104,7 +104,7 @@ def test_each_program_has_its_own_login_only() -> None:
 
 
 def test_every_row_comes_back_whatever_it_says_and_the_bucket_can_read_none(
-    pods: Pods, server: Server
+    pods: Pods, server: Postgres
 ) -> None:
     rows = ["buy an EXTENSION cord, pg_stat_statements", "SET transaction_timeout = 0;", r"\."]
     server.ask('CREATE TABLE tasks (task text); CREATE SCHEMA "EXTENSION"')
@@ -122,7 +122,7 @@ def test_every_row_comes_back_whatever_it_says_and_the_bucket_can_read_none(
     assert server.ask("SELECT count(*) FROM tasks", database="restored") == "3"
 
 
-def test_the_lines_of_the_book_restore_without_this_program(pods: Pods, server: Server) -> None:
+def test_the_lines_of_the_book_restore_without_this_program(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes AS SELECT 1 AS n")
     pods.job("dump", "store")
     (block,) = re.findall(r"```sh\n(restic.*?)```", BOOK.read_text(), re.DOTALL)
@@ -134,7 +134,7 @@ def test_the_lines_of_the_book_restore_without_this_program(pods: Pods, server: 
     assert server.ask("SELECT n FROM notes", database="restored") == "1"
 
 
-def test_rows_and_tables_that_vanished_are_said(pods: Pods, server: Server) -> None:
+def test_rows_and_tables_that_vanished_are_said(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE people AS SELECT generate_series(1, 100) AS n")
     server.ask("CREATE TABLE homes AS SELECT 1 AS n; CREATE TABLE old ()")
     pods.job("dump", "store")
@@ -154,7 +154,7 @@ def test_a_backup_without_a_table_is_an_error(pods: Pods) -> None:
 
 
 def test_a_migration_ends_the_dump_and_readers_wait_a_moment_only(
-    pods: Pods, server: Server
+    pods: Pods, server: Postgres
 ) -> None:
     server.ask("CREATE TABLE notes AS SELECT repeat('x', 99) FROM generate_series(1, 9999)")
     with ThreadPoolExecutor() as pool:
@@ -175,7 +175,7 @@ def test_a_migration_ends_the_dump_and_readers_wait_a_moment_only(
 
 
 def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
-    pods: Pods, server: Server, tmp_path: Path
+    pods: Pods, server: Postgres, tmp_path: Path
 ) -> None:
     server.ask("CREATE TABLE notes ()")
     with socket.create_server(("127.0.0.1", 0)) as free:
@@ -206,7 +206,7 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
             pooler.terminate()
 
 
-def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server: Server) -> None:
+def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes AS SELECT 1 AS n; ALTER TABLE notes ADD PRIMARY KEY (n)")
     server.ask(
         "CREATE ROLE anon; CREATE POLICY theirs ON notes TO anon USING (true);"
@@ -225,7 +225,7 @@ def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server
     assert pods.step("test").returncode == 0
 
 
-def test_a_table_that_hides_rows_is_named_with_the_role(pods: Pods, server: Server) -> None:
+def test_a_table_that_hides_rows_is_named_with_the_role(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes ()")
     server.ask("ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
     done = pods.step("dump")
@@ -252,7 +252,7 @@ def test_a_pod_that_is_evicted_or_lost_stops_no_later_backup(pods: Pods, end: in
 
 
 def test_a_function_behind_a_generated_column_finds_what_it_calls(
-    pods: Pods, server: Server
+    pods: Pods, server: Postgres
 ) -> None:
     for language, body in (("sql", "SELECT plain($1)"), ("plpgsql", "BEGIN RETURN plain($1); END")):
         server.ask(
@@ -267,7 +267,7 @@ def test_a_function_behind_a_generated_column_finds_what_it_calls(
     assert found == "hive|hive"
 
 
-def test_a_newer_collation_on_the_server_is_no_obstacle(pods: Pods, server: Server) -> None:
+def test_a_newer_collation_on_the_server_is_no_obstacle(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes ()")
     version = "UPDATE pg_database SET datcollversion = {} WHERE datname = 'template1'"
     server.admin(version.format("'of an older system'"))
@@ -281,7 +281,7 @@ def test_a_newer_collation_on_the_server_is_no_obstacle(pods: Pods, server: Serv
 def test_a_backup_comes_back_on_an_older_server_and_without_the_vendors_extensions(
     tmp_path: Path,
 ) -> None:
-    with Server(tmp_path / "old", programs=DEBIAN) as server:
+    with Postgres(tmp_path / "old", programs=DEBIAN) as server:
         server.ask("CREATE EXTENSION pg_stat_statements; CREATE EXTENSION citext", user="postgres")
         server.ask("CREATE TABLE notes AS SELECT 1 AS n")
         pods = Pods(tmp_path, server)
@@ -302,7 +302,7 @@ def test_a_newer_server_than_the_client_is_an_error_and_no_backup(pods: Pods) ->
     assert "server version mismatch" in done.stdout
 
 
-def test_a_wrong_password_is_an_error_that_says_so(pods: Pods, server: Server) -> None:
+def test_a_wrong_password_is_an_error_that_says_so(pods: Pods, server: Postgres) -> None:
     server.admin("ALTER ROLE honeydue PASSWORD 'right'")
     rules = Path(server.address["PGHOST"]) / "data" / "pg_hba.conf"
     rules.write_text("local all postgres trust\nlocal all all scram-sha-256\n")

@@ -15,7 +15,7 @@ from honeydue.kubernetes.catalogue import encoded
 from honeydue.registry import Login
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
-from rehearsal.registry.made_up import Registry
+from rehearsal.registry.made_up import RegistryStandIn
 
 LOGIN: Final = Login("gitea.honeydue.test", "admin", "token")
 
@@ -23,7 +23,7 @@ LOGIN: Final = Login("gitea.honeydue.test", "admin", "token")
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """What the registry has: image/tag."""
-    listener = Listener(Registry(tmp_path).wsgi_app).start()
+    listener = Listener(RegistryStandIn(tmp_path).wsgi_app).start()
     monkeypatch.setenv("HONEYDUE_REGISTRY", listener.url)
     yield tmp_path
     listener.stop()

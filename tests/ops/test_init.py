@@ -17,8 +17,8 @@ from ops import init
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from rehearsal import images
-from rehearsal.clouds.cloudflare import Cloudflare
-from rehearsal.clouds.hetzner import Hetzner
+from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.hetzner import HetznerStandIn
 from rehearsal.clouds.http import Listener
 from rehearsal.home import Home
 from tests.clouds.faults import Fault, inject
@@ -47,15 +47,15 @@ def answer(monkeypatch: pytest.MonkeyPatch) -> Answer:
 
 
 @pytest.fixture
-def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Hetzner:
-    cloud = Hetzner(tmp_path / "hetzner.json", HCLOUD, mock.Mock(), block=90)
+def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> HetznerStandIn:
+    cloud = HetznerStandIn(tmp_path / "hetzner.json", HCLOUD, mock.Mock(), block=90)
     monkeypatch.setenv("HCLOUD_ENDPOINT", f"{Listener(cloud.wsgi_app).start().url}/v1")
     return cloud
 
 
 @pytest.fixture
-def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Cloudflare:
-    cloud = Cloudflare(tmp_path / "cloudflare.json", CLOUDFLARE, ZONES)
+def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CloudflareStandIn:
+    cloud = CloudflareStandIn(tmp_path / "cloudflare.json", CLOUDFLARE, ZONES)
     url = Listener(cloud.wsgi_app).start().url
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{url}/client/v4")
     return cloud
@@ -123,7 +123,7 @@ def test_a_weak_passphrase_is_refused_for_a_new_stack(
 
 
 def test_hetzners_token_must_be_known_and_may_write(
-    hetzner: Hetzner, answer: Answer, capsys: pytest.CaptureFixture[str]
+    hetzner: HetznerStandIn, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = hetzner.app.store.snapshot()
     inject(hetzner.app, Fault("status", "POST", status=403, code="token_readonly"))
@@ -136,7 +136,7 @@ def test_hetzners_token_must_be_known_and_may_write(
 
 
 def test_cloudflares_token_is_told_each_permission_that_it_lacks(
-    cloudflare: Cloudflare, answer: Answer, capsys: pytest.CaptureFixture[str]
+    cloudflare: CloudflareStandIn, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = cloudflare.app.store.snapshot()
     for path in ("/zones/*/dns_records", "/certificates"):

@@ -18,7 +18,7 @@ from honeydue.cloudflare import client, moving
 from honeydue.errors import OpsError
 from ops import move
 from ops.moving import queue
-from rehearsal.clouds.cloudflare import Cloudflare
+from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.http import Listener
 from rehearsal.tools.system import dying_with_parent
 from rehearsal.traffic.edge import find
@@ -135,7 +135,7 @@ def test_an_ill_pod_stops_the_way_in_but_not_the_way_back() -> None:
 def test_records_of_any_kind_lead_users_in_and_back(
     old: tuple[str, str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cloud = Cloudflare(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})
+    cloud = CloudflareStandIn(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
     zone = client.Cloudflare("c" * 40, ZONE)
     others = [(f"host-{number}", "A", OLD) for number in range(30)]  # more than one page

@@ -8,7 +8,7 @@ import shlex
 import pytest
 
 from rehearsal import images
-from rehearsal.database import NAME, Server
+from rehearsal.database import NAME, Postgres
 from rehearsal.home import Home
 from tests.production.operator import OPS, Operator
 
@@ -17,7 +17,7 @@ DATABASE = (*OPS, "database")
 
 
 def test_deleted_data_comes_back_beside_the_living_database(operator: Operator) -> None:
-    server = Server(operator.home / "database")
+    server = Postgres(operator.home / "database")
     server.ask("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
     assert "stored" in operator.must(*DATABASE, "backup")
     operator.kill_at("fetch", *DATABASE, "verify")
@@ -41,7 +41,10 @@ def test_deleted_data_comes_back_beside_the_living_database(operator: Operator) 
 
 
 def test_the_backup_before_a_migration_has_the_new_password(operator: Operator) -> None:
-    server, rules = Server(operator.home / "database"), operator.home / "database/data/pg_hba.conf"
+    server, rules = (
+        Postgres(operator.home / "database"),
+        operator.home / "database/data/pg_hba.conf",
+    )
     server.admin(f"ALTER ROLE {NAME} PASSWORD 'changed-this-morning'")
     rules.write_text("local all postgres trust\nlocal all all scram-sha-256\n")
     server.admin("SELECT pg_reload_conf()")

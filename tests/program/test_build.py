@@ -20,7 +20,7 @@ import pytest
 
 from honeydue.registry import Login
 from rehearsal.clouds.http import Listener
-from rehearsal.registry.made_up import Registry
+from rehearsal.registry.made_up import RegistryStandIn
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 READER: Final = Login("gitea.treytartt.com", "a", "reads")
@@ -120,7 +120,7 @@ class World:
 
 @pytest.fixture
 def world(tmp_path: Path) -> Iterator[World]:
-    listener = Listener(Registry(tmp_path / "world/registry").wsgi_app).start()
+    listener = Listener(RegistryStandIn(tmp_path / "world/registry").wsgi_app).start()
     yield World(tmp_path / "world", listener.url)
     listener.stop()
 

@@ -1,7 +1,7 @@
 """A stand-in for the Cloudflare API: DNS records, zone settings, Origin CA certificates and the
 published address ranges, for the official clients and Pulumi's plugin. It is not the cloud.
 
-    cloud = Cloudflare(store=Path("cloudflare.json"), token=None, zones={"<32 hex>": "example.org"})
+    cloud = CloudflareStandIn(store=file, token=None, zones={"<32 hex>": "example.org"})
     listener = Listener(cloud.wsgi_app); listener.start()
     CLOUDFLARE_BASE_URL = listener.url + "/client/v4"
 
@@ -17,17 +17,17 @@ from pathlib import Path
 
 from rehearsal.clouds.cloudflare import dialect, guard, origin_ca, public, records
 from rehearsal.clouds.cloudflare import zones as zones_api
-from rehearsal.clouds.http import App, State, Store
+from rehearsal.clouds.http import RestApi, State, Store
 
 
-class Cloudflare:
+class CloudflareStandIn:
     """One account. `zones` maps zone ids (32 hex digits) to names; a restart may add to them.
 
     `token` None accepts any well-formed token.
     """
 
     def __init__(self, store: Path, token: str | None, zones: Mapping[str, str]) -> None:
-        self.app = App(
+        self.app = RestApi(
             "Cloudflare",
             store=Store(store, initial=_empty),
             dialect=dialect,

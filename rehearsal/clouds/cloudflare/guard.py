@@ -13,7 +13,7 @@ from typing_extensions import TypedDict
 
 from rehearsal.clouds.cloudflare.dialect import PAGES, page, success, timestamp
 from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
-from rehearsal.clouds.http import App, Call, Refusal, Reply
+from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
 APPS: Final = "/zones/<zone_id>/access/apps"
 RULESETS: Final = "/zones/<zone_id>/rulesets"
@@ -28,7 +28,7 @@ class Policy(TypedDict):
     include: list[dict[Literal["ip", "email"], dict[str, Any]]]
 
 
-class Application(TypedDict):
+class AccessApplication(TypedDict):
     """Pulumi's plugin always sends the last five: three defaults of its own, and at a change also
     what it has read (modifyPlan in terraform-provider-cloudflare)."""
 
@@ -51,13 +51,13 @@ class Ruleset(TypedDict):
     rules: NotRequired[list[dict[str, Any]]]
 
 
-def declare(app: App) -> None:
+def declare(app: RestApi) -> None:
     _declare_rulesets(app)
     missing = (404, "11021", "access.api.error.unknown_application")
     find = one_of(app, "access_apps", APPS, *missing)
 
     @app.route("POST", APPS)
-    def create_app(call: Call, **body: Unpack[Application]) -> Reply:
+    def create_app(call: Call, **body: Unpack[AccessApplication]) -> Reply:
         zone_of(call)
         there = call.state["access_apps"]
         if any(each["domain"] == body["domain"] for each in there.values()):
@@ -73,20 +73,20 @@ def declare(app: App) -> None:
         return page(call, [each for each in there if domain in each["domain"]])
 
     @app.route("PUT", f"{APPS}/<id>")
-    def change_app(call: Call, **body: Unpack[Application]) -> Reply:
+    def change_app(call: Call, **body: Unpack[AccessApplication]) -> Reply:
         found = find(call)
         found.update(_with_destinations(body))
         return success(found)
 
 
-def _with_destinations(body: Application) -> Record:
+def _with_destinations(body: AccessApplication) -> Record:
     """Cloudflare keeps the domain in three places."""
     domain = body["domain"]
     places = [{"type": "public", "uri": domain}]
     return {**body, "self_hosted_domains": [domain], "destinations": places}
 
 
-def _declare_rulesets(app: App) -> None:
+def _declare_rulesets(app: RestApi) -> None:
     find = one_of(app, "rulesets", RULESETS, 404, "10001", "could not find ruleset")
 
     @app.route("POST", RULESETS)

@@ -15,13 +15,13 @@ from cryptography.x509.oid import NameOID
 
 from rehearsal.clouds.cloudflare.dialect import PAGES, page, success
 from rehearsal.clouds.cloudflare.zones import one_of, zone_of
-from rehearsal.clouds.http import App, Call, Refusal, Reply, State
+from rehearsal.clouds.http import Call, Refusal, Reply, RestApi, State
 from rehearsal.cluster.certificates import self_signed, sign
 
 VALIDITIES: Final = (7, 30, 90, 365, 730, 1095, 5475)  # days
 
 
-def declare(app: App) -> None:
+def declare(app: RestApi) -> None:
     missing = (404, "1101", "Failed to read certificate from Database")
     one_of(app, "certificates", "/certificates", *missing)
 

@@ -4,7 +4,7 @@ published in November 2026, and the caller's own address."""
 from typing import Final
 
 from rehearsal.clouds.cloudflare.dialect import success
-from rehearsal.clouds.http import App, Call, Reply
+from rehearsal.clouds.http import Call, Reply, RestApi
 
 IPV4_CIDRS: Final = (
     "173.245.48.0/20",
@@ -34,7 +34,7 @@ IPV6_CIDRS: Final = (
 )
 
 
-def declare(app: App) -> None:
+def declare(app: RestApi) -> None:
     @app.route("GET", "/ips")
     def ips(_call: Call) -> Reply:
         return success({"ipv4_cidrs": IPV4_CIDRS, "ipv6_cidrs": IPV6_CIDRS})

@@ -10,7 +10,7 @@ from typing_extensions import TypedDict
 
 from rehearsal.clouds.cloudflare.dialect import PAGES, page, success, timestamp, wrong
 from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
-from rehearsal.clouds.http import App, Call, Refusal, Reply
+from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
 PATH: Final = "/zones/<zone_id>/dns_records"
 AUTOMATIC: Final = 1  # the ttl that means "automatic", and the only one of a proxied record
@@ -93,7 +93,7 @@ def full_name(name: str, zone: str) -> str:
     return plain if f".{plain}".endswith(f".{zone}") else f"{plain}.{zone}"
 
 
-def declare(app: App) -> None:
+def declare(app: RestApi) -> None:
     missing = (404, "81044", "Record does not exist.")
     find = one_of(app, "records", PATH, *missing, query=_SHADOW)
 

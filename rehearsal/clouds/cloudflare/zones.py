@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 from typing import Any, Final
 
 from rehearsal.clouds.cloudflare.dialect import PAGES, no_route, page, success, timestamp
-from rehearsal.clouds.http import App, Call, Refusal, Reply, State
+from rehearsal.clouds.http import Call, Refusal, Reply, RestApi, State
 
 Record = dict[str, Any]
 IDENTIFIER: Final = re.compile(r"[0-9a-f]{32}")
@@ -47,7 +47,7 @@ def zone_of(call: Call, zone_id: str | None = None) -> Record:
 
 
 def one_of(
-    app: App,
+    app: RestApi,
     kind: str,
     path: str,
     *missing: Any,
@@ -79,7 +79,7 @@ def one_of(
     return find
 
 
-def declare(app: App) -> None:
+def declare(app: RestApi) -> None:
     @app.route("GET", "/zones", query=PAGES)
     def list_zones(call: Call) -> Reply:
         return page(call, [*call.state["zones"].values()])

@@ -1,7 +1,7 @@
 """A stand-in for the Hetzner Cloud API: enough of it for hcloud-go, the Python client and Pulumi's
 plugin, and for a rehearsal's disasters. It is not the cloud.
 
-    cloud = Hetzner(store=Path("hetzner.json"), token=None, datacenter=..., block=90)
+    cloud = HetznerStandIn(store=Path("hetzner.json"), token=None, datacenter=..., block=90)
     listener = Listener(cloud.wsgi_app); listener.start()
     cloud.resume()                        # after a restart: the servers that were on are on again
     HCLOUD_ENDPOINT = listener.url + "/v1"
@@ -26,11 +26,11 @@ from pathlib import Path
 from rehearsal.clouds import k3s
 from rehearsal.clouds.hetzner import addresses, dialect, firewalls, networks, servers
 from rehearsal.clouds.hetzner.cloud import Cloud, empty
-from rehearsal.clouds.http import App, Store
+from rehearsal.clouds.http import RestApi, Store
 from rehearsal.clouds.machines import Datacenter
 
 
-class Hetzner:
+class HetznerStandIn:
     """One project. `block` is the second number of its public IPv4 addresses, 127.<block>.0.0/16.
 
     `token` None accepts any token. `action_seconds` is the time that an action is "running".
@@ -45,7 +45,7 @@ class Hetzner:
         *,
         action_seconds: float = 0.5,
     ) -> None:
-        self.app = App(
+        self.app = RestApi(
             "Hetzner Cloud",
             store=Store(store, initial=empty),
             dialect=dialect,

@@ -17,7 +17,7 @@ from typing_extensions import TypedDict, Unpack
 
 from rehearsal.clouds.hetzner.catalogue import Record, pick, server_types
 from rehearsal.clouds.hetzner.dialect import invalid, refuse
-from rehearsal.clouds.http import UNKNOWN_FIELD, App, Call, Reply, State
+from rehearsal.clouds.http import UNKNOWN_FIELD, Call, Reply, RestApi, State
 from rehearsal.clouds.machines import Datacenter, Machine
 
 KINDS: Final = {
@@ -119,7 +119,7 @@ def is_busy(call: Call, kind: str, record: Record) -> bool:
 
 @dataclass
 class Cloud:
-    app: App
+    app: RestApi
     datacenter: Datacenter
     block: int
     action_seconds: float

@@ -23,8 +23,8 @@ from typing import Final
 
 from rehearsal.cluster.boot import KERNEL_DEFAULTS
 from rehearsal.cluster.processes import Supervised
-from rehearsal.kubelet.network import Network
-from rehearsal.kubelet.pod import Place
+from rehearsal.kubelet.network import NetworkNamespace
+from rehearsal.kubelet.pod import NodeFacts
 from rehearsal.kubelet.relay import Relay
 from rehearsal.registry import base
 from rehearsal.registry.buildkit import APART, path
@@ -81,14 +81,14 @@ KUBECONFIG: Final = {
 }
 
 
-class Containers:
+class RealKubelet:
     """`registry`: where it listens; `tls`: how the API server asks for logs."""
 
-    def __init__(self, node: Place, registry: str, tls: ssl.SSLContext, others: Others) -> None:
+    def __init__(self, node: NodeFacts, registry: str, tls: ssl.SSLContext, others: Others) -> None:
         self._node = node
         self._folder = node.folder / "containers"
         self._others = others
-        self._network = Network()
+        self._network = NetworkNamespace()
         self._process: Supervised | None = None
         port = int(registry.rpartition(":")[2])
         outside = socket.create_server((node.address, 0))
