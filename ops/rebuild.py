@@ -82,15 +82,15 @@ def run(stack: Stack, *, anew: bool = False, new_keys: bool = False, yes: bool) 
     _show(stack, settings, losses, doomed)
     if not _agreed(stack, doomed, yes=yes) or not unlock(stack, yes=yes):
         return False
+    if not anew and not end_killed(stack, yes=yes):
+        return False
     stack.forget()
     if Losses.of(stack) != losses:
         raise OpsError("the servers have changed since the question", "run the same again")
-    if anew:  # without the cluster's lock: a thief may hold it, and it goes with the cluster
+    if anew:  # No lock: a thief could hold it, and the cluster that stores it is deleted.
         _give_up_cluster(stack, hetzner, doomed, new_keys=new_keys)
         _bring_back(stack)
         return True
-    if not end_killed(stack, yes=yes):
-        return False
     with alone_if_possible(stack, "rebuild"):
         _switch_on(stack, hetzner, losses.off)
         complete_state(stack)

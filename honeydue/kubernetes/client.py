@@ -91,7 +91,8 @@ class Kubernetes:
         options: dict[str, Any] = {"propagationPolicy": "Background"}  # with its pods
         if uid:
             options["preconditions"] = {"uid": uid}
-        self.must("DELETE", path(kind, name, namespace), options, also_ok=(404, 409))
+        gone = (404, 409) if uid else (404,)
+        self.must("DELETE", path(kind, name, namespace), options, also_ok=gone)
 
     def log(self, pod: str, namespace: str = NAMESPACE, **options: object) -> str:
         return self.text(f"{path('Pod', pod, namespace)}/log?{urlencode(options)}")

@@ -3,7 +3,8 @@
 Pulumi's own lock protects a single `pulumi up`. A deploy is several steps, and a second one in
 between would undo the first.
 
-A lock is removed only if it is still the one that was judged: time passes while a question waits.
+Somebody may take a new lock while a question waits. So before we remove a lock, we check that it
+is still the same one.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object
+from honeydue.kubernetes.client import NAMESPACE, Object, path
 from ops.processes import run
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed
@@ -81,9 +82,10 @@ def alone(stack: Stack, title: str) -> Iterator[None]:
 
 
 def alone_if_possible(stack: Stack, title: str) -> AbstractContextManager[None]:
-    """Takes the lock if a cluster answers. `repair`, `rebuild` and `move` work without one, too."""
-    answers = stack.outputs() and stack.connect().ask("GET", "/readyz").ok
-    return alone(stack, title) if answers else nullcontext()
+    """Takes the lock if its namespace exists. `repair`, `rebuild` and `move` also work when no
+    cluster answers, and when the cluster is still empty."""
+    possible = stack.outputs() and stack.connect().ask("GET", path("Namespace", NAMESPACE)).ok
+    return alone(stack, title) if possible else nullcontext()
 
 
 def _begin(cluster: Cluster, title: str) -> Operation:
@@ -126,20 +128,22 @@ def _end(cluster: Cluster, operation: Operation) -> None:
 
 def unlock(stack: Stack, *, yes: bool) -> bool:
     """Removes the lock of a killed `pulumi`. Returns False when the operator says that it runs."""
-    dead = ""
+    dead = None
     while locked := stack.locked():
-        if locked.what == dead:
+        # Pulumi Cloud names only the user, so the time tells two of their runs apart.
+        holder = (locked.holders, [update.start_time for update in stack.history(1)])
+        if holder == dead:
             stack.unlock()
             break
         print(locked.what)
-        processes = [_process_here(holder) for holder in locked.holders]
+        processes = [_process_here(each) for each in locked.holders]
         if processes and all(processes):
             print("Waiting until it has ended …", flush=True)
             while any(map(_is_alive, processes)):
                 time.sleep(1)
         elif not confirmed("Was it killed, or is its machine gone?", yes=yes):
             return False
-        dead = locked.what
+        dead = holder
     return True
 
 

@@ -75,7 +75,20 @@ def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
 
 def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
     stack, names = mock.Mock(), ("anna", "ben")
+    stack.history.return_value = []
     stack.locked.side_effect = [LockedError("prod", [(name, "03:00")]) for name in names]
     monkeypatch.setattr(operation, "confirmed", mock.Mock(side_effect=[True, False]))
     assert not operation.unlock(stack, yes=False)
     stack.unlock.assert_not_called()
+
+
+@pytest.mark.parametrize(("started", "removed"), [(("03:00", "03:00"), 1), (("03:00", "03:05"), 0)])
+def test_pulumi_cloud_names_only_the_user_and_a_relative_time(
+    monkeypatch: pytest.MonkeyPatch, started: tuple[str, str], removed: int
+) -> None:
+    stack, said = mock.Mock(), ("10 seconds ago", "25 seconds ago")
+    stack.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
+    stack.locked.side_effect = [LockedError("prod", [("anna", since)]) for since in said]
+    monkeypatch.setattr(operation, "confirmed", mock.Mock(side_effect=[True, False]))
+    operation.unlock(stack, yes=False)
+    assert stack.unlock.call_count == removed

@@ -43,3 +43,13 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
     assert operator.ready_nodes() == NODES
     assert operator.refusal(old_keys)
     assert operator.changes() == {}
+
+
+def test_a_killed_rebuild_goes_on_in_a_cluster_that_is_still_empty(operator: Operator) -> None:
+    """The state still has its outputs, but the namespace for the lock is not there yet."""
+    for name in NODES:
+        assert operator.rehearsal("lose", "server", name).code == 0
+    operator.kill_at("the cluster answers", *REBUILD)
+    operator.must(*REBUILD)
+    assert operator.ready_nodes() == NODES
+    assert operator.changes() == {}
