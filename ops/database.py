@@ -89,7 +89,8 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
     """Starts this job, unless it runs already. Returns what its steps said."""
     name = f"database-{verb}-now"
     cluster = stack.connect()
-    if not (cron_job := cluster.find("CronJob", f"database-{verb}")):
+    cron_job, secrets = cluster.find("CronJob", f"database-{verb}"), logins(stack.settings())
+    if not cron_job or not secrets:
         raise OpsError("no backups are set up", f"{BOOK}#set-it-up")
     if last := cluster.find("Job", name):
         if not is_true(last, "Complete") and not is_true(last, "Failed"):
@@ -97,7 +98,7 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
             return _follow(cluster, last)
         cluster.delete("Job", name, uid=last["metadata"]["uid"])
     # The cluster's Secrets may have yesterday's password, so this job gets those of the settings.
-    for secret, login in logins(stack.settings()).items():
+    for secret, login in secrets.items():
         cluster.delete("Secret", f"{secret}-{verb}")
         cluster.create("Secret", f"{secret}-{verb}", stringData=login)
     spec = cron_job["spec"]["jobTemplate"]["spec"]
@@ -110,11 +111,13 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
     return _follow(cluster, cluster.create("Job", name, spec=spec))
 
 
-def _follow(cluster: Cluster, job: Object) -> str:
+def _follow(cluster: Cluster, started: Object) -> str:
     """Says when each step begins."""
     clock, began, steps = Clock(), time.monotonic(), list[str]()
     while True:
-        job = cluster.find("Job", name_of(job)) or job
+        job = cluster.find("Job", name_of(started))
+        if not job or job["metadata"]["uid"] != started["metadata"]["uid"]:
+            raise OpsError("somebody has deleted or replaced this job", "run the same again")
         pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
         for pod in pods:
             for kind in ("initContainerStatuses", "containerStatuses"):

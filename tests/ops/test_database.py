@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
+from unittest import mock
 
 import pytest
 
@@ -108,3 +109,12 @@ def test_restore_says_how_much_room_it_needs_before_it_writes(
     with pytest.raises(OpsError, match="--yes"):
         database.restore(bucket.stack, "latest", "again", server="pg2.vendor.net:5432")
     assert "about 12 GB to pg2.vendor.net" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("then", [None, {"metadata": {"uid": "of a colleague"}}])
+def test_a_job_that_disappears_ends_the_wait(monkeypatch: pytest.MonkeyPatch, then: Any) -> None:
+    stack, running = mock.Mock(), {"metadata": {"name": "job", "uid": "ours"}, "status": {}}
+    stack.connect().find.side_effect = [{"kind": "CronJob"}, running, then]
+    monkeypatch.setattr(database, "logins", lambda _: {"database": {}})
+    with pytest.raises(OpsError, match="deleted or replaced"):
+        database.run(stack, "backup")
