@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -46,35 +47,46 @@ class Claim:
         ids.apply(ask, run_with_unknowns=True)
 
     def warnings(self, found: Sequence[Record]) -> list[str]:
-        """Warns of each host that has one of these records. Raises OpsError when a stack other than
-        production wants the host of another stack."""
+        """Returns one warning for each host and each maker of these records. Raises OpsError when
+        a stack other than production wants the host of another stack."""
         warnings = []
         for key, host in zip(stacks.HOSTS, self.dns.hosts, strict=True):
-            if others := [each for each in found if each["name"] == host]:
-                problem = f"{host} also leads to {', '.join(each['content'] for each in others)}"
-                self._refuse_another_stacks(key, problem, others)
-                warnings.append(f"{problem}, {self._effect_and_fix(others)}")
+            by_maker = defaultdict(list)
+            for record in found:
+                if record["name"] == host:
+                    by_maker[_maker(record)].append(record)
+            for maker, records in by_maker.items():
+                problem = f"{host} also leads to {', '.join(each['content'] for each in records)}"
+                if maker is None:
+                    warnings.append(_made_by_hand(problem, records[0]["type"]))
+                elif maker == (self.cluster, self.stack):
+                    left = f"{problem}, which a broken run of this stack has left"
+                    fix = f"python -m ops repair; if it stays, delete it at {CONSOLE}"
+                    warnings.append(f"{left}\n  fix: {fix}")
+                else:
+                    warnings.append(self._made_by_stack(problem, key, maker[1]))
         return warnings
 
-    def _refuse_another_stacks(self, key: str, problem: str, others: Sequence[Record]) -> None:
+    def _made_by_stack(self, problem: str, key: str, other: str) -> str:
         """Production is never refused: a staging's mistake must not stop it."""
-        makers = {_maker(each) for each in others} - {None, (self.cluster, self.stack)}
-        if makers and self.stack != stacks.PRODUCTION:
-            free = stacks.hosts(self.stack, self.dns.zone)[key]
-            raise OpsError(
-                f"{problem}, of another stack: each would get some of the other's users",
-                f"pulumi config set -s {self.stack} --path honeydue:dns.{key} {free}\n"
-                f"  If that stack is gone, delete its records at {CONSOLE}",
-            )
+        problem += f", of the stack {other}"
+        if self.stack == stacks.PRODUCTION:
+            fix = f"delete these records at {CONSOLE}, and give that stack another host"
+            return f"{problem}, which gets a part of your users\n  fix: {fix}"
+        free = stacks.hosts(self.stack, self.dns.zone)[key]
+        raise OpsError(
+            f"{problem}: each would get some of the other's users",
+            f"pulumi config set -s {self.stack} --path honeydue:dns.{key} {free}\n"
+            f"  If that stack is gone, delete its records at {CONSOLE}",
+        )
 
-    def _effect_and_fix(self, others: Sequence[Record]) -> str:
-        if all(_maker(each) == (self.cluster, self.stack) for each in others):
-            return "which a broken run of this stack has left\n  fix: python -m ops repair"
-        effect = "which gets a part of your users"
-        if others[0]["type"] == "CNAME":
-            effect = "and `up` will stop there: Cloudflare takes no other record beside a CNAME"
-        fix = f"delete those records at {CONSOLE}, or move that production: docs/moving-in.md"
-        return f"{effect}\n  fix: {fix}"
+
+def _made_by_hand(problem: str, type_: str) -> str:
+    effect = "which gets a part of your users"
+    if type_ == "CNAME":
+        effect = "and `up` will stop there: Cloudflare takes no other record beside a CNAME"
+    fix = f"if production runs there, move it: docs/moving-in.md; if not, delete it at {CONSOLE}"
+    return f"{problem}, {effect}\n  fix: {fix}"
 
 
 async def _not_in_the_state(found: Sequence[Record]) -> list[Record]:

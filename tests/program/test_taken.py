@@ -29,11 +29,12 @@ def test_each_record_that_also_has_our_host_is_told_with_what_it_means() -> None
         record("myhoneydue.com", "pages.vendor.net", type_="CNAME"),
         record("mail.myhoneydue.com", "192.0.2.8"),
     ]
-    left, others, cname = Claim(DNS, "prod", "honeydue").warnings(found)
+    left, by_hand, staging, cname = Claim(DNS, "prod", "honeydue").warnings(found)
     assert "192.0.2.1, which a broken run" in left
-    assert "192.0.2.9, 192.0.2.5, which gets a part of your users" in others
+    assert "192.0.2.9, which gets a part of your users" in by_hand
+    assert "192.0.2.5, of the stack staging" in staging
     assert "beside a CNAME" in cname
-    with pytest.raises(OpsError, match=r"192.0.2.1, of another stack.*\n.*dns.api api-try"):
+    with pytest.raises(OpsError, match=r"192.0.2.1, of the stack prod.*\n.*dns.api api-try"):
         Claim(DNS, "try", "honeydue-try").warnings(found)
 
 
