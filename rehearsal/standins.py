@@ -134,6 +134,7 @@ def _started(forge: Forge) -> dict[str, str]:
         forge.start()
         return {}
     except Exception as error:  # whoever asked has to hear of it
+        print(f"error: {error}", file=sys.stderr, flush=True)
         return {"error": str(error)}
 
 

@@ -67,10 +67,16 @@ class BuildKit:
         )
         command = [*APART, str(BUILDKITD.path), "--config", str(configuration)]
         environment = {"HOME": str(root), "PATH": path()}
+        (self._folder / "buildx" / "instances" / BUILDER).unlink(missing_ok=True)  # an older one
         process = Supervised("buildkitd", command, log=log, environment=environment).start()
         process.wait_until(lambda: _listens(socket_file))
-        (self._folder / "buildx" / "instances" / BUILDER).unlink(missing_ok=True)  # an older one
-        self._buildx(["create", "--name", BUILDER, "--driver", "remote", f"unix://{socket_file}"])
+        try:
+            self._buildx(
+                ["create", f"--name={BUILDER}", "--driver=remote", f"unix://{socket_file}"]
+            )
+        except RehearsalError:
+            process.stop()
+            raise
         return process
 
     def build(self, arguments: Sequence[str], server: str = "") -> None:
