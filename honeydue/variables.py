@@ -112,7 +112,7 @@ PUBLIC: Final = "NEXT_PUBLIC_"
 Place = tuple[str | int, ...]  # in the settings: ("operator", "apiCidrs", 0)
 Error = tuple[Place, str, str]  # the place, the cause, and the right value or ""
 REMOVE: Final = "remove it"
-"""Stands for the right value of a setting that must not be there."""
+"""Used in place of the right value when the fix is to remove the setting."""
 
 
 def complete(given: Mapping[str, object], **names: str) -> dict[str, object]:

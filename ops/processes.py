@@ -27,8 +27,8 @@ def run(
 
 
 def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.CompletedProcess[bytes]:
-    """Runs kubectl, for `exec`. The key goes by the environment, as from a credential
-    plugin, because a killed verb would leave a file behind."""
+    """Runs kubectl, for `exec`. The key is passed in an environment variable, because a
+    killed verb would leave a file behind."""
     (user,), version = cluster.config["users"], {"apiVersion": "client.authentication.k8s.io/v1"}
     pair = {
         f"client{each.title()}Data": b64decode(user["user"][f"client-{each}-data"]).decode()

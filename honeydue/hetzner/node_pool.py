@@ -118,7 +118,8 @@ async def _preflight(args: NodesArgs, hetzner: Hetzner, project: Project | None)
 
 
 async def _prepare_cluster(args: NodesArgs, asked: pulumi.Output[Any]) -> list[pulumi.Resource]:
-    """Checks the running cluster, and removes its lost nodes. Servers wait until this has ended."""
+    """Checks the running cluster, and removes its lost nodes. The list is always empty:
+    the servers depend on it only to wait until this has ended."""
     nodes = await args.running.future() or {}  # unknown in the first preview
     for node in nodes.values():
         if not node.ready:

@@ -33,6 +33,7 @@ class ServersArgs:
     ssh_public_key: str
     protect: bool
     after: pulumi.Output[list[pulumi.Resource]]
+    """No server is made before this is known."""
     hooks: pulumi.ResourceHookBinding | None
 
 

@@ -46,7 +46,7 @@ class Application(pulumi.ComponentResource):
     """Rules come before pods, and Redis and the configuration before the pods that need them."""
 
     answers: pulumi.Resource
-    """Once it is there, the nodes answer for the public hosts."""
+    """When this resource exists, the nodes answer for the public hosts."""
 
     def __init__(
         self, name: str, args: ApplicationArgs, opts: pulumi.ResourceOptions | None = None

@@ -149,7 +149,7 @@ class Stack:
             program=self._program,
             config_file=str(self.file),
         )
-        # Default providers come and go with the runs that ask them. Pulumi hides them, too.
+        # Pulumi creates and deletes default providers by itself. They are no real changes.
         return [step for step in steps if not re.search(r":providers:\w+::default", step.urn)]
 
     def up(
