@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import socket
 import subprocess
-import time
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -64,14 +63,13 @@ class Bucket:
 def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Bucket]:
     cache.make(programs.RESTIC, programs.S3)
     monkeypatch.setenv("PATH", f"{programs.RESTIC.folder}:{os.environ['PATH']}")
-    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("RESTIC_CACHE_DIR", str(tmp_path))
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     command = [str(programs.S3.path), "-host", f"127.0.0.1:{port}"]
     command += ["-backend", "memory", "-initialbucket", "honeydue"]
     s3 = Supervised("s3", command, log=tmp_path / "log").start()
-    while not listens(port):
-        time.sleep(0.05)
+    s3.wait_until(lambda: listens(port))
     monkeypatch.setenv("HONEYDUE_S3", f"http://127.0.0.1:{port}")
     yield Bucket(f"http://127.0.0.1:{port}")
     s3.stop()

@@ -76,7 +76,7 @@ def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
 def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
     stack, names = mock.Mock(), ("anna", "ben")
     stack.history.return_value = []
-    stack.locked.side_effect = [LockedError("prod", [(name, "03:00")]) for name in names]
+    stack.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
     monkeypatch.setattr(operation, "confirmed", mock.Mock(side_effect=[True, False]))
     assert not operation.unlock(stack, yes=False)
     stack.unlock.assert_not_called()
@@ -88,7 +88,7 @@ def test_pulumi_cloud_names_only_the_user_and_a_relative_time(
 ) -> None:
     stack, said = mock.Mock(), ("10 seconds ago", "25 seconds ago")
     stack.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
-    stack.locked.side_effect = [LockedError("prod", [("anna", since)]) for since in said]
+    stack.locked = (LockedError("prod", [("anna", since)]) for since in said).__next__
     monkeypatch.setattr(operation, "confirmed", mock.Mock(side_effect=[True, False]))
     operation.unlock(stack, yes=False)
     assert stack.unlock.call_count == removed
