@@ -5,6 +5,9 @@ BIN     := $(VENV)/bin
 STAMP   := $(VENV)/.set-up
 PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadscope --no-loadscope-reorder
 
+# pip compiles nothing: most modules are never imported. Python must keep what it compiles itself.
+unexport PYTHONDONTWRITEBYTECODE
+
 # The selected stack, unless one is named: STACK=prod
 ON       = $(if $(STACK),--stack $(STACK))
 
