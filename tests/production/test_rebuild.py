@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.production.operator import NODES, OPS, Operator
+from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
@@ -45,11 +46,15 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
     assert operator.changes() == {}
 
 
-def test_a_killed_rebuild_goes_on_in_a_cluster_that_is_still_empty(operator: Operator) -> None:
+def test_a_killed_rebuild_goes_on_in_a_cluster_that_is_still_empty(
+    operator: Operator, user: User
+) -> None:
     """The state still has its outputs, but the namespace for the lock is not there yet."""
     for name in NODES:
         assert operator.rehearsal("lose", "server", name).code == 0
-    operator.kill_at("the cluster answers", *REBUILD)
+    keys = operator.output("adminKubeconfig")
+    operator.kill_at("new servers", *REBUILD, after=6)
+    user.soon(lambda: "NotFound" in operator.kubectl(keys, "get", "namespace", "honeydue").err)
     operator.must(*REBUILD)
     assert operator.ready_nodes() == NODES
     assert operator.changes() == {}
