@@ -29,8 +29,7 @@ from ops.cluster.operation import alone_if_possible, end_killed, unlock
 from ops.pulumi.changes import IMAGES, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
-from ops.pulumi.state import complete_state, drop_dead_links
-from ops.release.rollout import DEPLOYMENT
+from ops.pulumi.state import DEPLOYMENT, complete_state, drop_dead_links
 from ops.terminal import Clock, aligned, confirmed, paint
 from ops.vendors import k3s
 

@@ -14,8 +14,7 @@ from ops.cluster.maintenance import refuse_during_maintenance
 from ops.cluster.operation import alone_if_possible, end_killed, unlock
 from ops.pulumi.changes import unfinished_move
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import complete_state
-from ops.release.rollout import DEPLOYMENT
+from ops.pulumi.state import complete_state, refresh_services
 from ops.terminal import confirmed
 
 app = Commands()
@@ -35,10 +34,8 @@ def repair(stack: Here, *, yes: Yes = False) -> bool:
 
 def _complete(stack: Stack, *, yes: bool) -> bool:
     complete_state(stack)
-    services = [each["urn"] for each in stack.export()["resources"] if each["type"] == DEPLOYMENT]
-    if services:
-        with suppress(OpsError):  # the cluster may not answer yet
-            stack.refresh(urns=services, quiet=True)
+    with suppress(OpsError):  # the cluster may not answer yet
+        refresh_services(stack)
     # A person has to see the rest, because it may take a killed release back.
     changes = any(step.op.value != "same" for step in stack.preview())
     if changes and not confirmed("Do the rest?", yes=yes):

@@ -24,7 +24,7 @@ from ops.cluster.logs import last_words, masking
 from ops.cluster.world import World
 from ops.pulumi.changes import MOVE, unfinished_move
 from ops.pulumi.history import good_before, last_good
-from ops.release.rollout import DEPLOYMENT
+from ops.pulumi.state import DEPLOYMENT
 from ops.terminal import ago
 from ops.vendors import backups, images
 

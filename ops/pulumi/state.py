@@ -20,6 +20,7 @@ Resource = dict[str, Any]
 """An entry of the state."""
 Resources = dict[str, Resource]
 """Entries by their URNs."""
+DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
 VENDORS: Final = ("hcloud:", "cloudflare:")
 """The prefixes of the vendors' resource types."""
 TOKENS: Final = {
@@ -48,6 +49,13 @@ def complete_state(stack: Stack) -> None:
             put(state, resource)
         drop_dead_links(state)
         _refresh(stack, state)
+
+
+def refresh_services(stack: Stack) -> None:
+    """Reads into the state the Deployments as the cluster has them."""
+    services = [each["urn"] for each in stack.export()["resources"] if each["type"] == DEPLOYMENT]
+    if services:
+        stack.refresh(urns=services, quiet=True)
 
 
 def _interrupted(state: Exported) -> Resources:

@@ -18,11 +18,11 @@ from ops.cluster import traffic, urls
 from ops.cluster.operation import alone, unlock
 from ops.pulumi.changes import IMAGES, Change, prune, take_back, write
 from ops.pulumi.failures import UpdateError
-from ops.pulumi.history import UNDO, PastRelease, way_back
+from ops.pulumi.history import UNDO, PastRelease, running, way_back
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import complete_state
+from ops.pulumi.state import DEPLOYMENT, complete_state, refresh_services
 from ops.release.plan import Plan
-from ops.release.rollout import DEPLOYMENT, Rollout, refuse_beside_a_lost_worker
+from ops.release.rollout import Rollout, refuse_beside_a_lost_worker
 from ops.terminal import Clock, harmless, say
 from ops.vendors import images
 
@@ -50,9 +50,10 @@ class Order:
 
 
 def apply(stack: Stack, order: Order) -> Outcome:
-    _complete_a_killed_run(stack, order)
-    say(f"{order.title}, on the stack {stack.name}", "bold")
     cluster = stack.connect()
+    if not order.dry_run:
+        _complete_a_killed_run(stack, cluster, order)
+    say(f"{order.title}, on the stack {stack.name}", "bold")
     with stack.draft() as draft:
         write(draft, order.change)
         plan = Plan.of(draft)
@@ -70,11 +71,16 @@ def apply(stack: Stack, order: Order) -> Outcome:
     return apply(stack, replace(order, yes=False))
 
 
-def _complete_a_killed_run(stack: Stack, order: Order) -> None:
-    if not order.dry_run and stack.export().get("pending_operations"):
-        with alone(stack, order.title):
-            if unlock(stack, yes=False):
-                complete_state(stack)
+def _complete_a_killed_run(stack: Stack, cluster: Cluster, order: Order) -> None:
+    """Its release may be in the cluster and not in the state. Then Pulumi would not replace it."""
+    in_the_state = running(cluster) in (None, stack.outputs().get("release"))
+    if in_the_state and not stack.export().get("pending_operations"):
+        return
+    with alone(stack, order.title):
+        if not unlock(stack, yes=False):
+            raise OpsError("another run of Pulumi changes production", "wait until it ends")
+        refresh_services(stack)  # first, because `complete_state` clears the signs of the kill
+        complete_state(stack)
 
 
 def _nothing_to_do(stack: Stack, order: Order) -> Outcome:

@@ -17,10 +17,10 @@ from honeydue.kubernetes.client import Object, dig, is_true, name_of
 from ops.cluster.diagnosis import KINDS, Finding, diagnose
 from ops.cluster.logs import last_words, masking
 from ops.pulumi.stack import Stack
+from ops.pulumi.state import DEPLOYMENT
 from ops.release import canary
 from ops.terminal import Clock, say
 
-DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
 _EVERY: Final = 3.0  # seconds
 _SURE: Final = 30.0  # seconds for which a new pod must have failed for good
 

@@ -77,8 +77,16 @@ def test_a_release_that_is_broken_behind_its_health_check(operator: Operator, us
     follow(operator, user)
 
 
-def test_a_crashing_release_whose_terminal_was_killed(operator: Operator, user: User) -> None:
+@pytest.mark.parametrize("then_pulumi_up", [False, True])
+def test_a_crashing_release_whose_terminal_was_killed(
+    operator: Operator, user: User, then_pulumi_up: bool
+) -> None:
+    """Pulumi's state still has the old api. `pulumi up` does not see that, and clears the list of
+    pending operations."""
     operator.rehearsal("behave", "api", "crashes")
     operator.kill_at("CrashLoopBackOff", *OPS, "deploy", "--yes")
     operator.rehearsal("behave", "api", "ok")
+    if then_pulumi_up:
+        operator.run("pulumi", "cancel", "--yes")
+        operator.up()
     follow(operator, user, for_seconds=30)
