@@ -16,7 +16,7 @@ from honeydue.cloudflare.client import Cloudflare
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
-from honeydue.kubernetes.catalogue import NAME
+from honeydue.kubernetes.catalogue import NAME, TAG_ANNOTATION
 from honeydue.kubernetes.client import dig, name_of
 from ops.cluster import certificates, traffic, usage
 from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
@@ -130,6 +130,10 @@ def _is_the_release_new(world: World) -> bool:
     if not last_good(history):
         return False
     if dig(world.state, "pending_operations") or history[0].result != "succeeded":
+        return True
+    deployments = world.objects["Deployment"]
+    commits = {dig(each, "metadata", "annotations", TAG_ANNOTATION) for each in deployments}
+    if commits - {None, history[0].commit}:  # a killed run has left it
         return True
     before = good_before(history, history[0].config)
     since = history[: history.index(before)] if before else []
