@@ -61,7 +61,7 @@ def drill(home: Home) -> int:
         lose_everything(home, server)
         began = time.monotonic()
         subprocess.run(["pulumi", "stack", "init", STACK], cwd=clone, check=True)
-        said = ops(clone, "rebuild", "--yes")
+        said = ops(clone, "rebuild", "--yes", "--stack", STACK)
         phases = [(at, phase[1]) for at, line in said if (phase := PHASE.fullmatch(line))]
         phases.append((time.monotonic(), "the database, from last night's backup"))
         said = ops(clone, "database", "restore", "latest", "restored", "--yes")
