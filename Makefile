@@ -57,7 +57,7 @@ ifdef IMAGES
 	@$(PYTEST) -m images
 endif
 
-bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (a quarter of an hour)
+bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (ten minutes)
 	@$(BIN)/python -m rehearsal.tools
 	@$(BIN)/python -m tests.bench
 
