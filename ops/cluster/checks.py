@@ -16,14 +16,14 @@ from honeydue.cloudflare.client import Cloudflare
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
-from honeydue.kubernetes.catalogue import NAME, TAG_ANNOTATION
+from honeydue.kubernetes.catalogue import NAME
 from honeydue.kubernetes.client import dig, name_of
 from ops.cluster import certificates, traffic, usage
 from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
 from ops.cluster.logs import last_words, masking
 from ops.cluster.world import World
 from ops.pulumi.changes import MOVE, unfinished_move
-from ops.pulumi.history import good_before, last_good
+from ops.pulumi.history import commit_of, good_before, last_good
 from ops.pulumi.state import DEPLOYMENT
 from ops.terminal import ago
 from ops.vendors import backups, images
@@ -131,8 +131,7 @@ def _is_the_release_new(world: World) -> bool:
         return False
     if dig(world.state, "pending_operations") or history[0].result != "succeeded":
         return True
-    deployments = world.objects["Deployment"]
-    commits = {dig(each, "metadata", "annotations", TAG_ANNOTATION) for each in deployments}
+    commits = {commit_of(each) for each in world.objects["Deployment"]}
     if commits - {None, history[0].commit}:  # a killed run has left it
         return True
     before = good_before(history, history[0].config)

@@ -9,12 +9,12 @@ from functools import partial
 from typing import Final, Literal
 
 from honeydue.errors import OpsError
-from honeydue.kubernetes.catalogue import TAG_ANNOTATION
 from honeydue.kubernetes.client import Object, dig, name_of
 from ops.cluster import checks, urls
 from ops.cluster.checks import Fact, Line
 from ops.cluster.diagnosis import Finding
 from ops.cluster.world import World, look
+from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack
 from ops.terminal import aligned, harmless, paint
 
@@ -95,7 +95,7 @@ def _pods(service: Object) -> str:
     ready = status.get("readyReplicas") or status.get("numberReady") or 0
     wanted = dig(service, "spec", "replicas") or status.get("desiredNumberScheduled") or 0
     pods = f"{ready} of {wanted} ready"
-    release = dig(service, "metadata", "annotations", TAG_ANNOTATION)
+    release = commit_of(service)
     text = f"{pods}, release {release}" if release else pods
     return text if ready >= wanted else paint(text, "red")
 

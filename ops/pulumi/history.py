@@ -11,7 +11,7 @@ from typing import Any, Final
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import GATEKEEPER, TAG_ANNOTATION
-from honeydue.kubernetes.client import dig
+from honeydue.kubernetes.client import Object, dig
 from ops.pulumi.changes import IMAGES, RELEASE, Change, difference
 from ops.pulumi.stack import Stack
 
@@ -98,6 +98,10 @@ def way_back(found: Sequence[PastRelease], target: PastRelease, now: Change) -> 
 
 def running(cluster: Cluster) -> str | None:
     """The commit that the services run, or are being changed to."""
-    deployment = cluster.find("Deployment", GATEKEEPER)
+    return commit_of(cluster.find("Deployment", GATEKEEPER))
+
+
+def commit_of(deployment: Object) -> str | None:
+    """None for a Deployment that is missing, or that belongs to no release."""
     commit: str | None = dig(deployment, "metadata", "annotations", TAG_ANNOTATION)
     return commit
