@@ -249,9 +249,18 @@ def down(home: Home) -> bool:
 def reset(home: Home) -> None:
     """`down`, and everything of the rehearsal is deleted but the cache of programs."""
     down(home)
-    folders = "app bin clouds database edge logs nodes old pulumi registry state"
-    for name in folders.split():
-        shutil.rmtree(home.root / name, ignore_errors=True)
+    named = (
+        home.programs,
+        home.pulumi,
+        home.state,
+        home.clouds,
+        home.nodes,
+        home.registry,
+        home.logs,
+    )
+    others = (home.root / name for name in ("app", "database", "old"))
+    for folder in (*named, home.edge_ca.parent, *others):
+        shutil.rmtree(folder, ignore_errors=True)
     files = (home.serve_file, home.lock_file, home.kubeconfig)
     for file in files:
         file.unlink(missing_ok=True)
