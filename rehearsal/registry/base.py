@@ -52,14 +52,18 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
     )
     recipe.update((EXAMPLE / "go.sum").read_bytes())
     image = f"{server}/{USER}/go:{version}-{recipe.hexdigest()[:8]}"
-    if not builder.digest(image):
+    digest = builder.digest(image)
+    if digest is None:
         scratch.mkdir(parents=True, exist_ok=True)
         output = f"type=image,name={image},push=true,{_PACKED}"
         with tempfile.TemporaryDirectory(dir=scratch) as folder:
             _fill(Path(folder), go, busybox)
             epoch = ("--build-arg", "SOURCE_DATE_EPOCH=0")
             builder.build(["--provenance=false", *epoch, "--output", output, folder], server)
-    return f"{image}@{builder.digest(image)}"
+        digest = builder.digest(image)
+    if digest is None:
+        raise RehearsalError(f"{server} took {image}, and does not have it")
+    return f"{image}@{digest}"
 
 
 def pause_file(home: Home) -> Path:
