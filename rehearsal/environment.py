@@ -10,7 +10,7 @@ from typing import Final
 
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
-from rehearsal.tools import cache, programs, pulumi
+from rehearsal.tools import programs, pulumi
 from rehearsal.tools.cache import waiting
 
 STACK: Final = "rehearsal"
@@ -22,12 +22,11 @@ def environment(home: Home) -> dict[str, str]:
     """Starts what is missing, and says where everything is."""
     serve.refuse_older(home)
     with waiting("Pulumi, Kubernetes and some smaller programs are fetched or built (once)"):
-        pulumi.install(home, *programs.PRODUCTION)
+        more = programs.IMAGES if images.is_on(home) else ()
+        pulumi.install(home, *programs.PRODUCTION, *more)
     if not serve.serving(home):
         pulumi.download_plugins(home, variables(home))
     images.prepare(home)
-    if images.is_on(home):
-        cache.make(*programs.IMAGES)
     if not (home.state / ".pulumi" / "stacks" / "honeydue" / f"{STACK}.json").exists():
         _begin_with_the_first_release(home)
         subprocess.run(

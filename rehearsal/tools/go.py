@@ -67,7 +67,7 @@ class GoProgram(Part):
         build += ["-o", str(folder / self.name), self.package]
         with _BUILDING[self.wrapper]:
             done = subprocess.run(
-                dying_with_parent(build, "INT"),  # `down` must not leave a build behind
+                dying_with_parent(build, "INT"),  # a killed command leaves no build behind
                 cwd=self.wrapper, env=_environment(self.cgo),
                 capture_output=True, text=True, check=False,
             )  # fmt: skip
