@@ -5,6 +5,7 @@ import pulumi
 from honeydue import providers
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.ranges import ranges
+from honeydue.config.settings import load
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.node_pool import Nodes, NodesArgs
 from honeydue.k3s.access import Access
@@ -15,7 +16,6 @@ from honeydue.kubernetes.coredns import CoreDns
 from honeydue.kubernetes.database_jobs import logins
 from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.release import Release, ReleaseArgs
-from honeydue.settings import load
 
 settings = load()
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect

@@ -21,7 +21,7 @@ import pulumi
 import pulumi_command as command
 
 from honeydue.build import SERVICES, BuildInputs
-from honeydue.kubernetes.hashing import content_hash
+from honeydue.config.hashing import content_hash
 
 # Where Pulumi's docker plugin looks for Docker.
 SOCKETS: Final = (

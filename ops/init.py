@@ -25,13 +25,14 @@ import typer
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue import build, programs, registry, settings, stacks, validators
+from honeydue import build, programs, registry
 from honeydue.cloudflare.client import TOKENS, Cloudflare
 from honeydue.cloudflare.moving import side_of
+from honeydue.config import settings, stacks, validators
+from honeydue.config.validators import Check
+from honeydue.config.variables import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
 from honeydue.errors import OpsError, RefusedError
 from honeydue.hetzner.client import Hetzner
-from honeydue.validators import Check
-from honeydue.variables import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
 from ops.cli import Commands, Here
 from ops.moving.running import old_cluster
 from ops.moving.take_over import TakeOver

@@ -18,11 +18,11 @@ import typer
 from honeydue.cloudflare.client import Cloudflare, Record
 from honeydue.cloudflare.moving import other_hosts, renames, side_of
 from honeydue.cloudflare.zone import EDGE_SECONDS
+from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import is_true, name_of
 from honeydue.patience import Patience
-from honeydue.settings import DnsSettings
 from ops.cli import Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.operation import alone_if_possible, unlock

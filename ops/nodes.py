@@ -20,6 +20,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.hetzner.joining import BOOT_SECONDS
@@ -27,7 +28,6 @@ from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Nod
 from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, check_step, minor, numbers
 from honeydue.kubernetes.client import dig
 from honeydue.patience import Patience
-from honeydue.versions import NODE_IMAGE
 from ops import rebuild
 from ops.cli import Commands, Here, Yes
 from ops.cluster.losses import Losses

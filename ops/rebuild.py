@@ -15,12 +15,12 @@ import typer
 from pulumi.automation.events import EngineEvent
 
 from honeydue import build
+from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.preflight import sold_out
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
-from honeydue.settings import Settings
 from ops.cli import Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses

@@ -12,8 +12,8 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from typing import Final
 
+from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
-from honeydue.validators import Check, one_of
 
 _COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
 _CODES: Final = re.compile(r"\x1b\[[0-9;]*m")

@@ -13,8 +13,8 @@ from typing import Any, Final, get_args, get_origin
 
 import pytest
 
-from honeydue.problems import fields, is_secret
-from honeydue.settings import Settings
+from honeydue.config.messages import fields, is_secret
+from honeydue.config.settings import Settings
 from ops import cli
 from ops.pulumi.stack import Stack
 from rehearsal.cli import parser

@@ -78,7 +78,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The registry lists its tags page by page, to those who have fetched a token."""
-    for name in (".ci/update.py", "honeydue/versions.py"):
+    for name in (".ci/update.py", "honeydue/config/versions.py"):
         (tmp_path / name).parent.mkdir()
         (tmp_path / name).write_text((ROOT / name).read_text())
 
@@ -103,7 +103,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     client = functools.partial(httpx.Client, transport=httpx.MockTransport(registry))
     monkeypatch.setattr("httpx.Client", client)
     runpy.run_path(str(tmp_path / ".ci/update.py"))["update_images"]()
-    written = runpy.run_path(str(tmp_path / "honeydue/versions.py"))
+    written = runpy.run_path(str(tmp_path / "honeydue/config/versions.py"))
     images = [written["REDIS_IMAGE"], *written["DATABASE_IMAGES"].values()]
     for image, version in zip(images, ("8.9.1-alpine", "18.10-alpine", "0.19.10"), strict=True):
         assert image.endswith(f":{version}@sha256:{hashlib.sha256(version.encode()).hexdigest()}")

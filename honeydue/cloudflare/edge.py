@@ -16,8 +16,8 @@ from honeydue.cloudflare.dns import Dns, DnsArgs
 from honeydue.cloudflare.guard import Guard, GuardArgs
 from honeydue.cloudflare.taken import Claim
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
+from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.settings import DnsSettings, OperatorNetwork
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -11,8 +11,8 @@ import pulumi
 
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.errors import NoAnswerError, RefusedError
-from honeydue.settings import DnsSettings, OperatorNetwork
 
 LEFT: Final = (
     "exists at Cloudflare already, probably from an interrupted run\n  fix: python -m ops repair"

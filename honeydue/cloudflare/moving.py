@@ -13,8 +13,8 @@ from collections.abc import Sequence
 from typing import Final
 
 from honeydue.cloudflare.client import CONSOLE, Record
+from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
-from honeydue.settings import DnsSettings
 
 MADE_BY: Final = ", made by Pulumi stack "
 """Stands in the comment of each of our records, between the node's name and the stack's."""

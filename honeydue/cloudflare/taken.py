@@ -12,12 +12,13 @@ from typing import Any
 
 import pulumi
 
-from honeydue import deployed, stacks
+from honeydue import deployed
 from honeydue.cloudflare.client import CONSOLE, Cloudflare, Record
 from honeydue.cloudflare.moving import MADE_BY
 from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.config import stacks
+from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
-from honeydue.settings import DnsSettings
 
 
 @dataclass(frozen=True)

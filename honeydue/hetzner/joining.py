@@ -9,12 +9,12 @@ from typing import Final
 
 import pulumi
 
+from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.hetzner.preflight import Project
 from honeydue.k3s.cluster import JOIN_SECONDS, WHERE_TO_LOOK, Cluster, Node
 from honeydue.patience import Patience
-from honeydue.settings import ClusterSettings
 
 BOOT_SECONDS: Final = 1800
 """A new node takes two to four minutes."""

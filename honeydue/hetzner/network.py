@@ -8,8 +8,8 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue import networks
-from honeydue.settings import ClusterSettings
+from honeydue.config import networks
+from honeydue.config.settings import ClusterSettings
 
 
 @dataclass(frozen=True, kw_only=True)

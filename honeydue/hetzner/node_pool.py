@@ -11,6 +11,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 from pydantic import SecretStr
 
+from honeydue.config.settings import ClusterSettings, Operator
 from honeydue.errors import OpsError
 from honeydue.hetzner import joining, preflight
 from honeydue.hetzner.addresses import NodeAddress
@@ -24,7 +25,6 @@ from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.upgrade import K3s, check_step
 from honeydue.registry import Login
-from honeydue.settings import ClusterSettings, Operator
 
 
 @dataclass(frozen=True, kw_only=True)

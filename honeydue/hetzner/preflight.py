@@ -11,10 +11,10 @@ from typing import Any
 
 import pulumi
 
+from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.k3s.upgrade import ended
-from honeydue.settings import ClusterSettings
 
 CORES, MEMORY = 4, 8  # vCPU and GB (x86) of a manager
 

@@ -8,14 +8,14 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue import versions
+from honeydue.config import versions
+from honeydue.config.settings import ClusterSettings, NodeSettings
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.network import Network
 from honeydue.k3s import cloud_init
 from honeydue.k3s.pki import Pki, node_password
 from honeydue.k3s.upgrade import K3s
 from honeydue.registry import Login
-from honeydue.settings import ClusterSettings, NodeSettings
 
 
 @dataclass(frozen=True, kw_only=True)

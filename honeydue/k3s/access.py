@@ -10,12 +10,12 @@ from typing import Any
 
 import pulumi
 
+from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NoAnswerError
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.k3s.pki import Pki
-from honeydue.settings import ClusterSettings
 
 
 @dataclass(frozen=True)

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import yaml
 
-from honeydue import networks
+from honeydue.config import networks
 from honeydue.k3s.upgrade import K3s
 from honeydue.registry import Login
 

@@ -15,9 +15,9 @@ from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NoAnswerError, NodeError
 from honeydue.kubernetes.client import Answer, Kubernetes, is_true, name_of
-from honeydue.kubernetes.timeouts import GRACE_SECONDS
 from honeydue.patience import Patience
 
 ETCD: Final = "node-role.kubernetes.io/etcd"

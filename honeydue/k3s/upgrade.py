@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import date, timedelta
 from typing import Final
 
-from honeydue import versions
+from honeydue.config import versions
 from honeydue.errors import NodeError
 
 VERSION: Final = r"v1\.\d+\.\d+\+k3s\d+"

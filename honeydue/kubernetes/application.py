@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 import pulumi
 from pydantic import SecretStr
 
+from honeydue.config.settings import App, DnsSettings
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.configuration import Configuration, ConfigurationArgs
@@ -19,7 +20,6 @@ from honeydue.kubernetes.redis import Redis, RedisArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
 from honeydue.kubernetes.workloads import Workloads, WorkloadsArgs
 from honeydue.registry import Login
-from honeydue.settings import App, DnsSettings
 
 
 @dataclass(frozen=True, kw_only=True)

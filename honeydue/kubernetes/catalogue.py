@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final, Literal
 
-from honeydue.kubernetes.timeouts import GRACE_SECONDS
+from honeydue.config.timeouts import GRACE_SECONDS
 
 Text = Any  # a str, or the program's Output of one
 Manifest = dict[str, Any]

@@ -11,6 +11,8 @@ from typing import Final
 
 import pulumi
 
+from honeydue.config.settings import Settings
+from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.kubernetes.catalogue import (
     BACKGROUND,
     BACKUP,
@@ -24,8 +26,6 @@ from honeydue.kubernetes.catalogue import (
 )
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
-from honeydue.settings import Settings
-from honeydue.versions import DATABASE_IMAGES
 
 Logins = dict[str, dict[str, str]]  # name of a Secret → its variables, for libpq or for restic
 SCRIPT: Final = Path(__file__).with_name("database.sh")

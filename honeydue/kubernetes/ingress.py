@@ -9,11 +9,11 @@ import pulumi
 import pulumi_command as command
 
 from honeydue.cloudflare.zone import EDGE_SECONDS
+from honeydue.config.hashing import content_hash
+from honeydue.config.settings import DnsSettings
 from honeydue.kubernetes.catalogue import encoded, labels
-from honeydue.kubernetes.hashing import content_hash
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
-from honeydue.settings import DnsSettings
 
 TLS_SECRET: Final = "honeydue-origin-tls"
 TRAEFIK_SECONDS: Final = 5  # until every node has read a changed object; Traefik looks every two

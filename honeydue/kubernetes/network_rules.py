@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from honeydue import networks
+from honeydue.config import networks
 from honeydue.kubernetes.catalogue import DATABASE, NAME, REDIS, WORKLOADS
 
 Spec = dict[str, Any]

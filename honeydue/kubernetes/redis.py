@@ -12,8 +12,8 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_random as random
 
+from honeydue.config.hashing import content_hash
 from honeydue.kubernetes.catalogue import PATIENCE, REDIS, encoded, labels
-from honeydue.kubernetes.hashing import content_hash
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
 from honeydue.kubernetes.redis_manifests import redis_conf, redis_deployment, redis_service

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes.catalogue import (
     CONTAINER_SECURITY,
     NAME,
@@ -15,7 +16,6 @@ from honeydue.kubernetes.catalogue import (
     pod_security,
     resources,
 )
-from honeydue.versions import REDIS_IMAGE
 
 
 def redis_conf() -> str:

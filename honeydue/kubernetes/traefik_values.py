@@ -12,8 +12,8 @@ from typing import Any, Final
 import yaml
 
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
-from honeydue.kubernetes.hashing import content_hash
-from honeydue.kubernetes.timeouts import (
+from honeydue.config.hashing import content_hash
+from honeydue.config.timeouts import (
     POD_IDLE_SECONDS,
     TRAEFIK_DRAIN_SECONDS,
     TRAEFIK_IDLE_SECONDS,

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 
 import pulumi
 
+from honeydue.config.settings import DnsSettings
 from honeydue.kubernetes.catalogue import (
     GATEKEEPER,
     deployment,
@@ -16,7 +17,6 @@ from honeydue.kubernetes.catalogue import (
 from honeydue.kubernetes.configuration import Configuration
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject
-from honeydue.settings import DnsSettings
 
 
 @dataclass(frozen=True, kw_only=True)

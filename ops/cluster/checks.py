@@ -10,9 +10,9 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from honeydue import problems, settings
 from honeydue.build import SERVICES
 from honeydue.cloudflare.client import Cloudflare
+from honeydue.config import messages, settings
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
@@ -94,7 +94,7 @@ def _move(world: World) -> Iterator[Line]:
 
 def _secrets(world: World) -> Iterator[Line]:
     for error in settings.wrongly_encrypted(world.stack.config()):
-        found = problems.explain(error, problems.fields(settings.Settings), world.stack.name)
+        found = messages.explain(error, messages.fields(settings.Settings), world.stack.name)
         yield Finding(found.setting, "do not commit", "", f"it {found.cause}", found.fix, False)
 
 

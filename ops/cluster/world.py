@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import Any
 
-from honeydue import stacks
+from honeydue.config import stacks
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.client import Object

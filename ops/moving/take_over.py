@@ -8,12 +8,13 @@ from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any, Final
 
-from honeydue import build, variables
+from honeydue import build
+from honeydue.config import variables
+from honeydue.config.hashing import content_hash
+from honeydue.config.variables import ENVIRONMENT, MADE_BY_THE_PROGRAM, PUBLIC, SECRETS
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import dig, name_of
-from honeydue.kubernetes.hashing import content_hash
-from honeydue.variables import ENVIRONMENT, MADE_BY_THE_PROGRAM, PUBLIC, SECRETS
 from ops.moving.queue import Queue
 from ops.moving.running import Process, routes
 from ops.terminal import choose

@@ -35,12 +35,12 @@ from pulumi.automation import errors, events
 from ruamel.yaml import YAML
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString
 
-from honeydue import stacks
+from honeydue.config import stacks
+from honeydue.config.messages import SettingsError
+from honeydue.config.settings import Settings, parse
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.problems import SettingsError
 from honeydue.programs import environment
-from honeydue.settings import Settings, parse
 from ops.processes import run
 from ops.pulumi.failures import (
     OLDEST_CLI,

@@ -11,9 +11,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from honeydue.config.settings import DatabaseBackups
 from honeydue.errors import OpsError
 from honeydue.programs import environment, install
-from honeydue.settings import DatabaseBackups
 from ops.cluster.diagnosis import Finding
 from ops.pulumi.stack import Stack
 from ops.terminal import ago

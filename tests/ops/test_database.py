@@ -14,8 +14,8 @@ from unittest import mock
 
 import pytest
 
+from honeydue.config.settings import DatabaseBackups
 from honeydue.errors import OpsError
-from honeydue.settings import DatabaseBackups
 from ops import database
 from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from honeydue.config.timeouts import UPLOAD_SECONDS
 from honeydue.kubernetes.catalogue import REDIS
 from honeydue.kubernetes.redis_manifests import redis_conf
-from honeydue.kubernetes.timeouts import UPLOAD_SECONDS
 from tests.golden import agrees
 from tests.settings import sample
 

@@ -10,10 +10,10 @@ import pytest
 from cryptography import x509
 
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
+from honeydue.config.versions import TRAEFIK_CHART
 from honeydue.kubernetes import admission
 from honeydue.kubernetes.provider import FIELD_OWNER, never_empty
 from honeydue.kubernetes.traefik_values import traefik_values
-from honeydue.versions import TRAEFIK_CHART
 from rehearsal.traffic import chart
 
 from .cluster_program import declared, workloads

@@ -13,8 +13,8 @@ from typing import Any
 import pulumi
 import pytest
 
-from honeydue import settings as honeydue_settings
 from honeydue.cloudflare import guard
+from honeydue.config import settings as honeydue_settings
 from tests.golden import agrees
 from tests.program.production import cloudflare_says, vendor
 from tests.program.recording import SECRET, Outputs, Recorded, Recording, record

@@ -14,8 +14,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from honeydue.problems import Problem, SettingsError
-from honeydue.settings import Settings, parse
+from honeydue.config.messages import Problem, SettingsError
+from honeydue.config.settings import Settings, parse
 
 # The private number is 32 bytes of 0x11: a key that opens nothing.
 APNS_KEY: Final = """\

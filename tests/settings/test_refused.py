@@ -9,10 +9,10 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.problems import fields
-from honeydue.settings import Settings
-from honeydue.validators import plain
-from honeydue.variables import fingerprint
+from honeydue.config.messages import fields
+from honeydue.config.settings import Settings
+from honeydue.config.validators import plain
+from honeydue.config.variables import fingerprint
 
 from .sample import APNS_KEY, GONE, Change, both, certificate, config, env, problems, settings
 

@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.problems import SettingsError
-from honeydue.settings import parse
-from honeydue.variables import ENVIRONMENT
+from honeydue.config.messages import SettingsError
+from honeydue.config.settings import parse
+from honeydue.config.variables import ENVIRONMENT
 
 from .sample import CONFIG, Change, config, env, settings
 

@@ -15,8 +15,8 @@ import yaml
 from pulumi.runtime import config as pulumi_config
 from pulumi.runtime import settings as pulumi_settings
 
-from honeydue.problems import SettingsError
-from honeydue.settings import Settings, load, parse
+from honeydue.config.messages import SettingsError
+from honeydue.config.settings import Settings, load, parse
 
 from .sample import CONFIG, GONE, Change, both, certificate, config, env, problems, settings
 

@@ -33,16 +33,16 @@ from pydantic import (
 )
 from pydantic.alias_generators import to_camel
 
-from honeydue import networks, stacks, validators, variables, versions
 from honeydue.build import INHERITED, BuildInputs
+from honeydue.config import networks, stacks, validators, variables, versions
+from honeydue.config.hashing import content_hash
+from honeydue.config.messages import SettingsError, explain, fields, is_secret, refuse
+from honeydue.config.validators import Check, matching, one_of
+from honeydue.config.variables import Error, Place
 from honeydue.k3s.kubeconfig import PERSON
 from honeydue.k3s.upgrade import VERSION
 from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads
-from honeydue.kubernetes.hashing import content_hash
-from honeydue.problems import SettingsError, explain, fields, is_secret, refuse
 from honeydue.registry import Login
-from honeydue.validators import Check, matching, one_of
-from honeydue.variables import Error, Place
 
 # Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).
 ZONES: Final = {

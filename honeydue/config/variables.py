@@ -15,9 +15,9 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from honeydue import validators
-from honeydue.kubernetes.hashing import content_hash
-from honeydue.validators import Check, matching, number, one_of
+from honeydue.config import validators
+from honeydue.config.hashing import content_hash
+from honeydue.config.validators import Check, matching, number, one_of
 
 Service = Literal["api", "worker", "admin"]
 _BOTH: Final[tuple[Service, ...]] = ("api", "worker")

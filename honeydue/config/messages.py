@@ -13,7 +13,7 @@ from pydantic import BaseModel, ValidationError
 from pydantic.fields import FieldInfo
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
-from honeydue.variables import ENVIRONMENT, REMOVE, SECRETS, Error, Place
+from honeydue.config.variables import ENVIRONMENT, REMOVE, SECRETS, Error, Place
 
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
