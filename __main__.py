@@ -8,6 +8,7 @@ from honeydue.cloudflare.ranges import ranges
 from honeydue.config.settings import load
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.node_pool import Nodes, NodesArgs
+from honeydue.images.release import Release, ReleaseArgs
 from honeydue.k3s.access import Access
 from honeydue.k3s.pki import Pki, PkiArgs
 from honeydue.kubernetes import provider
@@ -15,7 +16,6 @@ from honeydue.kubernetes.application import Application, ApplicationArgs
 from honeydue.kubernetes.coredns import CoreDns
 from honeydue.kubernetes.database_jobs import logins
 from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
-from honeydue.release import Release, ReleaseArgs
 
 settings = load()
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect

@@ -12,8 +12,8 @@ from typing import Annotated
 
 import typer
 
-from honeydue import build
 from honeydue.errors import OpsError
+from honeydue.images import build
 from ops import database
 from ops.cli import Commands, DryRun, Here, Yes
 from ops.pulumi.changes import RELEASE

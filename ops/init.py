@@ -25,7 +25,7 @@ import typer
 import yaml
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue import build, programs, registry
+from honeydue import programs, registry
 from honeydue.cloudflare.client import TOKENS, Cloudflare
 from honeydue.cloudflare.moving import side_of
 from honeydue.config import settings, stacks, validators
@@ -33,6 +33,7 @@ from honeydue.config.validators import Check
 from honeydue.config.variables import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
 from honeydue.errors import OpsError, RefusedError
 from honeydue.hetzner.client import Hetzner
+from honeydue.images import build
 from ops.cli import Commands, Here
 from ops.moving.running import old_cluster
 from ops.moving.take_over import TakeOver

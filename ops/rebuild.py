@@ -14,11 +14,11 @@ from typing import Annotated, Final
 import typer
 from pulumi.automation.events import EngineEvent
 
-from honeydue import build
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.preflight import sold_out
+from honeydue.images import build
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
 from ops.cli import Commands, Here, Yes

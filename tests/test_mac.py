@@ -13,8 +13,8 @@ from typing import Final
 
 import pytest
 
-from honeydue import build
 from honeydue.errors import OpsError
+from honeydue.images import build
 from ops.moving.running import old_cluster
 from ops.pulumi.stack import Stack
 from ops.release.commits import Checkout

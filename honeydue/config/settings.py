@@ -33,12 +33,12 @@ from pydantic import (
 )
 from pydantic.alias_generators import to_camel
 
-from honeydue.build import INHERITED, BuildInputs
 from honeydue.config import networks, stacks, validators, variables, versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.messages import SettingsError, explain, fields, is_secret, refuse
 from honeydue.config.validators import Check, matching, one_of
 from honeydue.config.variables import Error, Place
+from honeydue.images.build import INHERITED, BuildInputs
 from honeydue.k3s.kubeconfig import PERSON
 from honeydue.k3s.upgrade import VERSION
 from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads

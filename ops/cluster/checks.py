@@ -10,10 +10,10 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from honeydue.build import SERVICES
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.config import messages, settings
 from honeydue.errors import OpsError
+from honeydue.images.build import SERVICES
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.catalogue import NAME

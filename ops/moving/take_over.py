@@ -8,11 +8,11 @@ from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any, Final
 
-from honeydue import build
 from honeydue.config import variables
 from honeydue.config.hashing import content_hash
 from honeydue.config.variables import ENVIRONMENT, MADE_BY_THE_PROGRAM, PUBLIC, SECRETS
 from honeydue.errors import OpsError
+from honeydue.images import build
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import dig, name_of
 from ops.moving.queue import Queue

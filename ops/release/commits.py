@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from honeydue.build import INHERITED
 from honeydue.errors import OpsError
+from honeydue.images.build import INHERITED
 from ops.processes import run
 from ops.pulumi.stack import Stack
 from ops.terminal import harmless

@@ -7,8 +7,8 @@ import json
 import re
 from typing import Final
 
-from honeydue.build import SERVICES
 from honeydue.errors import OpsError
+from honeydue.images.build import SERVICES
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.catalogue import PULL_SECRET
 from honeydue.kubernetes.client import dig

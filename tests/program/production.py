@@ -7,8 +7,8 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from honeydue.build import SERVICES
 from honeydue.cloudflare.ranges import PINNED
+from honeydue.images.build import SERVICES
 
 from .recording import Properties, Recorded
 
@@ -21,7 +21,7 @@ IMAGES: Final = {
 def vendor(resource: Recorded) -> Mapping[str, Any]:
     """A resource's outputs."""
     kind = resource.type.rpartition(":")[2]
-    if resource.name == "release":  # what honeydue/build.py prints
+    if resource.name == "release":  # what honeydue/images/build.py prints
         return {"stdout": json.dumps({"images": IMAGES, "built": 0})}
     if kind == "PrimaryIp":
         (number,) = re.findall(r"-(\d+)-ipv", resource.name)

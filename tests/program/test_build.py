@@ -97,7 +97,14 @@ class World:
     def run(self, release: str = "", *digests: str) -> subprocess.CompletedProcess[str]:
         (self.folder / "fails.json").write_text(json.dumps(self.fails))
         (self.folder / "calls").write_text("")
-        words = ["-m", "honeydue.build", release or self.release, PREFIX, str(self.app), *digests]
+        words = [
+            "-m",
+            "honeydue.images.build",
+            release or self.release,
+            PREFIX,
+            str(self.app),
+            *digests,
+        ]
         return subprocess.run(
             [sys.executable, *words], cwd=ROOT, env=self.environment,
             capture_output=True, text=True, check=False,

@@ -12,8 +12,8 @@ import pulumi_command as command
 import pytest
 from pulumi import automation
 
-from honeydue import release
-from honeydue.release import Release, ReleaseArgs
+from honeydue.images import release
+from honeydue.images.release import Release, ReleaseArgs
 from rehearsal.plugins.server import start
 from tests.ops.conftest import programs
 from tests.program.test_build import World, world

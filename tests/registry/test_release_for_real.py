@@ -1,4 +1,4 @@
-"""`python -m honeydue.build` with the real buildx, BuildKit and Gitea."""
+"""`python -m honeydue.images.build` with the real buildx, BuildKit and Gitea."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 
 from honeydue import registry
-from honeydue.build import READER, SERVICES
+from honeydue.images.build import READER, SERVICES
 from honeydue.registry import Login
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
@@ -45,7 +45,7 @@ class Operator:
     def try_release(
         self, commit: str, *digests: str, app: str = ""
     ) -> subprocess.CompletedProcess[str]:
-        module = (sys.executable, "-m", "honeydue.build")
+        module = (sys.executable, "-m", "honeydue.images.build")
         return self.run(*module, commit, self.prefix, app or str(self.app), *digests)
 
     def commit(self, *words: str) -> str:

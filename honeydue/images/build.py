@@ -1,9 +1,9 @@
 """The three images of one commit: found in the registry, or built, pushed and scanned.
 
-    python -m honeydue.build 237c6b8 gitea.treytartt.com/admin/honeydue ../honeyDueAPI-go \\
+    python -m honeydue.images.build 237c6b8 gitea.treytartt.com/admin/honeydue ../honeyDueAPI-go \\
         sha256:… sha256:… sha256:…
 
-honeydue/release.py runs it. The digests are those of honeydue:images, in the order of SERVICES;
+honeydue/images/release.py runs it. The digests are those of honeydue:images, in the order of SERVICES;
 without them everything is built. A tag is never trusted: whoever may write to the registry can push
 anything under the next commit's tag.
 

@@ -20,8 +20,8 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
-from honeydue.build import SERVICES, BuildInputs
 from honeydue.config.hashing import content_hash
+from honeydue.images.build import SERVICES, BuildInputs
 
 # Where Pulumi's docker plugin looks for Docker.
 SOCKETS: Final = (
@@ -51,7 +51,9 @@ class Release(pulumi.ComponentResource):
         self._commit, self._began = inputs.release, time.time()
         build = command.local.Command(
             name,
-            create=shlex.join([sys.executable, "-m", "honeydue.build", *inputs.command_line]),
+            create=shlex.join(
+                [sys.executable, "-m", "honeydue.images.build", *inputs.command_line]
+            ),
             environment=pulumi.Output.secret(inputs.environment),
             triggers=[inputs.release, inputs.image_prefix, content_hash(inputs.arguments)],
             opts=pulumi.ResourceOptions(
