@@ -3,6 +3,8 @@
 import pulumi
 
 from honeydue import providers
+from honeydue.application.application import Application, ApplicationArgs
+from honeydue.application.database_jobs import logins
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.ranges import ranges
 from honeydue.config.settings import load
@@ -12,9 +14,7 @@ from honeydue.images.release import Release, ReleaseArgs
 from honeydue.k3s.access import Access
 from honeydue.k3s.pki import Pki, PkiArgs
 from honeydue.kubernetes import provider
-from honeydue.kubernetes.application import Application, ApplicationArgs
 from honeydue.kubernetes.coredns import CoreDns
-from honeydue.kubernetes.database_jobs import logins
 from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 
 settings = load()

@@ -1,7 +1,7 @@
 """`python -m ops database`: the backups of the users' data.
 
 restic lists them from here. Everything else is a job in the cluster, beside the database and the
-bucket (honeydue/kubernetes/database_jobs.py): no user's data comes to this machine. A job goes on
+bucket (honeydue/application/database_jobs.py): no user's data comes to this machine. A job goes on
 when the command is killed, and the same command then waits for it.
 """
 
@@ -12,10 +12,10 @@ from typing import Annotated, Final
 
 import typer
 
+from honeydue.application.database_jobs import logins
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import Object, is_true, name_of
-from honeydue.kubernetes.database_jobs import logins
 from ops.cli import Commands, Here, Yes
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, ago, confirmed, table

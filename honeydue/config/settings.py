@@ -33,6 +33,7 @@ from pydantic import (
 )
 from pydantic.alias_generators import to_camel
 
+from honeydue.application.manifests import BOOT_MINUTES, workloads
 from honeydue.config import networks, stacks, validators, variables, versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.messages import SettingsError, explain, fields, is_secret, refuse
@@ -41,7 +42,6 @@ from honeydue.config.variables import Error, Place
 from honeydue.images.build import INHERITED, BuildInputs
 from honeydue.k3s.kubeconfig import PERSON
 from honeydue.k3s.upgrade import VERSION
-from honeydue.kubernetes.catalogue import BOOT_MINUTES, workloads
 from honeydue.registry import Login
 
 # Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).

@@ -10,8 +10,8 @@ import json
 import re
 from typing import Any, Final
 
+from honeydue.application.manifests import labels
 from honeydue.config.versions import DATABASE_IMAGES, REDIS_IMAGE
-from honeydue.kubernetes.catalogue import labels
 
 Manifest = dict[str, Any]
 

@@ -11,7 +11,7 @@ from typing import Any, Final, cast
 import pulumi
 import pulumi_kubernetes as kubernetes
 
-from honeydue.kubernetes.catalogue import encoded
+from honeydue.application.manifests import encoded
 
 # Prefixed as the plugin prefixes its own, so that it is known for Pulumi's.
 FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"

@@ -10,13 +10,13 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
+from honeydue.application.manifests import NAME
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.config import messages, settings
 from honeydue.errors import OpsError
 from honeydue.images.build import SERVICES
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
-from honeydue.kubernetes.catalogue import NAME
 from honeydue.kubernetes.client import dig, name_of
 from ops.cluster import certificates, traffic, usage
 from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
-from honeydue.kubernetes.catalogue import NAME
+from honeydue.application.manifests import NAME
 from honeydue.kubernetes.client import NAMESPACE, Object, condition, dig, is_true, name_of
 from ops.terminal import duration
 
@@ -212,7 +212,7 @@ class _Pod:
         cause = "it crashes, and its last lines say why"
         if ended.get("reason") == "OOMKilled":
             symptom = "OOMKilled"
-            cause = "it needs more than its memory_mib in honeydue/kubernetes/catalogue.py"
+            cause = "it needs more than its memory_mib in honeydue/application/manifests.py"
         return self._finding(symptom, said, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
 
     def _by(self, rules: Sequence[Explanation], symptom: str, said: str, otherwise: str) -> Finding:

@@ -16,8 +16,8 @@ from typing import Final
 
 import httpx
 
+from honeydue.application.manifests import WORKLOADS
 from honeydue.https import HEADERS, stopped_by_cloudflare
-from honeydue.kubernetes.catalogue import WORKLOADS
 from ops.terminal import aligned, paint
 
 PATIENCE: Final = 30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout

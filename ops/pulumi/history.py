@@ -8,9 +8,9 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from honeydue.application.manifests import GATEKEEPER, TAG_ANNOTATION
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.catalogue import GATEKEEPER, TAG_ANNOTATION
 from honeydue.kubernetes.client import Object, dig
 from ops.pulumi.changes import IMAGES, RELEASE, Change, difference
 from ops.pulumi.stack import Stack

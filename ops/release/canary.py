@@ -11,9 +11,9 @@ from datetime import UTC, datetime, timedelta
 from threading import Event
 from typing import Final
 
+from honeydue.application.manifests import GATEKEEPER, NAME
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.catalogue import GATEKEEPER, NAME
 from honeydue.kubernetes.client import dig, is_true
 from ops.cluster import traffic
 from ops.terminal import table

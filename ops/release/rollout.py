@@ -10,9 +10,9 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
+from honeydue.application.manifests import NAME
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.catalogue import NAME
 from honeydue.kubernetes.client import Object, dig, is_true, name_of
 from ops.cluster.diagnosis import KINDS, Finding, diagnose
 from ops.cluster.logs import last_words, masking

@@ -7,10 +7,10 @@ import json
 import re
 from typing import Final
 
+from honeydue.application.manifests import PULL_SECRET
 from honeydue.errors import OpsError
 from honeydue.images.build import SERVICES
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.catalogue import PULL_SECRET
 from honeydue.kubernetes.client import dig
 from honeydue.registry import Login, RegistryError
 from ops.pulumi.history import releases

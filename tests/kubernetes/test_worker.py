@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from honeydue.kubernetes.catalogue import WORKLOADS, deployment
+from honeydue.application.manifests import WORKLOADS, deployment
 from rehearsal.cluster.clients import Api
 from tests.kubernetes.test_policies import create, images_of, thing, until
 

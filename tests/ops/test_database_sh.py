@@ -24,7 +24,7 @@ from tests.program.conftest import _nothing_runs
 
 __all__ = ["_nothing_runs"]
 
-SCRIPT: Final = Path(__file__).parents[2] / "honeydue/kubernetes/database.sh"
+SCRIPT: Final = Path(__file__).parents[2] / "honeydue/application/database.sh"
 BOOK: Final = Path(__file__).parents[2] / "docs/book/14-the-data.md"
 DEBIAN: Final = Path("/usr/lib/postgresql/15/bin")
 older = pytest.mark.skipif(not DEBIAN.is_dir(), reason="Debian's PostgreSQL 15 is not there")

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.application.manifests import encoded
 from honeydue.errors import OpsError
-from honeydue.kubernetes.catalogue import encoded
 from honeydue.registry import Login
 from ops.vendors import images
 from rehearsal.clouds.http import Listener

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from honeydue.application.manifests import REDIS
+from honeydue.application.redis_manifests import redis_conf
 from honeydue.config.timeouts import UPLOAD_SECONDS
-from honeydue.kubernetes.catalogue import REDIS
-from honeydue.kubernetes.redis_manifests import redis_conf
 from tests.golden import agrees
 from tests.settings import sample
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.kubernetes.catalogue import (
+from honeydue.application.manifests import (
     PRIORITIES,
     PULL_SECRET,
     WORKLOADS,

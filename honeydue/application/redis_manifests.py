@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from honeydue.config.versions import REDIS_IMAGE
-from honeydue.kubernetes.catalogue import (
+from honeydue.application.manifests import (
     CONTAINER_SECURITY,
     NAME,
     REDIS,
@@ -16,6 +15,7 @@ from honeydue.kubernetes.catalogue import (
     pod_security,
     resources,
 )
+from honeydue.config.versions import REDIS_IMAGE
 
 
 def redis_conf() -> str:

@@ -8,9 +8,9 @@ from typing import Any
 
 import pulumi
 
-from honeydue.kubernetes.catalogue import NAME, REDIS, WORKLOADS, labels
+from honeydue.application.manifests import NAME, REDIS, WORKLOADS, labels
+from honeydue.application.network_rules import external_ports, network_policies
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.network_rules import external_ports, network_policies
 from honeydue.kubernetes.objects import KubernetesObject
 
 

@@ -9,9 +9,9 @@ import pulumi
 import pulumi_random as random
 from pydantic import SecretStr
 
+from honeydue.application.manifests import CA_FILE, PULL_SECRET, WORKLOADS, encoded, labels
 from honeydue.config import variables
 from honeydue.config.hashing import content_hash, keyed_hash
-from honeydue.kubernetes.catalogue import CA_FILE, PULL_SECRET, WORKLOADS, encoded, labels
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
 from honeydue.registry import Login

@@ -11,9 +11,7 @@ from typing import Final
 
 import pulumi
 
-from honeydue.config.settings import Settings
-from honeydue.config.versions import DATABASE_IMAGES
-from honeydue.kubernetes.catalogue import (
+from honeydue.application.manifests import (
     BACKGROUND,
     BACKUP,
     CONTAINER_SECURITY,
@@ -24,6 +22,8 @@ from honeydue.kubernetes.catalogue import (
     pod_security,
     resources,
 )
+from honeydue.config.settings import Settings
+from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
 

@@ -8,17 +8,17 @@ from dataclasses import dataclass, field
 import pulumi
 from pydantic import SecretStr
 
+from honeydue.application.configuration import Configuration, ConfigurationArgs
+from honeydue.application.database_jobs import Database, Logins
+from honeydue.application.ingress import Ingress, IngressArgs, Origin
+from honeydue.application.policies import Policies, PoliciesArgs
+from honeydue.application.redis import Redis, RedisArgs
+from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.config.settings import App, DnsSettings
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
-from honeydue.kubernetes.configuration import Configuration, ConfigurationArgs
-from honeydue.kubernetes.database_jobs import Database, Logins
-from honeydue.kubernetes.ingress import Ingress, IngressArgs, Origin
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
-from honeydue.kubernetes.policies import Policies, PoliciesArgs
-from honeydue.kubernetes.redis import Redis, RedisArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
-from honeydue.kubernetes.workloads import Workloads, WorkloadsArgs
 from honeydue.registry import Login
 
 

@@ -8,10 +8,10 @@ from typing import Any, Final, Protocol
 import pulumi
 import pulumi_command as command
 
+from honeydue.application.manifests import encoded, labels
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import DnsSettings
-from honeydue.kubernetes.catalogue import encoded, labels
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
 

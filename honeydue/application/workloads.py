@@ -7,14 +7,14 @@ from dataclasses import dataclass, replace
 
 import pulumi
 
-from honeydue.config.settings import DnsSettings
-from honeydue.kubernetes.catalogue import (
+from honeydue.application.configuration import Configuration
+from honeydue.application.manifests import (
     GATEKEEPER,
     deployment,
     service,
     workloads,
 )
-from honeydue.kubernetes.configuration import Configuration
+from honeydue.config.settings import DnsSettings
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject
 

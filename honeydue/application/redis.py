@@ -12,11 +12,11 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_random as random
 
+from honeydue.application.manifests import PATIENCE, REDIS, encoded, labels
+from honeydue.application.redis_manifests import redis_conf, redis_deployment, redis_service
 from honeydue.config.hashing import content_hash
-from honeydue.kubernetes.catalogue import PATIENCE, REDIS, encoded, labels
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject, Secret
-from honeydue.kubernetes.redis_manifests import redis_conf, redis_deployment, redis_service
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from honeydue.application.manifests import DATABASE, NAME, REDIS, WORKLOADS
 from honeydue.config import networks
-from honeydue.kubernetes.catalogue import DATABASE, NAME, REDIS, WORKLOADS
 
 Spec = dict[str, Any]
 
