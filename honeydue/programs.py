@@ -2,7 +2,7 @@
 what each one sees of the shell's variables.
 
 A build tool that somebody has taken over would find Pulumi's passphrase and the key of its bucket
-there. What Pulumi's command plugin starts sees all of them, too: that is `honeydue/images/build.py`.
+there. What Pulumi's command plugin starts sees all of them, too: that is the build.
 """
 
 from __future__ import annotations

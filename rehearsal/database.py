@@ -1,7 +1,7 @@
 """The application's database: a real PostgreSQL, and the real programs that save it.
 
 Production's is outside of the cluster. Here it is a server on a socket in the home's folder, and
-the jobs of honeydue/application/database_jobs.py run on this machine, each in its container's place.
+the jobs that save it run on this machine, each in its container's place.
 """
 
 import os

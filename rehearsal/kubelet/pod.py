@@ -216,14 +216,22 @@ class Pod:
     def _pretend(self, container: _Container, trouble: ImageFault, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
         log.write_text("this container is pretended, so it writes no log\n")
+        owners = self.pod["metadata"].get("ownerReferences") or ()
+        is_job = any(owner["kind"] == "Job" for owner in owners)
         match trouble.kind:
+            case "job-fails" if is_job:
+                log.write_text('ERROR: relation "reminders" already exists\n')
+                return 1
+            case "slow" if is_job:
+                container.becomes(runs, started=True, ready=True)
+                self._wait(trouble.seconds)
             case "crashes":
                 log.write_text(
                     "panic: this commit crashes\n\ngoroutine 1 [running]:\nmain.main()\n"
                 )
                 self._wait(CRASH_SECONDS)
                 return 1
-            case "never-ready":
+            case "never-ready" if not is_job:
                 self._tell("Warning", "Unhealthy", f"Readiness {_SAYS_503}")
                 container.becomes(runs, started=True)
                 self._wait()
@@ -236,8 +244,7 @@ class Pod:
                     said = f"Container {spec['name']} failed startup probe, will be restarted"
                     self._tell("Normal", "Killing", said)
                     return 128 + signal.SIGKILL
-        owners = self.pod["metadata"].get("ownerReferences") or ()
-        if container is self._main and not any(owner["kind"] == "Job" for owner in owners):
+        if container is self._main and not is_job:
             container.becomes(runs, started=True, ready=True)
             self._wait()
         return 0

@@ -16,7 +16,8 @@ KINDS: Final[Mapping[str, str]] = {
     "crashes": "it ends with exit code 1 soon after each start",
     "never-ready": "its readiness probe answers 503 for ever",
     "answers-500": "its health check and its first page work, and all else answers 500",
-    "slow": "its startup probe fails for SECONDS, as in a migration",
+    "slow": "its startup probe fails for SECONDS, and a Job of it takes as long",
+    "job-fails": "a Job of it, such as its migration, ends with exit code 1",
 }
 
 

@@ -1,8 +1,8 @@
 """The kubernetes plugin: server-side apply on the real API server, as the official plugin does it.
 
 It plays the kinds and the settings that the program uses: an object that exists already is taken
-over, and a Secret that is not immutable is changed in place. It waits only for Deployments, and
-leaves fields alone that kubectl has added.
+over, and a Secret that is not immutable is changed in place. It waits for Deployments and
+Jobs, and leaves fields alone that kubectl has added.
 """
 
 import json
@@ -29,6 +29,7 @@ from rehearsal.plugins.provider import (
 REPLACES: Final[Mapping[str, tuple[str, ...]]] = {
     "ConfigMap": ("data", "binaryData"),
     "Deployment": ("spec.selector",),
+    "Job": ("spec.selector", "spec.template"),
     "Secret": ("type", "data", "stringData"),
     "Service": ("spec.clusterIP",),
 }
@@ -65,6 +66,10 @@ class KubernetesProvider(Provider):
             fields = ("type",)
         fields += ("metadata.name", "metadata.namespace")
         replaces = [path for path in fields if _at(step.old, path) != _at(step.new, path)]
+        if kind == "Job" and _mark(step.new, "replaceUnready") == "true" and self._api:
+            live = self._api.get(path_of(step.type, step.id))
+            if live and not _has(live, "Complete"):  # also one that still runs
+                replaces.append("metadata.annotations")
         # Two objects cannot have one name, not even while one replaces the other.
         return replaces, id_of(step.old) == id_of(step.new)
 
@@ -148,6 +153,9 @@ class KubernetesProvider(Provider):
         while waits_for := _waits_for(live):
             # Until its controller has seen a change, the status is about what was there before.
             late = "ProgressDeadlineExceeded" in str(live.get("status"))
+            if _has(live, "Failed"):
+                reason = "[BackoffLimitExceeded] Job has reached the specified backoff limit"
+                raise HalfMadeError(reason, id_of(step.new), live)
             if (late and waits_for != CONTROLLER) or time.monotonic() > until or step.cancelled():
                 reason = f"it is not ready: it waits for {waits_for}\n  fix: python -m ops status"
                 raise HalfMadeError(reason, id_of(step.new), live)
@@ -158,9 +166,11 @@ class KubernetesProvider(Provider):
 
 
 def _waits_for(live: Properties) -> str:
-    """Says why a Deployment is not rolled out yet, as `kubectl rollout status` does."""
-    if live["kind"] != "Deployment" or _mark(live, "skipAwait") == "true":
+    """Says why a Job is not complete yet, or why a Deployment is not rolled out."""
+    if live["kind"] not in ("Deployment", "Job") or _mark(live, "skipAwait") == "true":
         return ""
+    if live["kind"] == "Job":
+        return "" if _has(live, "Complete") else "its pod to succeed"
     status, wanted = live.get("status") or {}, live["spec"]["replicas"]
     if status.get("observedGeneration", 0) < live["metadata"]["generation"]:
         return CONTROLLER
@@ -169,6 +179,11 @@ def _waits_for(live: Properties) -> str:
     if ready < wanted:
         return f"pods, {ready} of {wanted} ready"
     return "old pods to end" if status.get("replicas", 0) > updated else ""
+
+
+def _has(live: Properties, condition: str) -> bool:
+    conditions = (live.get("status") or {}).get("conditions") or ()
+    return any((one["type"], one["status"]) == (condition, "True") for one in conditions)
 
 
 def id_of(inputs: Properties) -> str:
