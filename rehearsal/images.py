@@ -27,18 +27,30 @@ PROGRAMS: Final = ("docker", "trivy")
 PRETENDED: Final = """\
 #!/bin/sh
 # Nothing is built or scanned: `make rehearse IMAGES=1` does it for real.
-# docker buildx build <context> --target <service> … --output …name=<image>:<commit>,…
-#   --metadata-file <file>
+# docker buildx build <context> [--target <stage>] --file <Dockerfile> …
+#   --output …name=<image>:<commit>,… --metadata-file <file>
 [ "$2" = build ] || exit 0
 case "$DOCKER_AUTH_CONFIG" in *assword*)
   echo 'DOCKER_AUTH_CONFIG: json: unknown field "password"' >&2
   exit 1 # as the real one
 esac
-files=$(cd "$3" && find go.mod internal "$5" -type f -exec sha256sum {{}} + | sort)
-[ "$5" = admin ] && files="$files $(echo "$*" | grep -o 'NEXT_PUBLIC_[^ ]*')"
-digest=sha256:$(echo "$5 $files" | sha256sum | cut -c1-64)
+stage= own=. shared= arguments=$(echo "$*" | grep -o -e '--build-arg=[^ ]*')
+if [ "$4" = --target ]; then
+  stage=$5
+  grep -qiE "^FROM .* AS $stage[[:space:]]*$" "$7" || {{
+    echo "ERROR: failed to solve: target stage \\"$stage\\" could not be found" >&2
+    exit 1
+  }}
+fi
+# A stage with a folder of its own is built as the sample's are.
+if [ -n "$stage" ] && [ -d "$3/$stage" ]; then
+  own=$stage shared="go.mod internal"
+  grep -rqs NEXT_PUBLIC_ "$3/$own" || arguments=$(echo "$arguments" | grep -v NEXT_PUBLIC_)
+fi
+files=$(cd "$3" && find $shared "$own" -type f -exec sha256sum {{}} + 2>/dev/null | sort)
+digest=sha256:$(echo "$stage $files $arguments" | sha256sum | cut -c1-64)
 mkdir -p {folder}
-grep -rhoE 'panic[(]|rehearsal: .*' "$3/$5" | head -1 >{folder}/"$digest.trouble"
+grep -rhoE 'panic[(]|rehearsal: .*' "$3/$own" | head -1 >{folder}/"$digest.trouble"
 for file; do
   case "$file" in *name=*)
     image=${{file#*name=}} image=${{image%%,*}} image=${{image##*/}}

@@ -352,7 +352,7 @@ class K3sNode:
             folder=self.folder,
             kubelets=self._around.kubelets(self),
         )
-        kubelet = Kubelet(place, self._around.images_server)
+        kubelet = Kubelet(place, self._around.images_server, self.api)
         self._kubelet = kubelet.start(self.pair("serving-kubelet"), self.pair("client-ca").crt)
 
     def _keep_house(self) -> None:

@@ -12,4 +12,5 @@ With IMAGES=1 the application's are real:
 real.py        kubelet, containerd and runc, in namespaces of their own
 network.py     such a namespace
 relay.py       the ways out of it, and in
+outside.py     the name server and the database, as real containers find them
 """

@@ -21,7 +21,7 @@ from rehearsal.cluster.certificates import Pair
 from rehearsal.cluster.clients import Api, NoAnswer, Refused, Watch, now
 from rehearsal.kubelet import logs
 from rehearsal.kubelet.pod import NodeFacts, Pod, path_of
-from rehearsal.kubelet.real import APPLICATION, RealKubelet
+from rehearsal.kubelet.real import REAL, RealKubelet
 
 Json = dict[str, Any]
 
@@ -30,9 +30,12 @@ BEAT_SECONDS: Final = 10.0  # as a kubelet renews its lease; after 40 the node i
 
 
 class Kubelet:
-    """`registry`: whose images are run ("" for none)."""
+    """`registry`: whose images are run ("" for none). `admin`: a client that may label pods."""
 
-    def __init__(self, node: NodeFacts, registry: Callable[[], str]) -> None:
+    def __init__(
+        self, node: NodeFacts, registry: Callable[[], str], admin: Callable[[], Api | None]
+    ) -> None:
+        self._admin = admin
         self._node = node
         self._registry = registry
         self._pods: dict[str, Pod] = {}  # by uid; the watching thread alone changes it
@@ -148,7 +151,7 @@ class Kubelet:
 
     @property
     def _path(self) -> str:
-        labels = urllib.parse.quote(f"app.kubernetes.io/name notin {APPLICATION}")
+        labels = urllib.parse.quote(f"!{REAL}", "")
         others = f"&labelSelector={labels}" if self._containers else ""
         return f"/api/v1/pods?fieldSelector=spec.nodeName%3D{self._node.name}{others}"
 
@@ -179,11 +182,22 @@ class Kubelet:
         uid, status = pod["metadata"]["uid"], pod.get("status") or {}
         if known := self._pods.get(uid):
             known.see(pod)
+        elif self._containers and pod["spec"]["containers"][0]["image"].startswith(
+            self._registry()
+        ):
+            self._hand_over(pod)
         elif status.get("phase") not in ("Succeeded", "Failed") or (
             "deletionTimestamp" in pod["metadata"]
         ):
             address = status.get("podIP") or self._address_of(pod)
             self._pods[uid] = Pod(pod, address, self._node).start()
+
+    def _hand_over(self, pod: Json) -> None:
+        """To the real kubelet. After an error the pods are listed again."""
+        admin, about = self._admin(), pod["metadata"]
+        assert admin  # the node is up
+        labels = {"metadata": {"labels": {REAL: "true"}}}
+        admin.patch(path_of(about["namespace"], about["name"]), labels)
 
     def _forget(self, uid: str) -> None:
         if pod := self._pods.pop(uid, None):

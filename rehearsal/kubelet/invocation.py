@@ -32,11 +32,13 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
     volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
     mounts = {"/dev/termination-log": folder / spec["name"]}
     for mount in spec.get("volumeMounts") or ():
-        mounts[mount["mountPath"]] = target = folder / "volumes" / mount["name"]
+        target = folder / "volumes" / mount["name"]
+        mounts[mount["mountPath"]] = target / mount.get("subPath", "")
         target.mkdir(parents=True, exist_ok=True)
         wanted, found = _named(volumes[mount["name"]], data)
         for item in wanted.get("items") or [{"key": name, "path": name} for name in found]:
             file = target / item["path"]
+            file.parent.mkdir(parents=True, exist_ok=True)
             file.touch(0o600)  # PostgreSQL's client refuses a key that others may read
             file.write_bytes(found[item["key"]])
     environ = mounts["/proc/1/environ"] = mounts["/proc/self/environ"] = folder / "environ"

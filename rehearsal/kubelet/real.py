@@ -4,8 +4,9 @@ All of it is in namespaces of its own, so the kernel ends it with its first proc
 mounts and interfaces. Three relays lead out of its network: to the API server, to the registry, and
 in again for `kubectl logs` and `exec`.
 
-The real kubelet has the application's pods alone. There is no Redis to pull where Docker Hub cannot
-be reached, and Traefik runs as a process, so those are left to the pretended kubelet beside it.
+The real kubelet has the pods whose image is in the rehearsal's registry. No other image can be
+pulled here, so the pretended kubelet beside it has the rest. Real containers find the rehearsal's
+PostgreSQL as db.honeydue.test.
 """
 
 import contextlib
@@ -23,6 +24,7 @@ from typing import Final
 
 from rehearsal.cluster.boot import KERNEL_DEFAULTS
 from rehearsal.cluster.processes import Supervised
+from rehearsal.kubelet import outside
 from rehearsal.kubelet.network import NetworkNamespace
 from rehearsal.kubelet.pod import NodeFacts
 from rehearsal.kubelet.relay import Relay
@@ -30,8 +32,8 @@ from rehearsal.registry import base
 from rehearsal.registry.buildkit import APART, path
 from rehearsal.tools import programs
 
-APPLICATION: Final = "(api,worker,admin)"
-"""Whose images are built here, as a label selector lists them."""
+REAL: Final = "honeydue.test/real"
+"""The label of the pods that the real kubelet has."""
 Others = Callable[[str, str], int]
 """Namespace and name of a pretended pod → the port where its log is; 0: it is not pretended."""
 API_PORT: Final = 6443
@@ -71,7 +73,7 @@ KUBELET: Final = {
     "failSwapOn": False,
     "failCgroupV1": False,
     "evictionHard": {},  # this machine's disk may be as full as it is
-    "clusterDNS": ["10.43.0.10"],
+    "clusterDNS": [outside.ADDRESS],
     "resolvConf": "",
 }
 KUBECONFIG: Final = {
@@ -91,8 +93,9 @@ class RealKubelet:
         self._network = NetworkNamespace()
         self._process: Supervised | None = None
         port = int(registry.rpartition(":")[2])
-        outside = socket.create_server((node.address, 0))
-        self.port: int = outside.getsockname()[1]
+        self._outside = outside.Outside(self._network, node.kubelets.home)
+        entrance = socket.create_server((node.address, 0))
+        self.port: int = entrance.getsockname()[1]
 
         def inside(port: int) -> socket.socket:
             return self._network.inside(lambda: socket.create_server((_HERE, port)))
@@ -104,7 +107,7 @@ class RealKubelet:
             [
                 (inside(API_PORT), self._to_api, None),
                 (inside(port), to_registry, None),
-                (outside, self._to_kubelet, tls),
+                (entrance, self._to_kubelet, tls),
             ]
         )
 
@@ -154,6 +157,7 @@ class RealKubelet:
             self._process.stop()
         self._clear()
         self._relay.stop()
+        self._outside.stop()
         self._network.close()
 
     @property
@@ -181,8 +185,7 @@ class RealKubelet:
         if line.startswith("PATCH"):
             line = re.sub(rf"{status}\??", f"{status}?dryRun=All&", line)
         elif line.startswith("GET /api/v1/pods?"):
-            only = urllib.parse.quote(f"app.kubernetes.io/name in {APPLICATION}")
-            line = line.replace("?", f"?labelSelector={only}&", 1)
+            line = line.replace("?", f"?labelSelector={urllib.parse.quote(REAL, '')}&", 1)
         api = self._node.api
         return line, socket.create_connection((api.host, api.port)), api.context
 

@@ -58,10 +58,7 @@ class _Connection(BaseHTTPRequestHandler):
     def _lead_to(self, process: socket.socket) -> None:
         with process:
             self.wfile.write(CONNECTED)
-            back = threading.Thread(target=_pass, args=(process, self.connection), daemon=True)
-            back.start()
-            _pass(self.connection, process)
-            back.join()
+            splice(self.connection, process)
 
     def _asked(self) -> tuple[str, int]:
         self.rfile.read(self.rfile.read(2)[1])  # the ways to log in
@@ -84,6 +81,14 @@ class _Connection(BaseHTTPRequestHandler):
 
     def log_message(self, *_: object) -> None:
         """Traefik's own log has each request."""
+
+
+def splice(one: socket.socket, other: socket.socket) -> None:
+    """Passes data both ways, until both have ended."""
+    back = threading.Thread(target=_pass, args=(other, one), daemon=True)
+    back.start()
+    _pass(one, other)
+    back.join()
 
 
 def _pass(source: socket.socket, target: socket.socket) -> None:
