@@ -2,6 +2,37 @@
 # every setting that is missing or wrong, with the command that sets it, and changes nothing before
 # all are right. The other settings are in docs/book/07-configuration-and-secrets.md.
 config:
+  # What the application is made of. docs/book/06-services.md has every field.
+  honeydue:services:
+    api:
+      build: { target: api }
+      primary: true
+      replicas: 3
+      port: 8000
+      hosts: [api, "@"] # "@" is the domain itself
+      healthcheck: /api/health/
+      secrets: all
+      calls: [redis]
+      cpu: 250m
+      disk: 5Gi # fifty uploads at once
+      startSeconds: 480 # it migrates the database when it starts
+      stopSeconds: 660 # an upload may take ten minutes
+    worker:
+      build: { target: worker }
+      singleton: true # two would send every mail twice
+      secrets: all
+      calls: [redis]
+      cpu: 200m
+      stopSeconds: 60
+    admin:
+      build: { target: admin }
+      replicas: 2
+      port: 3000
+      hosts: [admin]
+      user: 1001
+      memory: 384Mi
+      writable: [/app/.next/cache]
+
   honeydue:operator:
     apiCidrs: [CHANGE_ME] # the firewall lets these reach the API server: your address with /32
     sshPublicKey: CHANGE_ME # ~/.ssh/id_ed25519.pub; port 22 stays closed

@@ -3,6 +3,37 @@
 # passphrase "rehearsal" (PULUMI_CONFIG_PASSPHRASE).
 encryptionsalt: v1:43gxdXNKHLs=:v1:2mmmfrxGxFd7sh/R:tt6y/MbWYRL2sZUmNK2KZyHTjGwKpg==
 config:
+  # What the application is made of. docs/book/06-services.md has every field.
+  honeydue:services:
+    api:
+      build: { target: api }
+      primary: true
+      replicas: 3
+      port: 8000
+      hosts: [api, "@"] # "@" is the domain itself
+      healthcheck: /api/health/
+      secrets: all
+      calls: [redis]
+      cpu: 250m
+      disk: 5Gi # fifty uploads at once
+      startSeconds: 480 # it migrates the database when it starts
+      stopSeconds: 660 # an upload may take ten minutes
+    worker:
+      build: { target: worker }
+      singleton: true # two would send every mail twice
+      secrets: all
+      calls: [redis]
+      cpu: 200m
+      stopSeconds: 60
+    admin:
+      build: { target: admin }
+      replicas: 2
+      port: 3000
+      hosts: [admin]
+      user: 1001
+      memory: 384Mi
+      writable: [/app/.next/cache]
+
   honeydue:hcloudToken:
     secure: v1:luG9jXyb97v2WJAe:JTKYm2cxFdP8VnLzpQmF8IxrLjLBQWTO40YpiqmgerBaNv37SPBexY+SEjuQrWD9MrLPAcD//I6XUpG0BXXqu9GGU/0rAd5O8EYEfkFO21k=
   honeydue:cloudflareToken:
@@ -26,9 +57,7 @@ config:
   honeydue:dns:
     zoneId: 0123456789abcdef0123456789abcdef
     zone: honeydue.test
-    api: api.honeydue.test
-    admin: admin.honeydue.test
-    landing: honeydue.test
+    suffix: "" # api.honeydue.test, as in production; else api-rehearsal.honeydue.test
     ssl: strict
     clientLimit: 100
 

@@ -4,13 +4,13 @@ import pulumi
 
 from honeydue import providers
 from honeydue.application.application import Application, ApplicationArgs
-from honeydue.application.database_jobs import logins
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.ranges import ranges
+from honeydue.config.services import gates, urls
 from honeydue.config.settings import load
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.node_pool import Nodes, NodesArgs
-from honeydue.images.release import Release, ReleaseArgs
+from honeydue.images.release import Release
 from honeydue.k3s.access import Access
 from honeydue.k3s.pki import Pki, PkiArgs
 from honeydue.kubernetes import provider
@@ -24,7 +24,7 @@ options = pulumi.ResourceOptions(providers=vendors.all)
 cloudflare_cidrs = ranges(vendors.cloudflare)
 
 # Images, keys and addresses. None of them needs a server.
-release = Release("release", ReleaseArgs(inputs=settings.build_inputs), options)
+release = Release("release", settings, options)
 pki = Pki("cluster", PkiArgs(protect=protect), options)
 addresses_args = AddressesArgs(cluster=cluster, labels=labels, protect=protect)
 addresses = Addresses("addresses", addresses_args, options).nodes
@@ -33,6 +33,7 @@ access = Access(cluster, addresses, pki)
 # The zone at Cloudflare.
 edge_args = EdgeArgs(
     dns=settings.dns,
+    hosts=settings.hosts,
     token=settings.cloudflare_token,
     stack=settings.stack,
     cluster=cluster.name,
@@ -65,19 +66,11 @@ in_cluster = provider.inside(kubernetes, *vendors.all, deleted_with=nodes)
 kubeconfigs_args = KubeconfigsArgs(people=settings.kubeconfigs, pki=pki)
 kubeconfigs = Kubeconfigs("kubeconfigs", kubeconfigs_args, in_cluster)
 CoreDns("coredns", len(cluster.nodes), in_cluster)
+
+# The application: every row of honeydue:services.
 application_args = ApplicationArgs(
-    release=settings.release,
-    images=release.images,
-    image_prefix=settings.image_prefix,
-    registry=settings.reader,
-    app=settings.app,
-    environment=settings.environment,
-    secrets=settings.secrets,
-    database_ca=settings.database.ca,
-    backup_logins=logins(settings),
-    node_count=len(cluster.nodes),
-    with_worker=settings.move is None or settings.move.worker == "new",
-    dns=settings.dns,
+    settings=settings,
+    release=release,
     origin=edge.origin,
     api=access.api,
     cloudflare_cidrs=cloudflare_cidrs,
@@ -91,7 +84,9 @@ pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for no
 pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the verbs
 for user in kubeconfigs.users:
     pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
-pulumi.export("urls", edge.urls)
-pulumi.export("images", release.images)
+pulumi.export("urls", urls(settings.services))
 pulumi.export("release", settings.release)
-pulumi.export("build", settings.build)
+pulumi.export("images", release.images)
+pulumi.export("digests", release.digests)
+if gates(settings.services):
+    pulumi.export("preDeploy", application.gates)

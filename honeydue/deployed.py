@@ -8,6 +8,11 @@ from typing import Any
 import pulumi
 
 
+async def outputs() -> Mapping[str, Any]:
+    """What the last `up` has exported. Empty before the first one."""
+    return next((values for kind, values in await resources() if kind == "pulumi:pulumi:Stack"), {})
+
+
 async def resources() -> list[tuple[str, Mapping[str, Any]]]:
     """The type and the outputs of each resource."""
     stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"

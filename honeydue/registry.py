@@ -49,7 +49,7 @@ class Login:
     def has(self, image: str) -> bool:
         """`image`: gitea.treytartt.com/admin/honeydue-api@sha256:…"""
         name, _, digest = image.removeprefix(f"{self.server}/").partition("@")
-        return self.answers("HEAD", f"/v2/{name}/manifests/{digest}")
+        return self.answers("HEAD", f"/v2/{name.partition(':')[0]}/manifests/{digest}")
 
     def answers(self, method: str, path: str) -> bool:
         """Returns False when the registry does not have this path."""

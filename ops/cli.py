@@ -119,6 +119,10 @@ Here = Annotated[
 ]
 """The stack on which a verb works."""
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the changes, and stop.")]
+ServiceOption = Annotated[
+    str,
+    typer.Option("--service", metavar="ROW", help="Only the rows of this row's repository."),
+]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 Verb = TypeVar("Verb", bound=Callable[..., Any])
 

@@ -1,8 +1,8 @@
 """`python -m ops deploy [COMMIT]`: production gets a commit of the application, and the settings.
 
-`pulumi up` builds the images of a new commit, and rolls the services whose image or settings
-changed: api first, the others when it is healthy. ops/release/apply.py says what happens after a
-failure.
+`pulumi up` builds the images of a new commit, runs each `preDeploy`, and rolls the services whose
+image or settings changed: the primary first, the others when it is healthy. ops/release/apply.py
+says what happens after a failure.
 """
 
 from __future__ import annotations
@@ -12,11 +12,16 @@ from typing import Annotated
 
 import typer
 
+from honeydue.config import services
 from honeydue.errors import OpsError
 from honeydue.images import build
 from ops import database
-from ops.cli import Commands, DryRun, Here, Yes
-from ops.pulumi.changes import RELEASE
+from ops.cli import Commands, DryRun, Here, ServiceOption, Yes
+from ops.pulumi.changes import SERVICES, Change, Config, table_of, value
+from ops.pulumi.history import edits_outside, updates
+from ops.pulumi.scope import EVERYTHING, Scope
+from ops.pulumi.stack import Stack
+from ops.pulumi.state import JOB
 from ops.release.apply import Order, Outcome, apply
 from ops.release.commits import Checkout
 from ops.release.plan import Plan
@@ -30,44 +35,92 @@ def deploy(
     stack: Here,
     commit: Annotated[str | None, typer.Argument(show_default="the checked-out commit")] = None,
     *,
+    service: ServiceOption = "",
     no_rollback: Annotated[
         bool,
         typer.Option("--no-rollback", help="After a failure, keep the new release."),
     ] = False,
     canary: Annotated[
-        bool, typer.Option("--canary", help="Stop after the first new pod, and ask you.")
+        bool, typer.Option("--canary", help="Stop after the primary's first new pod, and ask you.")
     ] = False,
     dry_run: DryRun = False,
     yes: Yes = False,
 ) -> Outcome:
     """Release a commit, with your settings. If it fails, the last good release comes back."""
-    checkout = Checkout(stack)
-    new = checkout.short(commit or "HEAD")
-    if not commit:
-        for warning in build.left_out(str(checkout.folder)):
-            print(paint(warning, "yellow"))
+    config = stack.config()
+    scope = Scope.of_row(service, [config]) if service else EVERYTHING
+    new = _commit(stack, scope, commit)
     order = Order(
-        f"deploy {new}",
-        {RELEASE: new},
+        f"deploy {new or 'the settings'}{scope.option}",
+        {**_first_commits(stack, scope), **scope.releasing(new, config)},
+        scope=scope,
+        postponed=_outside_of(scope, stack) if service else {},
         yes=yes,
         dry_run=dry_run,
         roll_back=not no_rollback,
-        canary=canary,
+        canary=_primary(scope, config) if canary else "",
         first=partial(save_database, yes=yes),
     )
     return apply(stack, order)
 
 
+def _commit(stack: Stack, scope: Scope, wanted: str | None) -> str:
+    """The short name of the commit. Empty when these rows are not built."""
+    config = stack.config()
+    rows = scope.released(config)
+    if not rows and SERVICES in config:
+        if wanted:
+            what = f"there is nothing to build from {wanted}: no such row has a build"
+            raise OpsError(what, "run the same without a commit, or name a row with --service")
+        return ""
+    checkout = Checkout(stack, next(iter(rows), None))
+    commit = checkout.short(wanted or "HEAD")
+    if not wanted:
+        for warning in build.left_out(str(checkout.folder)):
+            print(paint(warning, "yellow"))
+    return commit
+
+
+def _first_commits(stack: Stack, scope: Scope) -> Change:
+    """A new row of another repository begins with the commit that is checked out there."""
+    rows = [] if scope.option else services.built(table_of(stack.config()))
+    return {
+        f"{SERVICES}.{row.name}.build.commit": Checkout(stack, row).short("HEAD")
+        for row in rows
+        if row.repository and not value(stack.config(), f"{SERVICES}.{row.name}.build.commit")
+    }
+
+
+def _outside_of(scope: Scope, stack: Stack) -> Change:
+    return edits_outside(scope, stack.config(secrets=True), updates(stack, secrets=True))
+
+
+def _primary(scope: Scope, config: Config) -> str:
+    for row in scope.rows(config):
+        if row.primary and not row.singleton:
+            return row.name
+    raise OpsError(
+        "a canary is a pod of the primary, and this release has no primary with rolling updates",
+        f"run it without --canary, or: pulumi config set --path {SERVICES}.ROW.primary true",
+    )
+
+
 def save_database(plan: Plan, *, yes: bool) -> None:
     """Takes a backup before a release that may migrate the database: no rollback undoes that."""
-    stack = plan.draft
-    if not (plan.config.get("honeydue:database") or {}).get("backups"):
-        return
-    if plan.good and not Checkout(stack).may_migrate(plan.good.commit, plan.commit):
+    if not (plan.config.get("honeydue:database") or {}).get("backups") or not _may_migrate(plan):
         return
     try:
-        database.run(stack, "backup")
+        database.run(plan.draft, "backup")
     except OpsError as error:
         print(paint(f"the release may migrate the database. Its backup failed: {error}", "red"))
         if yes or not confirmed("Release it without a backup?", yes=False):
             raise OpsError("nothing was released", error.fix) from None
+
+
+def _may_migrate(plan: Plan) -> bool:
+    """True when a `preDeploy` runs. Without one, the application may migrate when it starts, and
+    the names of the changed files decide."""
+    if not plan.good or any(step.type == JOB and step.op.value != "delete" for step in plan.steps):
+        return True
+    commit = EVERYTHING.commit(plan.config)
+    return bool(commit) and Checkout(plan.draft).may_migrate(plan.good.commit, commit)

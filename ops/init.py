@@ -13,7 +13,7 @@ import re
 import secrets
 import subprocess
 import sys
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import count
@@ -22,24 +22,38 @@ from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import httpx
 import typer
-import yaml
 from pydantic import TypeAdapter, ValidationError
 
 from honeydue import programs, registry
 from honeydue.cloudflare.client import TOKENS, Cloudflare
 from honeydue.cloudflare.moving import side_of
-from honeydue.config import settings, stacks, validators
-from honeydue.config.validators import Check
-from honeydue.config.variables import ENVIRONMENT, PUBLIC, SECRETS, Variable, fingerprint
-from honeydue.errors import OpsError, RefusedError
+from honeydue.config import services, settings, stacks, validators
+from honeydue.config.validators import Check, filled_in
+from honeydue.config.variables import (
+    ENVIRONMENT,
+    OF_REDIS,
+    SECRETS,
+    Variable,
+    fingerprint,
+    is_honeydue,
+)
+from honeydue.errors import RefusedError
 from honeydue.hetzner.client import Hetzner
-from honeydue.images import build
+from ops import staging
 from ops.cli import Commands, Here
 from ops.moving.running import old_cluster
 from ops.moving.take_over import TakeOver
 from ops.pulumi import passphrase
-from ops.pulumi.changes import K3S, MOVE, RELEASE, value
-from ops.pulumi.changes import SECRETS as SECRETS_SETTING
+from ops.pulumi.changes import (
+    K3S,
+    MOVE,
+    READING_TOKEN,
+    RELEASE,
+    SERVICES,
+    WRITING_TOKEN,
+    table_of,
+    value,
+)
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.stack import Stack
 from ops.release.commits import Checkout
@@ -48,8 +62,6 @@ from ops.vendors import k3s
 
 MISSING: Final = "CHANGE_ME"
 MOVING_IN: Final = "docs/moving-in.md"
-_WRITING_TOKEN: Final = "honeydue:registry.token"
-_READING_TOKEN: Final = "docker:registryAuth[0].password"
 # Each permission that Cloudflare's token needs, and a request that needs it. The writing requests
 # send an empty body, which Cloudflare refuses: nothing changes.
 PERMISSIONS: Final = {
@@ -58,18 +70,6 @@ PERMISSIONS: Final = {
     "SSL and Certificates Edit": ("GET", "certificates?zone_id={zone}"),
     "Zone WAF Edit": ("POST", "zones/{zone}/rulesets"),
 }
-# A second stack takes these settings from production.
-_COPIED: Final = (
-    *("honeydue:operator", "honeydue:dns", "honeydue:release", "honeydue:app"),
-    *("honeydue:environment", "honeydue:registry", "docker:registryAuth", K3S),
-)
-# Variables that lead to production's data. A second stack has its own.
-_NOT_COPIED: Final = (
-    *("POSTGRES_DB", "POSTGRES_PASSWORD", "SECRET_KEY"),
-    *("B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"),
-    *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
-)
-
 
 app = Commands(first=None)  # it makes the stack and the passphrase
 
@@ -83,7 +83,7 @@ def init(
     ] = "",
 ) -> None:
     """Set production up: some questions, then a preview. `--stack staging` sets a staging up."""
-    shared = _begin_beside_production(stack) if stack.name != stacks.PRODUCTION else {}
+    shared = staging.begin(stack) if stack.name != stacks.PRODUCTION else {}
     if not shared and "encryptionsalt:" not in stack.file.read_text():
         passphrase.for_a_new_stack()  # a second stack shares production's
     _open(stack)
@@ -133,80 +133,36 @@ def _about_the_rest(stack: Stack) -> Iterator[Question]:
         yield Question(K3S, lambda: str(k3s.newest("stable")))
     yield Question("honeydue:operator.apiCidrs[0]", own_address)
     yield Question("honeydue:operator.sshPublicKey", lambda: ssh_key(stack))
-    yield Question("honeydue:app.path", lambda: checkout(stack.folder))
-    for each in _needed(ENVIRONMENT, config):
-        yield Question(f"honeydue:environment.{each.name}", partial(plain, each))
-    yield Question(RELEASE, lambda: Checkout(stack).short("HEAD"))
-    yield Question(_WRITING_TOKEN, lambda: registry_token(config, "write"), secret=True)
-    yield Question(_READING_TOKEN, lambda: registry_token(config, "read"), secret=True)
-    for each in _needed(SECRETS, config):
-        yield Question(f"honeydue:secrets.{each.name}", partial(secret, each), secret=True)
+    table = table_of(config)
+    if own := [row.build for row in table.values() if row.build and not row.repository]:
+        yield Question("honeydue:app.path", lambda: checkout(stack.folder, own))
+        yield Question(RELEASE, lambda: Checkout(stack).short("HEAD"))
+    for row in services.built(table):
+        if row.repository:
+            head = partial(Checkout(stack, row).short, "HEAD")
+            yield Question(f"{SERVICES}.{row.name}.build.commit", head)
+    for variable in _needed(ENVIRONMENT, config):
+        yield Question(f"honeydue:environment.{variable.name}", partial(plain, variable))
+    if services.built(table):
+        yield Question(WRITING_TOKEN, lambda: registry_token(config, "write"), secret=True)
+    if config.get("docker:registryAuth"):
+        yield Question(READING_TOKEN, lambda: registry_token(config, "read"), secret=True)
+    wanted = {variable.name: variable for variable in _needed(SECRETS, config)}
+    for row in table.values():
+        for name in sorted(row.named_secrets - {*OF_REDIS}):
+            is_file = any(file.secret == name for file in row.files.values())
+            meaning, source = f"a secret of {row.name}", "< FILE" if is_file else ""
+            wanted.setdefault(name, Variable(name, filled_in, meaning=meaning, source=source))
+    for variable in wanted.values():
+        yield Question(f"honeydue:secrets.{variable.name}", partial(secret, variable), secret=True)
 
 
 def _needed(variables: Iterable[Variable], config: Mapping[str, Any]) -> Iterator[Variable]:
-    """Leaves out a variable without which the old cluster ran."""
-    for variable in variables:
+    """honeyDue's own. Leaves out a variable without which the old cluster ran."""
+    for variable in variables if is_honeydue(table_of(config)) else ():
         ran_without = fingerprint(variable.name, None) in config.get("honeydue:inherited", "")
         if variable.required and not variable.default and not ran_without:
             yield variable
-
-
-def _begin_beside_production(stack: Stack) -> Mapping[str, str]:
-    """Writes the settings of a second stack. Returns the secrets that it shares with production."""
-    production = Stack(stacks.PRODUCTION, stack.folder)
-    if not stack.file.exists():
-        _write_second_stack(stack, production.config())
-    try:
-        config = production.config(secrets=True)
-    except OpsError:  # it has another passphrase
-        return {}
-    secrets = config.get(SECRETS_SETTING) or {}
-    # An unknown secret, such as DATABASE_URL, may lead to production's data.
-    known = {each.name for each in SECRETS} | {*(value(config, "honeydue:app.files") or ())}
-    if unknown := sorted(secrets.keys() - known):
-        print(f"Not copied from {SECRETS_SETTING} of production: {', '.join(unknown)}")
-    paths = ["honeydue:cloudflareToken", "honeydue:inherited", _WRITING_TOKEN, _READING_TOKEN]
-    paths += [f"{SECRETS_SETTING}.{name}" for name in sorted(known) if name not in _NOT_COPIED]
-    return {path: str(found) for path in paths if (found := value(config, path))}
-
-
-def _write_second_stack(stack: Stack, production: Mapping[str, Any]) -> None:
-    """Writes settings with one node. All names follow from the stack's name."""
-    copied = {name: production.get(name) or {} for name in _COPIED}
-    for setting, names in (
-        ("honeydue:operator", ("sshPublicKey",)),
-        ("honeydue:environment", _NOT_COPIED),
-        ("honeydue:dns", (*stacks.HOSTS, "clientLimit")),  # a zone has one limit
-    ):
-        for name in names:
-            copied[setting].pop(name, None)
-    if copied[RELEASE] == build.INHERITED:  # only production has those images
-        del copied[RELEASE]
-    variables = copied["honeydue:environment"]
-    for name in [*variables]:
-        if name.startswith(PUBLIC) and copied["honeydue:dns"]["zone"] in str(variables[name]):
-            print(f"{name} leads to production, and is not copied.")
-            del variables[name]
-    config = {
-        "honeydue:protect": "false",  # so that one command ends it
-        "honeydue:cluster": {"nodes": [{"name": f"{stacks.cluster(stack.name)}-1"}]},
-        **_without_secrets(copied),
-    }
-    text = yaml.safe_dump({"config": config}, sort_keys=False)
-    stack.file.write_text(f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}")
-    print(f"{stack.name} gets one node. While that is maintained or lost, {stack.name} is down.")
-
-
-def _without_secrets(section: Any) -> Any:
-    if isinstance(section, list):
-        return [_without_secrets(each) for each in section]
-    if not isinstance(section, dict):
-        return section
-    return {
-        key: _without_secrets(each)
-        for key, each in section.items()
-        if not (isinstance(each, dict) and "secure" in each)
-    }
 
 
 def _open(stack: Stack) -> None:
@@ -231,8 +187,7 @@ def take_over(stack: Stack, kubeconfig: str) -> list[str]:
     config = stack.config(secrets=True)
     if stack.outputs():
         return []
-    zone = config["honeydue:dns"]["zone"]
-    old = TakeOver(old_cluster(kubeconfig), zone, stacks.database(stack.name))
+    old = TakeOver(old_cluster(kubeconfig), stack)
     if MOVE not in config:
         servers = [each["name"] for each in Hetzner(config["honeydue:hcloudToken"]).all("servers")]
         free = (name for n in count(1) if (name := f"{old.name}-{n}") not in servers)
@@ -335,7 +290,7 @@ def zone_id(stack: Stack) -> str:
 def registry_token(config: Mapping[str, Any], right: Literal["read", "write"]) -> str:
     """Asks for a token, and checks its rights if the registry answers."""
     place = config["docker:registryAuth"][0]
-    namespace = config["honeydue:registry"]["namespace"]
+    namespace = value(config, "honeydue:registry.namespace") or place["username"]
 
     def check(token: str) -> str:
         validators.secret(token)
@@ -420,17 +375,21 @@ def ssh_key(stack: Stack) -> str:
     return ask(question, check, "~/.ssh/id_ed25519.pub")
 
 
-def checkout(folder: Path) -> str:
+def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
     """Relative to `folder`: usually it is beside this repository."""
 
     def check(path: str) -> str:
-        file = folder / path / "Dockerfile"
-        targets = file.read_text() if file.is_file() else ""
-        if not (folder / path / ".git").exists() or not re.search(r"\sAS api\s", targets, re.I):
-            raise ValueError("is no git checkout whose Dockerfile has a target api")
+        for build in builds:
+            file = folder / path / build.dockerfile
+            if not (folder / path / ".git").exists() or not file.is_file():
+                raise ValueError(f"is no git checkout with a {build.dockerfile}")
+            stages = re.findall(r"(?i)\sAS\s+(\S+)", file.read_text())
+            if build.target and build.target not in stages:
+                raise ValueError(f"has no target {build.target} in its {build.dockerfile}")
         return path
 
-    for file in sorted(folder.parent.glob("*/Dockerfile")):
+    # Without a target, any repository would fit.
+    for file in sorted(folder.parent.glob("*/Dockerfile")) if any(b.target for b in builds) else ():
         with suppress(ValueError):
             return check(os.path.relpath(file.parent, folder))
     return ask("The application's checkout, such as ../honeyDueAPI-go", check)

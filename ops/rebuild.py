@@ -14,11 +14,12 @@ from typing import Annotated, Final
 import typer
 from pulumi.automation.events import EngineEvent
 
+from honeydue.config import digests, services
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.preflight import sold_out
-from honeydue.images import build
+from honeydue.images import build, release
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
 from ops.cli import Commands, Here, Yes
@@ -29,7 +30,7 @@ from ops.cluster.operation import alone_if_possible, end_killed, unlock
 from ops.pulumi.changes import IMAGES, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
-from ops.pulumi.state import DEPLOYMENT, complete_state, drop_dead_links
+from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, drop_dead_links
 from ops.terminal import Clock, aligned, confirmed, paint
 from ops.vendors import k3s
 
@@ -41,6 +42,7 @@ _PHASES: Final = {  # by the resource whose change begins it
     SERVER: "new servers",
     "pulumi:providers:kubernetes": "the cluster answers",
     OBJECTS: "the cluster's objects",
+    f"{JOB} workloads-": "preDeploy",
     f"{DEPLOYMENT} workloads-": "the services",
 }
 
@@ -109,12 +111,12 @@ def _check_stock(settings: Settings, hetzner: Hetzner) -> None:
 
 
 def _show(stack: Stack, settings: Settings, losses: Losses, doomed: Sequence[str]) -> None:
-    (api,) = urls.check({"api": f"https://{settings.dns.api}"})
+    answers = urls.check({row: own[:1] for row, own in services.urls(settings.services).items()})
     rows = [
         ("backend", stack.backend()),
         ("stack", f"{stack.name}, with {len(stack.export()['resources'])} resources in its state"),
         ("servers", str(losses)),
-        ("users", f"{api.url}: {api.wrong or api.blocked or 'it answers'}"),
+        *(("users", f"{a.url}: {a.wrong or a.blocked or 'it answers'}") for a in answers),
         ("to delete", paint(", ".join(doomed), "red") if doomed else "nothing"),
     ]
     print(*aligned(rows), sep="\n", flush=True)
@@ -182,13 +184,16 @@ def _find_images(stack: Stack) -> None:
     """A lost state does not know the images that run. When the registry has none of them, they are
     built now, and not while users wait."""
     settings = stack.settings()
-    try:
-        with variables(**settings.build_inputs.environment):
-            images = build.main(*settings.build_inputs.command_line)["images"]
-    except build.Failed as error:
-        raise OpsError(str(error), "correct that; nothing was deleted") from None
-    digests = {service: image.partition("@")[2] for service, image in images.items()}
-    write(stack, {IMAGES: {"commit": settings.release, "build": settings.build, **digests}})
+    known = digests.of_outputs(stack.outputs()) | settings.images
+    needed: digests.Digests = {}
+    for builds in release.by_command(settings).values():
+        try:
+            with variables(**release.credentials(settings)):
+                images = build.main(release.request(settings, builds, known))["images"]
+        except build.Failed as error:
+            raise OpsError(str(error), "correct that; nothing was deleted") from None
+        needed |= {digests.key(row, builds[row]): images[row].partition("@")[2] for row in builds}
+    write(stack, {IMAGES: needed or None})
 
 
 def _bring_back(stack: Stack) -> None:

@@ -15,7 +15,7 @@ def show(stack: Here) -> None:
     """List the last 30 releases, and how each ended."""
     rows = [
         (
-            each.commit,
+            each.commit or "-",
             f"{each.at:%Y-%m-%d %H:%M} UTC, {ago(each.at)}",
             paint(each.result, _COLORS.get(each.result, "red")),
             each.message,

@@ -1,30 +1,36 @@
 """`python -m ops rollback [COMMIT]`: production runs an earlier release again, without a build.
 
-A release is a commit with its variables and secrets. Nothing here undoes a migration.
+A release is a commit with its table, variables and secrets. Nothing here undoes a migration.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Annotated
 
 import typer
 
 from honeydue.errors import OpsError
-from ops.cli import Commands, DryRun, Here, Yes
-from ops.pulumi.changes import RELEASE, Change, difference, is_login
+from ops.cli import Commands, DryRun, Here, ServiceOption, Yes
+from ops.pulumi.changes import Config, applied, difference, is_login, table_of, with_dependencies
 from ops.pulumi.history import (
     ROLL_BACK,
     UNDO,
     PastRelease,
+    edits_outside,
     find,
     good_before,
-    releases,
+    last_good,
     running,
+    timeline,
+    updates,
     way_back,
 )
+from ops.pulumi.scope import Scope, source_of
 from ops.pulumi.stack import keep
 from ops.release.apply import Order, Outcome, apply
+from ops.terminal import say
 
 app = Commands()
 
@@ -37,30 +43,82 @@ def rollback(
         typer.Argument(metavar="COMMIT", show_default="the good release before this one"),
     ] = None,
     *,
+    service: ServiceOption = "",
     dry_run: DryRun = False,
     yes: Yes = False,
 ) -> Outcome:
     """Go back to the last good release, whether the commit or a setting has changed since."""
-    history, mine = releases(stack, 100, secrets=True), stack.config(secrets=True)
-    cluster = stack.connect()
-    commit = running(cluster) or str(mine[RELEASE])
-    target = find(history, to) if to else _target(history, {**mine, RELEASE: commit})
+    recorded, mine = updates(stack, 100, secrets=True), stack.config(secrets=True)
+    if not service and not to and recorded and recorded[0].result != "succeeded":
+        service = _row_of(recorded[0])  # that release is what has to go back
+    if service:
+        scope = Scope.of_row(service, [mine, *(update.config for update in recorded)])
+    else:
+        scope = _usual_scope(recorded, commit_is_named=bool(to))
+    history = timeline(recorded, scope)
+    commit = running(stack.connect(), scope, mine) or scope.commit(mine)
+    now = applied(mine, scope.releasing(commit, mine))
+    target = find(history, to) if to else _target(history, now, commit)
     change = way_back(history, target, mine)
-    if target.commit != commit and (logins := [path for path in change if is_login(path)]):
+    other_code = target.commit != commit or any(path.endswith(".image") for path in change)
+    if other_code and (logins := [path for path in change if is_login(path)]):
         print(f"These stay, because their old values may not work any more: {', '.join(logins)}")
         change = {path: change[path] for path in change if path not in logins}
-    if not dry_run and difference(history[0].config, mine):
+    change = with_dependencies(change, mine, target.config)
+    edits = difference(mine, history[0].config)
+    own = scope.difference(mine, history[0].config)
+    if not dry_run and edits.keys() & own.keys():
         print(f"{stack.file.name} has edits that production does not have. They go back, too.")
         print(f"Your version of the file: {keep(stack.file.name, stack.file.read_text())}")
-    return apply(stack, Order(ROLL_BACK + target.commit, change, yes=yes, dry_run=dry_run))
+    order = Order(
+        f"{ROLL_BACK}{target}{scope.option}",
+        change,
+        scope=scope,
+        postponed=edits_outside(scope, applied(mine, change), recorded),
+        is_rollback=True,
+        yes=yes,
+        dry_run=dry_run,
+    )
+    return apply(stack, order)
 
 
-def _target(history: Sequence[PastRelease], now: Change) -> PastRelease:
-    """`now`: the commit that runs, with the operator's settings."""
-    failed = [each for each in history[:1] if each.result != "succeeded"]
-    if failed and failed[0].message.startswith((UNDO, ROLL_BACK)):
+def _row_of(release: PastRelease) -> str:
+    """The row that was named with --service, or ""."""
+    named = re.search(r" --service ([\w-]+)", release.message.partition(": ")[0])
+    return named[1] if named else ""
+
+
+def _usual_scope(recorded: Sequence[PastRelease], *, commit_is_named: bool) -> Scope:
+    """Leaves the rows of other repositories, unless the release that is taken back has changed
+    them itself: an edit of the settings, deployed without --service."""
+    usual, before = Scope.of_the_application(), last_good(timeline(recorded)[1:])
+    if not before:
+        return usual
+    last = recorded[0]
+    rows = {**table_of(before.config), **table_of(last.config)}
+    changed = {
+        source_of(row): name
+        for name, row in rows.items()
+        if not usual.has(source_of(row))
+        and Scope.of_row(name, [last.config, before.config]).difference(before.config, last.config)
+    }
+    if last.message.startswith((UNDO, ROLL_BACK)):
+        return usual
+    if not commit_is_named and not _row_of(last):
+        return Scope.of_the_application(also=changed.keys())
+    for name in changed.values():
+        advice = f"To take that back: python -m ops rollback --service {name}"
+        say(f"The last release has changed {name}, which stays as it is. {advice}", "yellow")
+    return usual
+
+
+def _target(history: Sequence[PastRelease], now: Config, commit: str) -> PastRelease:
+    """`now`: the operator's settings, with the `commit` that runs."""
+    failed = [release for release in history[:1] if release.result != "succeeded"]
+    is_its_own = failed and _row_of(failed[0]) == failed[0].scope.option.rpartition(" ")[2]
+    if is_its_own and failed[0].message.startswith((UNDO, ROLL_BACK)):
         return failed[0]  # the same rollback again
-    if failed and failed[0].commit == now[RELEASE]:
+    if failed and failed[0].commit == commit:
         now = failed[0].config  # it has brought its settings, whatever the file says by now
     if target := good_before(history, now):
         return target

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import getpass
 import os
-import re
 import sys
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
@@ -14,9 +13,9 @@ from typing import Final
 
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
+from honeydue.kubernetes.logs import plain
 
 _COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
-_CODES: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
 def paint(text: str, color: str) -> str:
@@ -39,16 +38,6 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
         ).rstrip()
         for row in rows
     ]
-
-
-def plain(text: str) -> str:
-    """Removes the colors."""
-    return _CODES.sub("", text)
-
-
-def harmless(text: str) -> str:
-    """Text of a pod or a server, without the characters that could draw on the terminal."""
-    return "".join(each if each.isprintable() else " " for each in plain(text))
 
 
 def say(text: str, color: str = "") -> None:

@@ -16,10 +16,10 @@ import httpx
 import typer
 
 from honeydue.errors import OpsError
+from honeydue.kubernetes.logs import plain
 from ops.cli import Commands
 from ops.cluster.health import read, screen
 from ops.pulumi.stack import Stack
-from ops.terminal import plain
 
 PING_URL: Final = "HEALTHCHECKS_PING_URL"
 AGAIN: Final = 60.0  # seconds until a second look: most hiccups are over then

@@ -1,0 +1,1 @@
+"""What the table of services declares in the cluster."""

@@ -2,41 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
 
 import pulumi
-from pydantic import SecretStr
 
 from honeydue.application.configuration import Configuration, ConfigurationArgs
-from honeydue.application.database_jobs import Database, Logins
+from honeydue.application.database_jobs import Database, logins
 from honeydue.application.ingress import Ingress, IngressArgs, Origin
-from honeydue.application.policies import Policies, PoliciesArgs
+from honeydue.application.policies import Policies
 from honeydue.application.redis import Redis, RedisArgs
 from honeydue.application.workloads import Workloads, WorkloadsArgs
-from honeydue.config.settings import App, DnsSettings
+from honeydue.config import services
+from honeydue.config.settings import Settings
+from honeydue.images.release import Release
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
-from honeydue.registry import Login
 
 
 @dataclass(frozen=True, kw_only=True)
 class ApplicationArgs:
-    release: str
-    images: Mapping[str, pulumi.Output[str]]
-    image_prefix: str
-    registry: Login
-    app: App
-    environment: Mapping[str, str]
-    secrets: Mapping[str, SecretStr]
-    database_ca: str | None
-    backup_logins: Logins = field(repr=False)
-    node_count: int
-    with_worker: bool
-    """False while the old cluster has the worker."""
-    dns: DnsSettings
+    settings: Settings
+    release: Release
     origin: Origin | None
     api: pulumi.Output[Cluster]
     cloudflare_cidrs: pulumi.Input[Sequence[str]]
@@ -45,50 +35,52 @@ class ApplicationArgs:
 class Application(pulumi.ComponentResource):
     """Rules come before pods, and Redis and the configuration before the pods that need them."""
 
+    namespace: pulumi.Output[str]
+    """Its name. An object that uses it is created after the namespace."""
     answers: pulumi.Resource
     """When this resource exists, the nodes answer for the public hosts."""
+    gates: pulumi.Output[dict[str, Any]]
+    """A secret: the fingerprint of each `preDeploy` that has run → the name of its Job."""
 
     def __init__(
         self, name: str, args: ApplicationArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Application", name, None, opts)
-        child = pulumi.ResourceOptions(parent=self)
+        child, settings = pulumi.ResourceOptions(parent=self), args.settings
+        table = settings.services
         namespace = Namespace(name, NamespaceArgs(), child)
-        secrets = {name: each.get_secret_value() for name, each in args.secrets.items()}
-        policies_args = PoliciesArgs(
-            namespace=namespace, environment={**args.environment, **secrets}
-        )
-        policies = Policies("policies", policies_args, child)
+        policies = Policies("policies", namespace, settings, child)
         traefik_args = TraefikArgs(namespace=namespace, cidrs=args.cloudflare_cidrs, api=args.api)
         traefik = Traefik("traefik", traefik_args, child)
-        admission = Admission("admission", AdmissionArgs(images=args.image_prefix), child)
-        redis = Redis("redis", RedisArgs(namespace=namespace, after=(admission,)), child)
+        admission_args = AdmissionArgs(
+            prefix=settings.image_prefix, others=services.foreign_images(table)
+        )
+        admission = Admission("admission", admission_args, child)
+        redis = None
+        if services.has_redis(table):
+            redis = Redis("redis", RedisArgs(namespace=namespace, after=(admission,)), child)
         configuration_args = ConfigurationArgs(
-            namespace=namespace,
-            environment=args.environment,
-            secrets=args.secrets,
-            generated=redis.secrets,
-            registry=args.registry,
-            ca=args.database_ca,
+            namespace=namespace, settings=settings, generated=redis.secrets if redis else {}
         )
         configuration = Configuration("configuration", configuration_args, child)
         guarded = pulumi.ResourceOptions(parent=self, depends_on=[policies, admission])
-        Database("database", namespace, args.backup_logins, guarded)
+        Database("database", namespace, logins(settings), guarded)
         workloads_args = WorkloadsArgs(
             namespace=namespace,
-            release=args.release,
-            dns=args.dns,
-            images=args.images,
-            boot_minutes=args.app.boot_minutes,
-            nodes=args.node_count,
-            with_worker=args.with_worker,
-            files=args.app.files,
+            settings=settings,
+            images=args.release.images,
             configuration=configuration,
-            after=(policies, redis),
+            api=args.api,
+            after=[args.release, policies, admission, *([redis] if redis else ())],
         )
-        Workloads("workloads", workloads_args, child)
+        workloads = Workloads("workloads", workloads_args, child)
         ingress_args = IngressArgs(
-            namespace=namespace, dns=args.dns, origin=args.origin, after=traefik.applied
+            namespace=namespace,
+            routes=services.routes(table.values()),
+            services=workloads.services,
+            origin=args.origin,
+            after=traefik.applied,
         )
         self.answers = Ingress("ingress", ingress_args, child).answers
+        self.namespace, self.gates = namespace.namespace, pulumi.Output.secret(workloads.gates)
         self.register_outputs({})

@@ -1,151 +1,125 @@
-"""The application's ConfigMaps and Secrets, named by their content (docs/decisions.md)."""
+"""The ConfigMaps and Secrets of the rows, named by their content (docs/decisions.md)."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import pulumi
 import pulumi_random as random
-from pydantic import SecretStr
+from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application.manifests import CA_FILE, PULL_SECRET, WORKLOADS, encoded, labels
-from honeydue.config import variables
+from honeydue.application.manifests import encoded, metadata, name_of
+from honeydue.application.pods import CA_FILE, PodConfiguration, text_files
+from honeydue.config import services
 from honeydue.config.hashing import content_hash, keyed_hash
+from honeydue.config.services import ALL, Service
+from honeydue.config.settings import Settings
+from honeydue.kubernetes.client import PULL_SECRET
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject, Secret
-from honeydue.registry import Login
 
 
 @dataclass(frozen=True, kw_only=True)
 class ConfigurationArgs:
-    """`environment`, `secrets` and `generated` become the pods' environment, key by key; of the
-    first each service gets what it reads (variables.ENVIRONMENT), so that no other rolls.
-
-    `generated` are the secrets that the stack makes itself (the password of its Redis). `ca`: the
-    database's own CA, as PEM.
-    """
-
     namespace: Namespace
-    environment: Mapping[str, str]
-    secrets: Mapping[str, SecretStr]
+    settings: Settings
     generated: Mapping[str, pulumi.Output[str]]
-    registry: Login
-    ca: str | None = None
+    """The secrets that the stack makes itself: those of its Redis."""
 
 
 class Configuration(pulumi.ComponentResource):
-    """`honeydue-config-<service>-<hash>`, `honeydue-secrets-<hash>` and the pull secret.
+    """`honeydue-config-<row>-<hash>`, `honeydue-secrets-<hash>` and the pull secret.
 
     Those named by content are immutable. New content is a new name, made before the Deployments
     that read it roll, and the roll is Kubernetes' own: nobody has to remember `kubectl rollout
-    restart`.
+    restart`. The rows with all secrets share one Secret. A row with a list has its own, so that no
+    other secret restarts it.
     """
-
-    configs: Mapping[str, pulumi.Output[str]]
-    """Service → name of its ConfigMap."""
-    ca: pulumi.Output[str] | None = None
-    """Name of the ConfigMap with the database's CA."""
-    secrets: pulumi.Output[str]
-    """Name of the Secret. Unknown in the very first preview, when its key does not exist yet."""
 
     def __init__(
         self, name: str, args: ConfigurationArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Configuration", name, None, opts)
-        secret_values: dict[str, pulumi.Input[str]] = {
-            key: value.get_secret_value() for key, value in args.secrets.items()
-        }
-        secret_values |= args.generated
+        self._name, self._args, settings = name, args, args.settings
         in_namespace = pulumi.ResourceOptions(
             parent=self,
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
             deleted_with=args.namespace.resource,
         )
-        kept = pulumi.ResourceOptions.merge(
-            in_namespace,
-            pulumi.ResourceOptions(
-                # Earlier revisions' ReplicaSets still name it: `kubectl rollout undo` must find it.
-                retain_on_delete=True,
-            ),
-        )
-        self.configs = {
-            workload.name: _config_map(
-                f"{name}-config-{workload.name}",
-                f"honeydue-config-{workload.name}",
-                variables.environment_of(workload.name, args.environment),
-                args.namespace,
-                kept,
-            )
-            for workload in WORKLOADS
-        }
-        if args.ca:
-            # Not in those above: `python -m ops rollback` writes the env file from them.
-            self.ca = _config_map(
-                f"{name}-config-database",
-                "honeydue-config-database",
-                {CA_FILE: args.ca},
-                args.namespace,
-                kept,
-            )
+        # Earlier revisions' ReplicaSets still name it: `kubectl rollout undo` must find it.
+        self._kept = in_namespace.merge(pulumi.ResourceOptions(retain_on_delete=True))
         # The key is random and stays in the state, encrypted. Losing it costs one rollout.
-        key = random.RandomPassword(
-            f"{name}-name-key",
-            length=48,
-            special=False,
-            opts=pulumi.ResourceOptions(parent=self),
+        self._key = random.RandomPassword(
+            f"{name}-name-key", length=48, special=False, opts=pulumi.ResourceOptions(parent=self)
+        ).result
+        self._secrets: dict[str, pulumi.Output[str]] = {}
+        ca = settings.database.ca
+        self._ca = self._config_map("config-database", {CA_FILE: ca} if ca else {})
+        self._pods = {
+            pod.name: self._declare(pod) for pod in services.with_gates(settings.services)
+        }
+        if settings.reader:
+            # Its name is fixed and its content is not: a rotated token must reach the pods of
+            # every revision without rolling one of them (the provider's `enable_secret_mutable`).
+            core.Secret(
+                f"{name}-pull",
+                metadata=metadata(PULL_SECRET, args.namespace.namespace, "configuration"),
+                type="kubernetes.io/dockerconfigjson",
+                data={".dockerconfigjson": encoded(settings.reader.docker_config)},
+                opts=in_namespace,
+            )
+        self.register_outputs({})
+
+    def of(self, service: Service) -> PodConfiguration:
+        return self._pods[service.name]
+
+    def _declare(self, service: Service) -> PodConfiguration:
+        settings = self._args.settings
+        texts = {key: text for key, (_, text) in text_files(service).items()}
+        names = settings.secrets_of(service)
+        is_shared = service.secrets == ALL and {*names} >= self._args.generated.keys()
+        return PodConfiguration(
+            variables=self._config_map(f"config-{service.name}", settings.variables_of(service)),
+            texts=self._config_map(f"files-{service.name}", texts),
+            secrets=self._secret("secrets" if is_shared else f"secrets-{service.row}", names),
+            database_ca=self._ca if service.secrets == ALL else None,
+            secret_names=names,
+            secret_variables=settings.secret_variables_of(service),
         )
-        everything: pulumi.Output[dict[str, str]] = pulumi.Output.all(**secret_values)
-        plain: pulumi.Output[dict[str, str]] = pulumi.Output.secret(everything)
-        digest = pulumi.Output.all(plain, key.result).apply(lambda pair: keyed_hash(*pair))
-        secrets = Secret(
-            f"{name}-secrets",
-            metadata={
-                # Forty bits of an HMAC say nothing about what was hashed, and a name that is marked
-                # secret would hide every Deployment's diff.
-                "name": pulumi.Output.unsecret(pulumi.Output.concat("honeydue-secrets-", digest)),
-                "namespace": args.namespace.namespace,
-                "labels": labels("configuration"),
-            },
+
+    def _config_map(self, title: str, data: Mapping[str, str]) -> pulumi.Output[str] | None:
+        """Returns its name. An empty one is not made."""
+        if not data:
+            return None
+        name = f"honeydue-{title}-{content_hash(data)}"
+        made = core.ConfigMap(
+            f"{self._name}-{title}",
+            metadata=metadata(name, self._args.namespace.namespace, "configuration"),
             immutable=True,
-            type="Opaque",
-            data=plain.apply(lambda all_: {k: encoded(v) for k, v in all_.items()}),
-            opts=kept,
+            data=data,
+            opts=self._kept,
         )
-        # Its name is fixed and its content is not: a rotated token must reach the pods of every
-        # revision without rolling one of them (the provider has `enable_secret_mutable` for it).
-        Secret(
-            f"{name}-pull",
-            metadata={
-                "name": PULL_SECRET,
-                "namespace": args.namespace.namespace,
-                "labels": labels("configuration"),
-            },
-            type="kubernetes.io/dockerconfigjson",
-            data={".dockerconfigjson": pulumi.Output.secret(encoded(args.registry.docker_config))},
-            opts=in_namespace,
-        )
-        self.secrets = secrets.metadata.apply(lambda made: str(made["name"]))
-        self.register_outputs({"configs": self.configs, "secrets": self.secrets})
+        return name_of(made)
 
-
-def _config_map(
-    name: str,
-    prefix: str,
-    data: Mapping[str, str],
-    namespace: Namespace,
-    opts: pulumi.ResourceOptions,
-) -> pulumi.Output[str]:
-    made = KubernetesObject(
-        "core/v1:ConfigMap",
-        name,
-        metadata={
-            "name": f"{prefix}-{content_hash(data)}",
-            "namespace": namespace.namespace,
-            "labels": labels("configuration"),
-        },
-        immutable=True,
-        data=data,
-        opts=opts,
-    )
-    return made.metadata.apply(lambda metadata: str(metadata["name"]))
+    def _secret(self, title: str, names: Sequence[str]) -> pulumi.Output[str] | None:
+        """Returns its name, which is unknown in the very first preview: the key does not exist."""
+        if names and title not in self._secrets:
+            values: dict[str, pulumi.Input[str]] = {**self._args.settings.secret_values}
+            values |= self._args.generated
+            chosen: pulumi.Output[dict[str, str]] = pulumi.Output.secret(
+                pulumi.Output.all(**{name: values[name] for name in names})
+            )
+            digest = pulumi.Output.all(chosen, self._key).apply(lambda pair: keyed_hash(*pair))
+            # Forty bits of an HMAC say nothing about what was hashed, and a name that is marked
+            # secret would hide every Deployment's diff.
+            name = pulumi.Output.unsecret(pulumi.Output.concat(f"honeydue-{title}-", digest))
+            made = core.Secret(
+                f"{self._name}-{title}",
+                metadata=metadata(name, self._args.namespace.namespace, "configuration"),
+                immutable=True,
+                type="Opaque",
+                data=chosen.apply(lambda data: {key: encoded(data[key]) for key in data}),
+                opts=self._kept,
+            )
+            self._secrets[title] = name_of(made)
+        return self._secrets.get(title)

@@ -10,22 +10,15 @@ from pathlib import Path
 from typing import Final
 
 import pulumi
+from pulumi_kubernetes.batch import v1 as batch
+from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 
-from honeydue.application.manifests import (
-    BACKGROUND,
-    BACKUP,
-    CONTAINER_SECURITY,
-    DATABASE,
-    Manifest,
-    encoded,
-    labels,
-    pod_security,
-    resources,
-)
+from honeydue.application import manifests
+from honeydue.application.manifests import BACKGROUND, BACKUP, DATABASE, encoded, labels
 from honeydue.config.settings import Settings
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject, Secret
 
 Logins = dict[str, dict[str, str]]  # name of a Secret → its variables, for libpq or for restic
 SCRIPT: Final = Path(__file__).with_name("database.sh")
@@ -66,37 +59,43 @@ class Database(pulumi.ComponentResource):
             deleted_with=namespace.resource,
         )
 
-        def metadata(name: str) -> Manifest:
-            return {"name": name, "namespace": namespace.namespace, "labels": labels(DATABASE)}
+        def metadata(name: str) -> ObjectMetaArgsDict:
+            return manifests.metadata(name, namespace.namespace, DATABASE)
 
-        KubernetesObject(
-            "core/v1:ConfigMap",
+        core.ConfigMap(
             f"{name}-files",
             metadata=metadata("database-files"),
             data={SCRIPT.name: SCRIPT.read_text()},
             opts=child,
         )
         for secret, variables in logins.items():
-            Secret(
+            core.Secret(
                 secret,
                 metadata=metadata(secret),
                 type="Opaque",
-                data={key: pulumi.Output.secret(encoded(each)) for key, each in variables.items()},
+                data={key: encoded(value) for key, value in variables.items()},
                 opts=child,
             )
         # A lease: the API server admits one such pod at a time, so restic's other locks are dead.
-        writers = {"scopeName": "PriorityClass", "operator": "In", "values": [BACKUP]}
-        one = {"hard": {"pods": "1"}, "scopeSelector": {"matchExpressions": [writers]}}
-        KubernetesObject(
-            "core/v1:ResourceQuota", name, metadata=metadata(name), spec=one, opts=child
+        writers: core.ScopedResourceSelectorRequirementArgsDict = {
+            "scope_name": "PriorityClass",
+            "operator": "In",
+            "values": [BACKUP],
+        }
+        core.ResourceQuota(
+            name,
+            metadata=metadata(name),
+            spec={"hard": {"pods": "1"}, "scope_selector": {"match_expressions": [writers]}},
+            opts=child,
         )
         for job, (schedule, steps) in JOBS.items():
             spec = _cron_job(schedule, [_container(step) for step in steps])
-            KubernetesObject("batch/v1:CronJob", job, metadata=metadata(job), spec=spec, opts=child)
+            batch.CronJob(job, metadata=metadata(job), spec=spec, opts=child)
 
 
 def logins(settings: Settings) -> Logins:
-    database, backups = settings.environment, settings.database.backups
+    database = {"DB_PORT": "5432", "DB_SSLMODE": "verify-full", **settings.environment}
+    backups = settings.database.backups
     if not backups:
         return {}
     host, _, port = (backups.host or database["DB_HOST"]).partition(":")
@@ -117,40 +116,42 @@ def logins(settings: Settings) -> Logins:
     return {"database-login": login, "database-bucket": backups.restic(settings.cluster_identifier)}
 
 
-def _container(step: str) -> Manifest:
+def _container(step: str) -> core.ContainerArgsDict:
     image, secret = STEPS[step]
-    return {
+    container: core.ContainerArgsDict = {
         "name": step,
         "image": DATABASE_IMAGES[image],
         "command": ["sh", f"/files/{SCRIPT.name}", step],
-        **({"envFrom": [{"secretRef": {"name": secret}}]} if secret else {}),
         "env": [{"name": "HOME", "value": "/tmp"}],
-        "resources": resources(cpu_millis=100, memory_mib=512),
-        "securityContext": CONTAINER_SECURITY,
-        "volumeMounts": [
-            {"name": "tmp", "mountPath": "/tmp"},
-            {"name": "files", "mountPath": "/files", "readOnly": True},
+        "resources": manifests.resources(cpu="100m", memory="512Mi"),
+        "security_context": manifests.container_security(),
+        "volume_mounts": [
+            {"name": "tmp", "mount_path": "/tmp"},
+            {"name": "files", "mount_path": "/files", "read_only": True},
         ],
     }
+    if secret:
+        container["env_from"] = [{"secret_ref": {"name": secret}}]
+    return container
 
 
-def _cron_job(schedule: str, containers: list[Manifest]) -> Manifest:
-    pod = {
-        "restartPolicy": "Never",
-        "automountServiceAccountToken": False,
-        "priorityClassName": BACKUP if schedule else BACKGROUND,  # a restore only reads
-        "securityContext": pod_security(user=USER, group=USER),
-        "initContainers": containers[:-1],  # one after the other
+def _cron_job(schedule: str, containers: list[core.ContainerArgsDict]) -> batch.CronJobSpecArgsDict:
+    pod: core.PodSpecArgsDict = {
+        "restart_policy": "Never",
+        "automount_service_account_token": False,
+        "priority_class_name": BACKUP if schedule else BACKGROUND,  # a restore only reads
+        "security_context": manifests.pod_security(user=USER, group=USER),
+        "init_containers": containers[:-1],  # one after the other
         "containers": containers[-1:],
         "volumes": [
-            {"name": "tmp", "emptyDir": {"sizeLimit": DISK}},
-            {"name": "files", "configMap": {"name": "database-files"}},
+            {"name": "tmp", "empty_dir": {"size_limit": DISK}},
+            {"name": "files", "config_map": {"name": "database-files"}},
         ],
     }
-    template = {"metadata": {"labels": labels(DATABASE)}, "spec": pod}
+    template: core.PodTemplateSpecArgsDict = {"metadata": {"labels": labels(DATABASE)}, "spec": pod}
     return {
         "schedule": schedule or "0 0 1 1 *",
         "suspend": not schedule,
-        "concurrencyPolicy": "Forbid",
-        "jobTemplate": {"spec": {"activeDeadlineSeconds": 6 * 3600, "template": template}},
+        "concurrency_policy": "Forbid",
+        "job_template": {"spec": {"active_deadline_seconds": 6 * 3600, "template": template}},
     }

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 import pulumi
 import pulumi_command as command
+from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.networking import v1 as networking
 
-from honeydue.application.manifests import encoded, labels
+from honeydue.application.manifests import encoded, metadata
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.hashing import content_hash
-from honeydue.config.settings import DnsSettings
+from honeydue.config.services import Route
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject, Secret
 
 TLS_SECRET: Final = "honeydue-origin-tls"
 TRAEFIK_SECONDS: Final = 5  # until every node has read a changed object; Traefik looks every two
@@ -32,10 +34,11 @@ class Origin(Protocol):
 @dataclass(frozen=True, kw_only=True)
 class IngressArgs:
     """`origin`: the nodes' certificate in `strict` mode; without it the origin speaks http.
-    `after`: once Traefik runs."""
+    `services`: by their rows. `after`: once Traefik runs."""
 
     namespace: Namespace
-    dns: DnsSettings
+    routes: Sequence[Route]
+    services: Mapping[str, pulumi.Resource]
     origin: Origin | None
     after: pulumi.Input[pulumi.Resource]
 
@@ -61,46 +64,44 @@ class Ingress(pulumi.ComponentResource):
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
             deleted_with=args.namespace.resource,
         )
-        first = [args.after]
+        # A host goes to a row only when that row runs.
+        first = [args.after, *(args.services[route.row] for route in args.routes)]
+        tls, title = args.origin is not None, name_of(args.routes, tls=args.origin is not None)
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))
             name = f"{name}-https"
-        manifest = ingress(
-            namespace=args.namespace.namespace,
-            api=args.dns.api,
-            admin=args.dns.admin,
-            landing=args.dns.landing,
-            tls=args.origin is not None,
-        )
-        entrance = KubernetesObject(
-            "networking.k8s.io/v1:Ingress",
-            manifest["metadata"]["name"],
-            **manifest,
-            # An older production has it by this name.
-            opts=_after(child, *first, aliases=[pulumi.Alias(name=name)]),
-        )
+        if args.routes:
+            ingress = networking.Ingress(
+                title,
+                metadata={
+                    **metadata(title, args.namespace.namespace, "ingress"),
+                    "annotations": _annotations(tls=tls),
+                },
+                spec=spec(args.routes, tls=tls),
+                opts=child.merge(
+                    # An older production has it by this name.
+                    pulumi.ResourceOptions(depends_on=first, aliases=[pulumi.Alias(name=name)])
+                ),
+            )
+            first = [ingress]
         self.answers = command.local.Command(
             f"{name}-answers",
             create=f"sleep {TRAEFIK_SECONDS}",
             # This is deleted after the records that lead to its Ingress, and before the Ingress and
             # its certificate: some of Cloudflare's machines still use them for a while.
             delete=f"sleep {EDGE_SECONDS}",
-            triggers=[manifest["metadata"]["name"]],
-            opts=_after(child, entrance),
+            triggers=[title],
+            opts=child.merge(pulumi.ResourceOptions(depends_on=first)),
         )
         self.register_outputs({})
 
     @staticmethod
     def _certificate(
         name: str, namespace: Namespace, origin: Origin, opts: pulumi.ResourceOptions
-    ) -> Secret:
-        return Secret(
+    ) -> core.Secret:
+        return core.Secret(
             name,
-            metadata={
-                "name": TLS_SECRET,
-                "namespace": namespace.namespace,
-                "labels": labels("ingress"),
-            },
+            metadata=metadata(TLS_SECRET, namespace.namespace, "ingress"),
             type="kubernetes.io/tls",
             data={
                 "tls.crt": origin.certificate.apply(encoded),
@@ -110,55 +111,34 @@ class Ingress(pulumi.ComponentResource):
         )
 
 
-def _after(
-    opts: pulumi.ResourceOptions, *first: pulumi.Input[pulumi.Resource], **more: Any
-) -> pulumi.ResourceOptions:
-    return pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=first, **more))
+def name_of(routes: Sequence[Route], *, tls: bool) -> str:
+    """The name has a hash of the routes: Pulumi replaces an object with another name, and updates
+    one with the same name in place. Then a renamed host would answer 404 while users ask for it."""
+    rows = {route.host + route.path.rstrip("/"): route.row for route in routes}
+    return f"honeydue-{'https-' if tls else ''}{content_hash(rows)}"
 
 
-def ingress(
-    *, namespace: pulumi.Input[str], api: str, admin: str, landing: str, tls: bool
-) -> dict[str, Any]:
-    """Metadata and spec. The routers live on port 443 alone with `tls`, else on 80 alone.
-
-    The name has a hash of the hosts: Pulumi replaces an object with another name, and updates one
-    with the same name in place. Then a renamed host would answer 404 while users still ask for it.
-
-    The landing page is served by the api. No middleware: a redirect to https at the origin would
-    loop for ever under Cloudflare's flexible mode.
-    """
-    services = {api: "api", landing: "api", admin: "admin"}
-    annotations = {
+def _annotations(*, tls: bool) -> dict[str, str]:
+    """The routers live on port 443 alone with `tls`, else on 80 alone. There is no redirect to
+    https: at the origin it would loop for ever under Cloudflare's flexible mode."""
+    return {
         "traefik.ingress.kubernetes.io/router.entrypoints": "websecure" if tls else "web",
         # Pulumi would wait for a load balancer's address, which Traefik in the host's network,
         # without a Service, never publishes; the records in DNS point at the nodes themselves.
         "pulumi.com/skipAwait": "true",
     }
-    spec: dict[str, Any] = {
-        "rules": [
-            {
-                "host": host,
-                "http": {
-                    "paths": [
-                        {
-                            "path": "/",
-                            "pathType": "Prefix",
-                            "backend": {"service": {"name": name, "port": {"name": "http"}}},
-                        }
-                    ]
-                },
-            }
-            for host, name in services.items()
-        ],
+
+
+def spec(routes: Sequence[Route], *, tls: bool) -> networking.IngressSpecArgsDict:
+    paths: dict[str, list[networking.HTTPIngressPathArgsDict]] = {}
+    for host, path, row in routes:
+        backend: networking.IngressBackendArgsDict = {
+            "service": {"name": row, "port": {"name": "http"}}
+        }
+        paths.setdefault(host, []).append({"path": path, "path_type": "Prefix", "backend": backend})
+    result: networking.IngressSpecArgsDict = {
+        "rules": [{"host": host, "http": {"paths": paths[host]}} for host in paths]
     }
     if tls:
-        spec["tls"] = [{"hosts": list(services), "secretName": TLS_SECRET}]
-    return {
-        "metadata": {
-            "name": f"honeydue-{'https-' if tls else ''}{content_hash(services)}",
-            "namespace": namespace,
-            "labels": labels("ingress"),
-            "annotations": annotations,
-        },
-        "spec": spec,
-    }
+        result["tls"] = [{"hosts": list(paths), "secret_name": TLS_SECRET}]
+    return result

@@ -1,4 +1,4 @@
-"""Who may talk to whom: the namespace's NetworkPolicies as plain data.
+"""Who may talk to whom: the namespace's NetworkPolicies.
 
 K3s enforces them with its embedded kube-router controller. Default is deny, both ways; what follows
 is the whole list of what is allowed. Traffic from a pod's own node (kubelet's probes) is always
@@ -7,16 +7,36 @@ allowed, by the NetworkPolicy API's own definition.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from typing import Final
 
-from honeydue.application.manifests import DATABASE, NAME, REDIS, WORKLOADS
-from honeydue.config import networks
+from pulumi_kubernetes.meta.v1 import LabelSelectorArgsDict
+from pulumi_kubernetes.networking import v1 as networking
 
-Spec = dict[str, Any]
+from honeydue.application.manifests import DATABASE
+from honeydue.application.redis_manifests import REDIS
+from honeydue.config import networks, services
+from honeydue.config.services import ALL, Service, Table
+from honeydue.config.settings import Settings
+from honeydue.kubernetes.client import NAME
 
-# HTTPS (APNs, FCM, Backblaze B2) and APNs' alternative port.
-ALWAYS_EXTERNAL: Final = frozenset({443, 2197})
+Policy = networking.NetworkPolicySpecArgsDict
+Peer = networking.NetworkPolicyPeerArgsDict
+
+HTTPS: Final = 443
+APNS: Final = 2197  # Apple's second port for push messages
+API_SERVER: Final = 6443
+_SCHEMES: Final = {
+    **{"postgres": 5432, "postgresql": 5432, "mysql": 3306, "mongodb": 27017, "http": 80},
+    **{"redis": 6379, "rediss": 6379, "amqp": 5672, "amqps": 5671, "smtp": 587, "smtps": 465},
+}
+"""The port of a URL that names none."""
+# A host outside has a dot in its name. A scheme may have a suffix: postgresql+psycopg.
+_HOST: Final = r"(?<![\w.-])(?!0\.0\.0\.0|127\.)[\w-]+(?:\.[\w-]+)+"
+_WITH_PORT: Final = re.compile(rf"{_HOST}:(\d{{1,5}})\b(?!\S*@)|(?i:(?<![\w-])port=)(\d{{1,5}})\b")
+_WITHOUT_PORT: Final = re.compile(rf"\b([a-z]+)[\w+]*://(?:\S*@)?{_HOST}(?![\w.:-]|\S*@)")
 
 LINK_LOCAL: Final = "169.254.0.0/16"  # holds 169.254.169.254: user_data, and so the cluster's CAs
 
@@ -34,93 +54,121 @@ def vtep_addresses() -> list[str]:
     return [f"{share.network_address}/32" for share in networks.PODS.subnets(new_prefix=24)]
 
 
-def external_ports(environment: Mapping[str, str]) -> tuple[int, ...]:
-    """TCP ports of what is outside: each `*_PORT` of the env file, and HTTPS.
+def external_ports(settings: Settings, service: Service) -> set[int]:
+    """The TCP ports outside of the cluster that a row may reach: HTTPS, the value of each of its
+    variables and secrets whose name ends with `_PORT`, and the port of each address in them."""
+    values = settings.values_of(service)
 
-    The application's own `PORT` has no underscore before it and is left out.
-    """
-    ports = set(ALWAYS_EXTERNAL)
-    ports |= {
-        int(value)
-        for key, value in environment.items()
-        if key.endswith("_PORT") and value.isdigit()
-    }
-    return tuple(sorted(ports))
+    def filled(text: str) -> str:
+        return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
+
+    ports = [HTTPS, *([APNS] if service.secrets == ALL else ())]
+    for name, value in values.items():
+        if re.search("(_|^PG)PORT$", name) and filled(value).isdecimal():
+            ports.append(int(filled(value)))
+    texts = [*values.values(), *service.command, *(f.text or "" for f in service.files.values())]
+    for text in map(filled, texts):
+        ports += [int(one or other) for one, other in _WITH_PORT.findall(text)]
+        ports += [_SCHEMES.get(scheme, HTTPS) for scheme in _WITHOUT_PORT.findall(text)]
+        if re.search(r"\bhost=", text) and "port=" not in text:  # libpq's other form
+            ports.append(_SCHEMES["postgres"])
+    return {port for port in ports if 0 < port < 65536}
 
 
-def network_policies(ports: Sequence[int]) -> dict[str, Spec]:
-    """Name → spec of every policy. `ports`: of external services."""
-    trusted = [w.name for w in WORKLOADS if w.secrets]  # those with passwords to anything
-    others = [w.name for w in WORKLOADS if not w.secrets]
-    outside: Spec = {
-        "ipBlock": {
-            "cidr": "0.0.0.0/0",
-            # Outside means outside: neither nodes nor their API server, etcd and kubelet, neither
-            # pods nor services, nor the metadata service.
-            "except": [
-                *map(str, (networks.PRIVATE, networks.PODS, networks.SERVICES)),
-                LINK_LOCAL,
-            ],
-        }
+def network_policies(settings: Settings) -> dict[str, Policy]:
+    """Name → spec of every policy."""
+    dns: Peer = {
+        "namespace_selector": {"match_labels": {"kubernetes.io/metadata.name": "kube-system"}},
+        "pod_selector": {"match_labels": {"k8s-app": "kube-dns"}},
     }
-    dns: Spec = {
-        "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "kube-system"}},
-        "podSelector": {"matchLabels": {"k8s-app": "kube-dns"}},
-    }
-    policies: dict[str, Spec] = {
-        "default-deny": {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]},
+    pods = services.with_gates(settings.services)
+    pods.sort(key=lambda pod: pod.secrets != ALL)
+    everybody = [*(pod.name for pod in pods), DATABASE]
+    return {
+        "default-deny": {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]},
         "allow-dns": _egress(
-            [*trusted, *others, DATABASE], to=dns, ports=[("UDP", 53), ("TCP", 53)]
+            everybody, {"to": [dns], "ports": [*_ports(53, udp=True), *_ports(53)]}
         ),
-        "allow-external": _egress(trusted, to=outside, ports=[("TCP", port) for port in ports]),
-        # A database to restore into, and a bucket, may have any port.
-        "allow-backups": {
-            "podSelector": _any_of([DATABASE]),
-            "policyTypes": ["Egress"],
-            "egress": [{"to": [outside]}],
-        },
-        "allow-https": _egress(others, to=outside, ports=[("TCP", 443)]),
+        **_to_the_outside(settings, pods),
+        **_from_traefik(settings.services),
+        **_calls(settings.services, pods),
     }
-    # Traefik by its addresses, as policies cannot select pods in the host's network: the node's
-    # private one (what host-gw or a masquerading kube-proxy would show) and flannel's.
-    traefik = [{"ipBlock": {"cidr": str(networks.NODES)}}]
-    traefik += [{"ipBlock": {"cidr": cidr}} for cidr in vtep_addresses()]
-    for workload in WORKLOADS:
-        if workload.port is not None:
-            policies[f"allow-traefik-to-{workload.name}"] = {
-                "podSelector": {"matchLabels": {NAME: workload.name}},
-                "policyTypes": ["Ingress"],
-                "ingress": [{"from": traefik, "ports": [_port("TCP", workload.port)]}],
-            }
-    policies["allow-clients-to-redis"] = {
-        "podSelector": {"matchLabels": {NAME: REDIS.name}},
-        "policyTypes": ["Ingress"],
-        "ingress": [
-            {
-                "from": [{"podSelector": _any_of(trusted)}],
-                "ports": [_port("TCP", REDIS.port)],
-            }
-        ],
-    }
-    policies["allow-redis"] = _egress(
-        trusted,
-        to={"podSelector": {"matchLabels": {NAME: REDIS.name}}},
-        ports=[("TCP", REDIS.port)],
-    )
+
+
+def _to_the_outside(settings: Settings, pods: Sequence[Service]) -> dict[str, Policy]:
+    # Outside means outside: neither nodes nor their API server, etcd and kubelet, neither pods nor
+    # services, nor the metadata service.
+    inside = [*map(str, (networks.PRIVATE, networks.PODS, networks.SERVICES)), LINK_LOCAL]
+    outside: Peer = {"ip_block": {"cidr": "0.0.0.0/0", "except_": inside}}
+    # A database to restore into, and a bucket, may have any port.
+    policies = {"allow-backups": _egress([DATABASE], {"to": [outside]})}
+    ports = {pod.name: external_ports(settings, pod) for pod in pods}
+    for title, has_all in (("allow-external", True), ("allow-https", False)):
+        if not (group := [pod.name for pod in pods if (pod.secrets == ALL) == has_all]):
+            continue
+        common = set.intersection(*(ports[name] for name in group)) if has_all else {HTTPS}
+        policies[title] = _egress(group, {"to": [outside], "ports": _ports(*common)})
+        for name in group:
+            if own := ports[name] - common:
+                rule: networking.NetworkPolicyEgressRuleArgsDict = {"to": [outside]}
+                rule["ports"] = _ports(*own)
+                policies[f"allow-external-from-{name}"] = _egress([name], rule)
+    if readers := [pod.name for pod in pods if pod.reads_pods]:
+        # Policies see the address behind the Service `kubernetes`: that of a manager.
+        managers: Peer = {"ip_block": {"cidr": str(networks.NODES)}}
+        policies["allow-api-server"] = _egress(
+            readers, {"to": [managers], "ports": _ports(API_SERVER)}
+        )
     return policies
 
 
-def _egress(names: Sequence[str], *, to: Spec, ports: list[tuple[str, int]]) -> Spec:
+def _from_traefik(table: Table) -> dict[str, Policy]:
+    # Traefik by its addresses, as policies cannot select pods in the host's network: the node's
+    # private one (what host-gw or a masquerading kube-proxy would show) and flannel's.
+    traefik: list[Peer] = [
+        {"ip_block": {"cidr": cidr}} for cidr in (str(networks.NODES), *vtep_addresses())
+    ]
     return {
-        "podSelector": _any_of(names),
-        "policyTypes": ["Egress"],
-        "egress": [{"to": [to], "ports": [_port(protocol, port) for protocol, port in ports]}],
+        f"allow-traefik-to-{service.name}": _ingress(service.name, traefik, service.port)
+        for service in table.values()
+        if service.hosts and service.port
     }
 
 
-def _any_of(names: Sequence[str]) -> Spec:
-    return {"matchExpressions": [{"key": NAME, "operator": "In", "values": list(names)}]}
+def _calls(table: Table, pods: Sequence[Service]) -> dict[str, Policy]:
+    """Both directions of each call. The port is the pod's, and not that of its Service."""
+    callers: dict[str, list[str]] = defaultdict(list)
+    for pod in pods:
+        for name in dict.fromkeys(pod.calls):
+            callers[name].append(pod.name)
+    policies = {}
+    for name, clients in callers.items():
+        port = REDIS.port if name == services.REDIS else table[name].port
+        assert port  # table.py refuses a call to a row without one
+        server: Peer = {"pod_selector": {"match_labels": {NAME: name}}}
+        policies[f"allow-clients-to-{name}"] = _ingress(
+            name, [{"pod_selector": _any_of(clients)}], port
+        )
+        title = "allow-redis" if name == services.REDIS else f"allow-calls-to-{name}"
+        policies[title] = _egress(clients, {"to": [server], "ports": _ports(port)})
+    return policies
 
 
-def _port(protocol: str, port: int) -> Spec:
-    return {"protocol": protocol, "port": port}
+def _egress(names: Iterable[str], rule: networking.NetworkPolicyEgressRuleArgsDict) -> Policy:
+    return {"pod_selector": _any_of(names), "policy_types": ["Egress"], "egress": [rule]}
+
+
+def _ingress(name: str, peers: Sequence[Peer], port: int) -> Policy:
+    return {
+        "pod_selector": {"match_labels": {NAME: name}},
+        "policy_types": ["Ingress"],
+        "ingress": [{"from_": peers, "ports": _ports(port)}],
+    }
+
+
+def _any_of(names: Iterable[str]) -> LabelSelectorArgsDict:
+    return {"match_expressions": [{"key": NAME, "operator": "In", "values": list(names)}]}
+
+
+def _ports(*ports: int, udp: bool = False) -> list[networking.NetworkPolicyPortArgsDict]:
+    return [{"protocol": "UDP" if udp else "TCP", "port": port} for port in sorted(ports)]

@@ -2,83 +2,59 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass
-from typing import Any
-
 import pulumi
+from pulumi_kubernetes.networking import v1 as networking
+from pulumi_kubernetes.policy import v1 as policy
 
-from honeydue.application.manifests import NAME, REDIS, WORKLOADS, labels
-from honeydue.application.network_rules import external_ports, network_policies
+from honeydue.application.manifests import metadata
+from honeydue.application.network_rules import network_policies
+from honeydue.config import services
+from honeydue.config.services import Table
+from honeydue.config.settings import Settings
+from honeydue.kubernetes.client import NAME
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject
-
-
-@dataclass(frozen=True, kw_only=True)
-class PoliciesArgs:
-    """`environment` has the ports of external services."""
-
-    namespace: Namespace
-    environment: Mapping[str, str]
 
 
 class Policies(pulumi.ComponentResource):
     """NetworkPolicies (default deny) and PodDisruptionBudgets: there before the first pod is."""
 
     def __init__(
-        self, name: str, args: PoliciesArgs, opts: pulumi.ResourceOptions | None = None
+        self, name: str, namespace: Namespace, settings: Settings, opts: pulumi.ResourceOptions
     ) -> None:
         super().__init__("honeydue:kubernetes:Policies", name, None, opts)
         child = pulumi.ResourceOptions(
             parent=self,
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
-            deleted_with=args.namespace.resource,
+            deleted_with=namespace.resource,
         )
-        rules = network_policies(external_ports(args.environment))
-        for title, spec in rules.items():
-            rule: dict[str, Any] = {
-                "metadata": {
-                    "name": title,
-                    "namespace": args.namespace.namespace,
-                    "labels": labels("policies"),
-                },
-                "spec": spec,
-            }
-            KubernetesObject(
-                "networking.k8s.io/v1:NetworkPolicy", f"{name}-{title}", **rule, opts=child
-            )
-        for workload, budget in disruption_budgets().items():
-            limit: dict[str, Any] = {
-                "metadata": {
-                    "name": workload,
-                    "namespace": args.namespace.namespace,
-                    "labels": labels(workload),
-                },
-                "spec": budget,
-            }
-            KubernetesObject(
-                "policy/v1:PodDisruptionBudget", f"{name}-{workload}-budget", **limit, opts=child
+        for title, rule in network_policies(settings).items():
+            about = metadata(title, namespace.namespace, "policies")
+            networking.NetworkPolicy(f"{name}-{title}", metadata=about, spec=rule, opts=child)
+        for workload, budget in disruption_budgets(settings.services).items():
+            about = metadata(workload, namespace.namespace, workload)
+            policy.PodDisruptionBudget(
+                f"{name}-{workload}-budget", metadata=about, spec=budget, opts=child
             )
         self.register_outputs({})
 
 
-def disruption_budgets() -> dict[str, dict[str, Any]]:
+def disruption_budgets(table: Table) -> dict[str, policy.PodDisruptionBudgetSpecArgsDict]:
     """Workload → spec of its PodDisruptionBudget.
 
-    `maxUnavailable` rather than `minAvailable` for what has replicas, since it stays right when
-    their number changes. For the worker the book's `minAvailable: 0`: a drain may take the only one
-    (the queue waits), and must not hang on it.
+    `maxUnavailable` stays right when the number of replicas changes. A drain may take a singleton,
+    and must not hang on it. It waits for a `preDeploy`, which may be a migration.
     """
-    budgets: dict[str, dict[str, Any]] = {
-        w.name: {"minAvailable": 0} if w.singleton else {"maxUnavailable": 1} for w in WORKLOADS
+    budgets: dict[str, policy.PodDisruptionBudgetSpecArgsDict] = {
+        service.name: {"min_available": 0} if service.singleton else {"max_unavailable": 1}
+        for service in table.values()
+        if not service.schedule
     }
-    budgets[REDIS.name] = {"maxUnavailable": 1}
-    return {
-        name: {
-            **budget,
-            "selector": {"matchLabels": {NAME: name}},
-            # A pod that never gets ready protects nobody and must not block a drain.
-            "unhealthyPodEvictionPolicy": "AlwaysAllow",
-        }
-        for name, budget in budgets.items()
-    }
+    for gate in services.gates(table):
+        budgets[gate.name] = {"min_available": 1}
+    if services.has_redis(table):
+        budgets[services.REDIS] = {"max_unavailable": 1}
+    for name, budget in budgets.items():
+        budget["selector"] = {"match_labels": {NAME: name}}
+        # A pod that never gets ready protects nobody and must not block a drain.
+        budget["unhealthy_pod_eviction_policy"] = "AlwaysAllow"
+    return budgets

@@ -1,4 +1,4 @@
-"""Redis: the cache, and the queue between api and worker.
+"""Redis: a cache and a queue for the rows that call it.
 
 What it holds is expendable. When its *pod* is replaced (a lost or drained node, another version) it
 begins empty, elsewhere, within a minute; a restart of its process loses nothing. Everything that
@@ -11,12 +11,14 @@ from dataclasses import dataclass
 
 import pulumi
 import pulumi_random as random
+from pulumi_kubernetes.apps import v1 as apps
+from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application.manifests import PATIENCE, REDIS, encoded, labels
-from honeydue.application.redis_manifests import redis_conf, redis_deployment, redis_service
+from honeydue.application.manifests import encoded, metadata, name_of
+from honeydue.application.redis_manifests import REDIS, redis_conf, redis_deployment, redis_service
 from honeydue.config.hashing import content_hash
+from honeydue.config.timeouts import ROLLOUT_SECONDS, WAIT_LONGER_SECONDS
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject, Secret
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,27 +52,21 @@ class Redis(pulumi.ComponentResource):
             deleted_with=namespace.resource,
         )
         conf = {"redis.conf": redis_conf()}
-        config = KubernetesObject(
-            "core/v1:ConfigMap",
+        config = core.ConfigMap(
             f"{name}-config",
-            metadata={
-                "name": f"honeydue-redis-config-{content_hash(conf)}",
-                "namespace": namespace.namespace,
-                "labels": labels(REDIS.name),
-            },
+            metadata=metadata(
+                f"honeydue-redis-config-{content_hash(conf)}", namespace.namespace, REDIS.name
+            ),
             immutable=True,
             data=conf,
             opts=child,
         )
         # No key needed for this hash: 40 random characters cannot be guessed from ten hex digits.
         digest = password.apply(lambda text: content_hash({"password": text}))
-        secret = Secret(
+        secret_name = pulumi.Output.unsecret(pulumi.Output.concat("honeydue-redis-", digest))
+        secret = core.Secret(
             f"{name}-secret",
-            metadata={
-                "name": pulumi.Output.unsecret(pulumi.Output.concat("honeydue-redis-", digest)),
-                "namespace": namespace.namespace,
-                "labels": labels(REDIS.name),
-            },
+            metadata=metadata(secret_name, namespace.namespace, REDIS.name),
             immutable=True,
             type="Opaque",
             data={
@@ -79,26 +75,23 @@ class Redis(pulumi.ComponentResource):
             },
             opts=child,
         )
-        server = KubernetesObject(
-            "apps/v1:Deployment",
+        timeout = f"{ROLLOUT_SECONDS + WAIT_LONGER_SECONDS}s"
+        server = apps.Deployment(
             f"{name}-server",
-            **redis_deployment(
-                namespace=namespace.namespace,
-                config=config.metadata.apply(lambda made: made["name"]),
-                secret=secret.metadata.apply(lambda made: made["name"]),
-            ),
+            metadata=metadata(REDIS.name, namespace.namespace, REDIS.name),
+            spec=redis_deployment(config=name_of(config), secret=name_of(secret)),
             opts=pulumi.ResourceOptions.merge(
                 child,
                 pulumi.ResourceOptions(
                     depends_on=[namespace, *args.after],  # the namespace has its priority
-                    custom_timeouts=pulumi.CustomTimeouts(create=PATIENCE, update=PATIENCE),
+                    custom_timeouts=pulumi.CustomTimeouts(create=timeout, update=timeout),
                 ),
             ),
         )
-        KubernetesObject(
-            "core/v1:Service",
+        core.Service(
             f"{name}-service",
-            **redis_service(namespace=namespace.namespace),
+            metadata=metadata(REDIS.name, namespace.namespace, REDIS.name),
+            spec=redis_service(),
             opts=pulumi.ResourceOptions.merge(child, pulumi.ResourceOptions(depends_on=[server])),
         )
         url = pulumi.Output.concat("redis://:", password, f"@{REDIS.name}:{REDIS.port}/0")

@@ -1,97 +1,184 @@
-"""api, worker and admin: a Deployment each, and a Service for those that listen."""
+"""The rows of the table: a Deployment or a CronJob each, and a Service for those with a port."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 
 import pulumi
+from pulumi_kubernetes.apps import v1 as apps
+from pulumi_kubernetes.batch import v1 as batch
+from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
+from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.application.configuration import Configuration
-from honeydue.application.manifests import (
-    GATEKEEPER,
-    deployment,
-    service,
-    workloads,
-)
-from honeydue.config.settings import DnsSettings
+from honeydue.application.manifests import labels, metadata, strategy
+from honeydue.application.pods import pod_spec
+from honeydue.application.pre_deploy import PreDeployJob
+from honeydue.config import services
+from honeydue.config.services import Service
+from honeydue.config.settings import Settings
+from honeydue.config.timeouts import WAIT_LONGER_SECONDS, rollout_seconds
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import NAME, TAG_ANNOTATION
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject
 
 
 @dataclass(frozen=True, kw_only=True)
 class WorkloadsArgs:
-    """`images`: service → `…@sha256:…`, all of the commit `release`. `boot_minutes`: how long api
-    may take to start. `nodes`: their number. `with_worker`: false while the old cluster has it.
-    `files`: the secrets that are files. `after`: what must work before the first pod starts."""
-
     namespace: Namespace
-    dns: DnsSettings
-    release: str
-    images: Mapping[str, pulumi.Input[str]]
-    boot_minutes: int
-    nodes: int
-    with_worker: bool
-    files: tuple[str, ...]
+    settings: Settings
+    images: Mapping[str, pulumi.Output[str]]
+    """Built row → its image, by digest."""
     configuration: Configuration
-    after: tuple[pulumi.Resource, ...] = ()
+    api: pulumi.Output[Cluster]
+    after: Sequence[pulumi.Resource]
+    """What must work before the first pod starts."""
 
 
 class Workloads(pulumi.ComponentResource):
-    """Everything in catalogue.WORKLOADS, waited for until it is rolled out.
+    """First every `preDeploy`, then the primary, and the others when that is healthy. So a release
+    that fails early leaves the rest as it is."""
 
-    The api is the gatekeeper: the others roll when it is healthy, so a release that does not start
-    leaves them as they are."""
+    services: dict[str, core.Service]
+    """Row → its Service, which exists once the row's pods are ready."""
+    gates: dict[str, pulumi.Output[str]]
+    """`Settings.gate_fingerprint` → the name of the Job that has run for it."""
 
     def __init__(
         self, name: str, args: WorkloadsArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Workloads", name, None, opts)
-        child = pulumi.ResourceOptions(
-            parent=self,
-            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
-            deleted_with=args.namespace.resource,
-        )
-        hosts = {"api": args.dns.api, "admin": args.dns.admin}
-        gatekeeper: list[pulumi.Resource] = []
-        for workload in workloads(args.boot_minutes, args.nodes):
-            if workload.singleton and not args.with_worker:
-                workload = replace(workload, replicas=0)  # noqa: PLW2901
-            patience = f"{workload.wait_seconds}s"
-            rollout = KubernetesObject(
-                "apps/v1:Deployment",
-                f"{name}-{workload.name}",
-                **deployment(
-                    workload,
-                    namespace=args.namespace.namespace,
-                    image=args.images[workload.name],
-                    tag=args.release,
-                    config=args.configuration.configs[workload.name],
-                    secrets=args.configuration.secrets,
-                    ca=args.configuration.ca,
-                    host=hosts.get(workload.name),
-                    files=args.files,
-                ),
-                opts=pulumi.ResourceOptions.merge(
-                    child,
-                    # As a whole, since pull secret and PriorityClass are used by name only.
-                    pulumi.ResourceOptions(
-                        depends_on=[args.namespace, args.configuration, *args.after, *gatekeeper],
-                        custom_timeouts=pulumi.CustomTimeouts(create=patience, update=patience),
-                    ),
-                ),
-            )
-            if workload.name == GATEKEEPER:
-                gatekeeper = [rollout]
-            if workload.port is not None:
-                # It waits for endpoints, and so for the Deployment: begun before it, it would hold
-                # one of the engine's places meanwhile, and with `--parallel 1` the only one.
-                KubernetesObject(
-                    "core/v1:Service",
-                    f"{name}-{workload.name}-service",
-                    **service(workload, namespace=args.namespace.namespace),
-                    opts=pulumi.ResourceOptions.merge(
-                        child, pulumi.ResourceOptions(depends_on=[rollout])
-                    ),
-                )
+        self._name, self._args, self.services, self.gates = name, args, {}, {}
+        settings = args.settings
+        # During a move, what must not run twice stays in the old cluster.
+        self._standby = bool(settings.move and settings.move.worker != "new")
+        # As a whole, since pull secret and PriorityClass are used by name only.
+        before: list[pulumi.Resource] = [args.namespace, args.configuration, *args.after]
+        for service in settings.services.values():
+            before += self._let_read_pods(service) if service.reads_pods else ()
+        skipped = settings.skip_pre_deploy.get_secret_value().split()
+        for gate in services.gates(settings.services):  # one after the other
+            if (fingerprint := settings.gate_fingerprint(gate)) not in skipped:
+                job = PreDeployJob(f"{name}-{gate.name}", gate, self._pod(gate), args.api)
+                before.append(job.declare(args.namespace.namespace, self._options(before)))
+                self.gates[fingerprint] = job.name
+        for service in settings.services.values():
+            if service.schedule:
+                self._cron_job(service, service.schedule, before)
+                continue
+            deployment = self._deployment(service, before)
+            if service.port:
+                self.services[service.name] = self._service(service, deployment)
+            if service.primary:
+                before.append(deployment)
         self.register_outputs({})
+
+    def _options(self, after: Sequence[pulumi.Resource]) -> pulumi.ResourceOptions:
+        return pulumi.ResourceOptions(
+            parent=self,
+            depends_on=list(after),
+            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
+            deleted_with=self._args.namespace.resource,
+        )
+
+    def _image(self, service: Service) -> pulumi.Input[str]:
+        return service.image or self._args.images[service.image_row]
+
+    def _pod(self, service: Service) -> core.PodTemplateSpecArgsDict:
+        spec = pod_spec(service, self._image(service), self._args.configuration.of(service))
+        return {"metadata": {"labels": labels(service.name)}, "spec": spec}
+
+    def _metadata(self, service: Service) -> ObjectMetaArgsDict:
+        # `kubectl rollout history` lists the change cause beside each revision.
+        annotations = {"kubernetes.io/change-cause": self._image(service)}
+        if build := self._args.settings.builds.get(service.image_row):
+            annotations[TAG_ANNOTATION] = str(build.commit)
+        about = metadata(service.name, self._args.namespace.namespace, service.name)
+        return {**about, "annotations": annotations}
+
+    def _replicas(self, service: Service) -> int:
+        return 0 if service.singleton and self._standby else service.replicas
+
+    def _deployment(self, service: Service, after: Sequence[pulumi.Resource]) -> apps.Deployment:
+        deadline = rollout_seconds(service.start_seconds)
+        timeout = f"{deadline + WAIT_LONGER_SECONDS}s"
+        return apps.Deployment(
+            f"{self._name}-{service.name}",
+            metadata=self._metadata(service),
+            spec={
+                "replicas": self._replicas(service),
+                "revision_history_limit": 10,
+                "progress_deadline_seconds": deadline,
+                # Without a port nothing can be probed. This keeps a pod that crashes at its start
+                # from counting as a finished rollout.
+                "min_ready_seconds": 5 if service.port else 10,
+                "selector": {"match_labels": {NAME: service.name}},
+                "strategy": strategy(singleton=service.singleton),
+                "template": self._pod(service),
+            },
+            opts=self._options(after).merge(
+                pulumi.ResourceOptions(
+                    custom_timeouts=pulumi.CustomTimeouts(create=timeout, update=timeout)
+                )
+            ),
+        )
+
+    def _service(self, service: Service, deployment: apps.Deployment) -> core.Service:
+        about = metadata(service.name, self._args.namespace.namespace, service.name)
+        if not self._replicas(service):  # Pulumi would wait for a pod.
+            about["annotations"] = {"pulumi.com/skipAwait": "true"}
+        return core.Service(
+            f"{self._name}-{service.name}-service",
+            metadata=about,
+            spec={
+                "type": "ClusterIP",
+                "selector": {NAME: service.name},
+                "ports": [{"name": "http", "port": 80, "target_port": "http", "protocol": "TCP"}],
+            },
+            # It waits for endpoints, and so for the Deployment: begun before it, it would hold one
+            # of the engine's places meanwhile, and with `--parallel 1` the only one.
+            opts=self._options([deployment]),
+        )
+
+    def _cron_job(self, service: Service, schedule: str, after: Sequence[pulumi.Resource]) -> None:
+        batch.CronJob(
+            f"{self._name}-{service.name}",
+            metadata=self._metadata(service),
+            spec={
+                "schedule": schedule,
+                "time_zone": "Etc/UTC",
+                "concurrency_policy": "Forbid",
+                "suspend": self._standby,
+                "job_template": {
+                    "metadata": {"labels": labels(service.name)},
+                    # Nobody knows whether the command may run twice. The schedule tries again.
+                    "spec": {"backoff_limit": 0, "template": self._pod(service)},
+                },
+            },
+            opts=self._options(after),
+        )
+
+    def _let_read_pods(self, service: Service) -> list[pulumi.Resource]:
+        """A ServiceAccount that may list this namespace's pods and read their logs."""
+        name, namespace = f"{service.name}-reads-pods", self._args.namespace.namespace
+        about, options = metadata(name, namespace, service.name), self._options([])
+        role = rbac.Role(
+            f"{self._name}-{name}",
+            metadata=about,
+            rules=[
+                {"api_groups": [""], "resources": ["pods"], "verbs": ["get", "list", "watch"]},
+                {"api_groups": [""], "resources": ["pods/log"], "verbs": ["get"]},
+            ],
+            opts=options,
+        )
+        binding = rbac.RoleBinding(
+            f"{self._name}-{name}",
+            metadata=about,
+            role_ref={"api_group": "rbac.authorization.k8s.io", "kind": "Role", "name": name},
+            subjects=[{"kind": "ServiceAccount", "name": name, "namespace": namespace}],
+            opts=options,
+        )
+        account = core.ServiceAccount(f"{self._name}-{name}", metadata=about, opts=options)
+        return [role, binding, account]

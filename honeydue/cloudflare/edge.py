@@ -23,6 +23,7 @@ from honeydue.hetzner.addresses import NodeAddress
 @dataclass(frozen=True, kw_only=True)
 class EdgeArgs:
     dns: DnsSettings
+    hosts: Sequence[str]
     token: SecretStr
     stack: str
     cluster: str
@@ -34,8 +35,6 @@ class EdgeArgs:
 class Edge(pulumi.ComponentResource):
     origin: OriginPair | None
     """The nodes' certificate. None when Cloudflare speaks http to them."""
-    urls: dict[str, str]
-    """The public URLs of api, admin and landing."""
 
     def __init__(
         self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None
@@ -44,7 +43,9 @@ class Edge(pulumi.ComponentResource):
         self._name, self._args = name, args
         dns, child = args.dns, pulumi.ResourceOptions(parent=self)
         self._token = args.token.get_secret_value()
-        zone_args = ZoneArgs(dns=dns, token=self._token, moving=args.users_at is not None)
+        zone_args = ZoneArgs(
+            dns=dns, hosts=args.hosts, token=self._token, moving=args.users_at is not None
+        )
         self._zone = Zone(name, zone_args, child)
         self.origin = self._zone.origin
         guard_args = GuardArgs(
@@ -55,9 +56,7 @@ class Edge(pulumi.ComponentResource):
             operator_cidrs=args.operator_cidrs,
         )
         Guard(name, guard_args, child)
-        hosts = {"api": dns.api, "admin": dns.admin, "landing": dns.landing}
-        self.urls = {what: f"https://{host}" for what, host in hosts.items()}
-        self.register_outputs({"urls": self.urls})
+        self.register_outputs({})
 
     def send_users(
         self,
@@ -72,7 +71,7 @@ class Edge(pulumi.ComponentResource):
         itself.
         """
         dns, users_at = self._args.dns, self._args.users_at
-        hosts = {host: host for host in dns.hosts}
+        hosts = {host: host for host in self._args.hosts}
         ssl = self._zone.set_ssl(after=after)
         ready: pulumi.Input[pulumi.Resource] = ssl
         if users_at:
@@ -93,14 +92,16 @@ class Edge(pulumi.ComponentResource):
             pulumi.ResourceOptions(parent=self),
         )
         if pulumi.runtime.is_dry_run() and not users_at:
-            Claim(dns, self._args.stack, self._args.cluster).check(self._token, names.records)
+            claim = Claim(dns, self._args.hosts, self._args.stack, self._args.cluster)
+            claim.check(self._token, names.records)
 
     async def _rename(self, to: str) -> None:
         """Renames the records of both clusters at once. Pulumi knows only ours, and would leave a
         host without any."""
         dns = self._args.dns
         cloudflare = Cloudflare(self._token, dns.zone_id)
-        names = moving.renames(await asyncio.to_thread(cloudflare.records), dns, to)
+        records = await asyncio.to_thread(cloudflare.records)
+        names = moving.renames(records, dns.zone, self._args.hosts, to)
         if names:
             pulumi.log.warn(f"users go to the {to} cluster, as honeydue:move.users says")
         if not pulumi.runtime.is_dry_run():

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 import pulumi
@@ -37,10 +38,11 @@ class Guard(pulumi.ComponentResource):
         if args.dns.client_limit:
             self._limit_clients(f"{name}-client-limit", args.dns.client_limit)
         if args.dns.admin_emails:
-            self._hide_admin(f"{name}-admin")
+            for host in args.dns.admin_hosts:
+                self._hide_admin(f"{name}-admin", host)
         self.register_outputs({})
 
-    def _hide_admin(self, name: str) -> None:
+    def _hide_admin(self, name: str, host: str) -> None:
         """Cloudflare sends a code to these addresses, and lets nobody else see the panel.
 
         From where the operator's verbs run, nothing is asked: they look whether the panel itself
@@ -49,20 +51,22 @@ class Guard(pulumi.ComponentResource):
         args = self._args
         verbs = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
         people = [{"email": {"email": email}} for email in args.dns.admin_emails]
+        # Version 1.0 protected one host, by a resource without the host in its name.
+        aliases = [pulumi.Alias(name=name)] if host == args.dns.admin_hosts[0] else []
         application = CloudflareResource(
             "ZeroTrustAccessApplication",
-            name,
+            f"{name}-{host}",
             zone_id=args.dns.zone_id,
-            name=args.dns.admin,
-            domain=args.dns.admin,
+            name=host,
+            domain=host,
             type="self_hosted",
             policies=[
                 {"name": "verbs", "decision": "bypass", "precedence": 1, "includes": verbs},
                 {"name": "people", "decision": "allow", "precedence": 2, "includes": people},
             ],
-            opts=self._child,
+            opts=pulumi.ResourceOptions(parent=self, aliases=aliases),
         )
-        _look_first(application, "adminEmails", hidden_hosts, args)
+        _look_first(application, "adminEmails", partial(hidden_hosts, host=host), args)
 
     def _limit_clients(self, name: str, requests: int) -> None:
         """The free plan has one rule for the whole zone. It can look at the path only, count by
@@ -130,17 +134,16 @@ def rate_rules(args: GuardArgs) -> str:
     )
 
 
-def hidden_hosts(args: GuardArgs) -> str:
+def hidden_hosts(args: GuardArgs, host: str) -> str:
     """Says why Cloudflare would not hide the admin panel. Empty when it would, or is silent."""
-    found, lacks = _ask(args, f"access/apps?domain={args.dns.admin}")
+    found, lacks = _ask(args, f"access/apps?domain={host}")
     if lacks:
         return (
             f"{lacks}\n  If it has that: choose a team and the free plan at "
             "https://one.dash.cloudflare.com\n  To do without: "
             f"pulumi config rm -s {args.stack} --path honeydue:dns.adminEmails"
         )
-    ours = args.dns.admin
-    return LEFT if any(each.get("domain") == ours for each in found or ()) else ""
+    return LEFT if any(each.get("domain") == host for each in found or ()) else ""
 
 
 def _ask(args: GuardArgs, path: str) -> tuple[Any, str]:

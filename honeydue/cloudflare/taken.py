@@ -23,9 +23,10 @@ from honeydue.errors import OpsError
 
 @dataclass(frozen=True)
 class Claim:
-    """A stack's claim to the hosts of `dns`."""
+    """A stack's claim to its hosts."""
 
     dns: DnsSettings
+    hosts: Sequence[str]
     stack: str
     cluster: str
 
@@ -51,7 +52,7 @@ class Claim:
         """Returns one warning for each host and each maker of these records. Raises OpsError when
         a stack other than production wants the host of another stack."""
         warnings = []
-        for key, host in zip(stacks.HOSTS, self.dns.hosts, strict=True):
+        for host in self.hosts:
             by_maker = defaultdict(list)
             for record in found:
                 if record["name"] == host:
@@ -65,19 +66,18 @@ class Claim:
                     fix = f"python -m ops repair; if it stays, delete it at {CONSOLE}"
                     warnings.append(f"{left}\n  fix: {fix}")
                 else:
-                    warnings.append(self._made_by_stack(problem, key, maker[1]))
+                    warnings.append(self._made_by_stack(problem, maker[1]))
         return warnings
 
-    def _made_by_stack(self, problem: str, key: str, other: str) -> str:
+    def _made_by_stack(self, problem: str, other: str) -> str:
         """Production is never refused: a staging's mistake must not stop it."""
         problem += f", of the stack {other}"
         if self.stack == stacks.PRODUCTION:
             fix = f"delete these records at {CONSOLE}, and give that stack another host"
             return f"{problem}, which gets a part of your users\n  fix: {fix}"
-        free = stacks.hosts(self.stack, self.dns.zone)[key]
         raise OpsError(
             f"{problem}: each would get some of the other's users",
-            f"pulumi config set -s {self.stack} --path honeydue:dns.{key} {free}\n"
+            f"in Pulumi.{self.stack}.yaml, write hosts without the domain, and no dns.suffix\n"
             f"  If that stack is gone, delete its records at {CONSOLE}",
         )
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -37,6 +38,7 @@ HONEYDUE_ORIGIN_PULL_CA names another file, where a stand-in plays Cloudflare.""
 @dataclass(frozen=True, kw_only=True)
 class ZoneArgs:
     dns: DnsSettings
+    hosts: Sequence[str]
     token: str = field(repr=False)
     moving: bool
     """The old cluster uses the zone too, so only the settings that the nodes need are set."""
@@ -86,9 +88,9 @@ class Zone(pulumi.ComponentResource):
             for _, outputs in await deployed.resources():
                 if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
                     return
-        dns = self._args.dns
-        cloudflare = Cloudflare(self._args.token, dns.zone_id, retries=1)
-        if warning := await asyncio.to_thread(side_effect, cloudflare, dns, setting, value):
+        ours = self._args.hosts
+        cloudflare = Cloudflare(self._args.token, self._args.dns.zone_id, retries=1)
+        if warning := await asyncio.to_thread(side_effect, cloudflare, ours, setting, value):
             pulumi.log.warn(warning)
 
     def _setting(
@@ -140,10 +142,10 @@ class Zone(pulumi.ComponentResource):
         )
 
 
-def side_effect(cloudflare: Cloudflare, dns: DnsSettings, setting: str, value: object) -> str:
+def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value: object) -> str:
     """A warning when this value changes the zone for other hosts, too; else ""."""
     try:
-        now, hosts = cloudflare.setting(setting), other_hosts(cloudflare.records(), dns)
+        now, hosts = cloudflare.setting(setting), other_hosts(cloudflare.records(), ours)
     except OpsError as error:
         return f"could not look for other hosts that the zone's {setting} changes: {error.what}"
     if now == value or not hosts:

@@ -7,16 +7,26 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from typing import Final, get_args, get_origin
+from itertools import takewhile
+from types import UnionType
+from typing import Final, Union, get_args, get_origin
 
-from pydantic import BaseModel, ValidationError
+from pydantic import BaseModel
 from pydantic.fields import FieldInfo
-from pydantic_core import InitErrorDetails, PydanticCustomError
 
-from honeydue.config.variables import ENVIRONMENT, REMOVE, SECRETS, Error, Place
+from honeydue.config.base import REMOVE, Advice, Error, Place, as_text
+from honeydue.config.services import MountedFile, Row
+from honeydue.config.variables import ENVIRONMENT, SECRETS
 
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
+_NAME: Final = r"[A-Za-z_][\w.:-]{0,63}|/[\w./-]{0,200}"  # or the path of a file
+_IN_THE_TABLE: Final[Mapping[Place, str]] = {
+    **{("dns", host): "hosts" for host in ("api", "admin", "landing")},
+    ("app", "bootMinutes"): "startSeconds",
+    ("app", "files"): "files",
+}
+"""Settings of version 1.0 → the field of a row that has taken their place."""
 
 
 @dataclass(frozen=True)
@@ -47,28 +57,23 @@ def _numbered(setting: str) -> str:
     return re.sub(r"\d+", lambda number: number[0].zfill(5), setting)
 
 
-def refuse(*errors: Error) -> None:
-    """Lets a validator of pydantic raise several errors at once, each at its own place."""
-    details = [
-        InitErrorDetails(
-            type=PydanticCustomError("value_error", cause, {"value": right}), loc=place, input=None
-        )
-        for place, cause, right in errors
-    ]
-    if details:
-        raise ValidationError.from_exception_data("settings", details)
-
-
 def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> dict[Place, FieldInfo]:
     """Every setting by its place, without the numbers of lists."""
     found: dict[Place, FieldInfo] = {}
     for field in section.model_fields.values():
         here = (*place, str(field.alias))
         found[here] = field
-        for kind in (field.annotation, *get_args(field.annotation)):
-            if isinstance(kind, type) and issubclass(kind, BaseModel):
-                found |= fields(kind, here)
+        for inner in _sections_in(field.annotation):
+            found |= fields(inner, here)
     return found
+
+
+def _sections_in(kind: object) -> list[type[BaseModel]]:
+    """Not those of a dict, whose keys are the operator's own."""
+    if isinstance(kind, type) and issubclass(kind, BaseModel):
+        return [kind]
+    parts = () if get_origin(kind) is dict else get_args(kind)
+    return [section for part in parts for section in _sections_in(part)]
 
 
 def is_secret(field: FieldInfo) -> bool:
@@ -78,20 +83,52 @@ def is_secret(field: FieldInfo) -> bool:
 def explain(error: Error, known: Fields, stack: str) -> Problem:
     place, cause, right = error
     names = tuple(part for part in place if isinstance(part, str))
-    if not all(re.fullmatch(r"[A-Za-z][A-Za-z0-9_.:-]{0,63}", name) for name in names):
+    if not all(re.fullmatch(_NAME, name, re.ASCII) for name in names):
         # Such a name may be a secret that was pasted there, so it is not shown.
-        cause = "contains a key that is not a name"
-        return Problem(_key(place[:-1] or ("",)), cause, f"delete that key in Pulumi.{stack}.yaml")
+        shown = takewhile(lambda part: re.fullmatch(rf"{_NAME}|\d+", str(part), re.ASCII), place)
+        fix = f"correct or delete that key in Pulumi.{stack}.yaml"
+        return Problem(_key(tuple(shown) or ("",)), "contains a key that is not a name", fix)
     if right == REMOVE:
-        return Problem(_key(place), cause, _remove(place, stack))
-    if names[1:] and names[0] in _VARIABLES:
-        return Problem(_key(place), cause, _set_variable(place, right, stack))
+        fix = _remove(place, stack)
+    elif isinstance(right, Advice):
+        fix = right.replace("{stack}", stack)
+    elif names[1:] and names[0] in _VARIABLES:
+        fix = _set_variable(place, right, stack)
+    elif names in _IN_THE_TABLE:
+        cause = f"is now the field {_IN_THE_TABLE[names]} of a row in honeydue:services"
+        fix = f"say it there (CHANGELOG.md), then: {_remove(place, stack)}"
+    elif names[1:] and names[0] == "services":
+        cause, fix = _in_a_row(error, stack)
+    else:
+        cause, fix = _in_a_section(error, names, known, stack)
+    return Problem(_key(place), cause, fix)
+
+
+def _in_a_section(
+    error: Error, names: tuple[str, ...], known: Fields, stack: str
+) -> tuple[str, str]:
+    """The cause and the fix. `names`: the error's place among the `known` fields."""
+    place, cause, right = error
     if names not in known:
-        return Problem(_key(place), "is unknown", _rename_or_remove(place, names, known, stack))
+        return "is unknown", _rename_or_remove(place, names, known, stack)
     if keys := _keys_in(names, known):
-        fix = f"correct {names[-1]} in Pulumi.{stack}.yaml; it has {', '.join(keys)}"
-        return Problem(_key(place), cause, fix)
-    return Problem(_key(place), cause, _set_field(place, known[names], right, stack))
+        return cause, f"correct {names[-1]} in Pulumi.{stack}.yaml; it has {', '.join(keys)}"
+    return cause, _set_field(place, known[names], right, stack)
+
+
+def _in_a_row(error: Error, stack: str) -> tuple[str, str]:
+    """The cause and the fix, for a place that begins with `services` and a row's name."""
+    place, cause, _ = error
+    names, known = tuple(part for part in place[2:] if isinstance(part, str)), fields(Row)
+    if names[:1] == ("files",):
+        names, known = names[2:], fields(MountedFile)
+    elif len(names) > 1 and names[:-1] in known and not _keys_in(names[:-1], known):
+        return cause, _set(place, "VALUE", stack)  # one of its variables
+    field = known.get(names)
+    has_parts = field and get_origin(field.annotation) in (tuple, dict, Union, UnionType)
+    if not names or (has_parts and field and not field.examples and not _keys_in(names, known)):
+        return cause, f"correct it in Pulumi.{stack}.yaml (docs/book/06-services.md)"
+    return _in_a_section(error, names, known, stack)
 
 
 def _keys_in(section: Place, known: Fields) -> list[str]:
@@ -101,6 +138,10 @@ def _keys_in(section: Place, known: Fields) -> list[str]:
 def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack: str) -> str:
     if close := difflib.get_close_matches(names[-1], _keys_in(names[:-1], known), n=1):
         return f"write {close[0]} instead of {names[-1]} in Pulumi.{stack}.yaml"
+    if place[0] == "services":  # It was meant as something.
+        return (
+            f"rename it in Pulumi.{stack}.yaml; there are {', '.join(_keys_in(names[:-1], known))}"
+        )
     return _remove(place, stack)
 
 
@@ -116,10 +157,10 @@ def _set_field(place: Place, field: FieldInfo, right: str, stack: str) -> str:
     example = str(field.examples[0]) if field.examples else ""
     if is_secret(field):
         return _set(place, example, stack, secret=True)
-    if get_origin(field.annotation) is tuple and isinstance(place[-1], str):
+    if "tuple[" in str(field.annotation) and isinstance(place[-1], str):
         place = (*place, 0)  # the first entry of a list
     has_default = field.default and not field.is_required()
-    default = shlex.quote(str(field.default).lower()) if has_default else "VALUE"
+    default = shlex.quote(str(as_text(field.default))) if has_default else "VALUE"
     return _set(place, right or example or default, stack)
 
 
@@ -140,5 +181,11 @@ def _quoted(place: Place) -> str:
 
 def _key(place: Place) -> str:
     """`honeydue:cluster.nodes[0].name`"""
-    text = "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in place)[1:]
-    return text if ":" in text else f"honeydue:{text}"
+    first, *rest = place
+    text = str(first) if ":" in str(first) else f"honeydue:{first}"
+    for part in rest:
+        if isinstance(part, int):
+            text += f"[{part}]"
+        else:
+            text += f'["{part}"]' if "." in str(part) else f".{part}"
+    return text

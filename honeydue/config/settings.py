@@ -8,22 +8,19 @@ when the earlier one is valid. A secret's `description` says where a new one com
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal
-from urllib.parse import urlsplit
 
 import pulumi
 import yaml
 from pulumi.runtime import config as pulumi_config
 from pydantic import (
     AfterValidator,
-    BaseModel,
     BeforeValidator,
-    ConfigDict,
     Field,
     SecretStr,
     ValidationError,
@@ -31,15 +28,35 @@ from pydantic import (
     field_validator,
     model_validator,
 )
-from pydantic.alias_generators import to_camel
 
-from honeydue.application.manifests import BOOT_MINUTES, workloads
-from honeydue.config import networks, stacks, validators, variables, versions
+from honeydue.config import (
+    digests,
+    networks,
+    services,
+    stacks,
+    table,
+    validators,
+    variables,
+    versions,
+)
+from honeydue.config.base import (
+    REMOVE,
+    Advice,
+    Commit,
+    Error,
+    Folder,
+    Place,
+    Section,
+    WholeNumber,
+    YesOrNo,
+    errors_of,
+    refuse,
+    text,
+)
 from honeydue.config.hashing import content_hash
-from honeydue.config.messages import SettingsError, explain, fields, is_secret, refuse
+from honeydue.config.messages import SettingsError, explain, fields, is_secret
+from honeydue.config.services import ALL, REDIS, Build, HostAndPath, Service, Table
 from honeydue.config.validators import Check, matching, one_of
-from honeydue.config.variables import Error, Place
-from honeydue.images.build import INHERITED, BuildInputs
 from honeydue.k3s.kubeconfig import PERSON
 from honeydue.k3s.upgrade import VERSION
 from honeydue.registry import Login
@@ -53,12 +70,9 @@ ZONES: Final = {
     "hil": "us-west",
     "sin": "ap-southeast",
 }
+_NO_ZONE: Final = "zone.invalid"
 # For the shell: the address of this machine, as Cloudflare sees it.
 _OWN_ADDRESS: Final = "\"$(curl -4s https://cloudflare.com/cdn-cgi/trace | sed -n 's/^ip=//p')/32\""
-
-
-def _text(pattern: str, wanted: str) -> AfterValidator:
-    return AfterValidator(matching(pattern, wanted))
 
 
 def _secret(check: Check) -> AfterValidator:
@@ -69,47 +83,28 @@ def _secret(check: Check) -> AfterValidator:
     return AfterValidator(checked)
 
 
-def _true_or_false(value: object) -> object:
-    """Pulumi hands both over as text. pydantic's own conversion would take `no` and `0` too."""
-    return {"true": True, "false": False}.get(str(value), value)
-
-
-def _commit(value: object) -> object:
-    """`pulumi config set --path` makes a number of a commit without a letter."""
-    return str(value) if type(value) is int and value >= 1_000_000 else value
-
-
-YesOrNo = Annotated[bool, BeforeValidator(_true_or_false), Field(strict=True)]
-WholeNumber = Annotated[int, Field(strict=True)]
 OperatorNetwork = Annotated[IPv4Network | IPv6Network, BeforeValidator(validators.operator_network)]
 Host = Annotated[str, AfterValidator(validators.host)]
 HostAndPort = Annotated[str, AfterValidator(validators.host_and_port)]
-Email = Annotated[str, _text(r"[^@\s,]+@[^@\s,]+\.[a-z]+", "an e-mail address in lower case")]
+Email = Annotated[str, text(r"[^@\s,]+@[^@\s,]+\.[a-z]+", "an e-mail address in lower case")]
 Location = Annotated[str, AfterValidator(one_of(*ZONES))]
 SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
 ClusterName = Annotated[
-    str, _text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
+    str, text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
 ]
-NodeName = Annotated[str, _text(r"[a-z0-9-]{1,50}-[1-9][0-9]{0,2}", "<name>-<number>")]
+NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-[1-9][0-9]{0,2}", "<name>-<number>")]
 # Images are built for amd64 (CAX is Arm), and a manager with workloads needs 4 GB.
 ServerType = Annotated[
-    str, _text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")
+    str, text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")
 ]
-Digest = Annotated[str, _text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
-K3sRelease = Annotated[str, _text(VERSION + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")]
-ZoneId = Annotated[str, _text(r"[0-9a-f]{32}", "32 hexadecimal digits")]
-Commit = Annotated[
-    str,
-    BeforeValidator(_commit),
-    _text(f"[0-9a-f]{{7,40}}|{INHERITED}", "a commit: 7 to 40 hexadecimal digits, in quotes"),
-    AfterValidator(lambda commit: commit[:7] if len(commit) == 40 else commit),  # as images' tags
-]
-Folder = Annotated[str, _text(r"[^~].*", "a path without ~, which only a shell knows")]
-Namespace = Annotated[str, _text(r"[a-z0-9]+([._-][a-z0-9]+)*", "in lower case, without /")]
-UserName = Annotated[str, _text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,38}", "a Gitea user name")]
-Person = Annotated[str, _text(PERSON, "a short name in lower case")]
+Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
+K3sRelease = Annotated[str, text(VERSION + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")]
+ZoneId = Annotated[str, text(r"[0-9a-f]{32}", "32 hexadecimal digits")]
+Namespace = Annotated[str, text(r"[a-z0-9]+([._-][a-z0-9]+)*", "in lower case, without /")]
+UserName = Annotated[str, text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,38}", "a Gitea user name")]
+Person = Annotated[str, text(PERSON, "a short name in lower case")]
 Authorities = Annotated[str, AfterValidator(validators.authorities)]
-S3Region = Annotated[str, _text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
+S3Region = Annotated[str, text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
 
 HcloudToken = Annotated[SecretStr, _secret(matching(r"[A-Za-z0-9]{64}", "64 letters and digits"))]
 CloudflareToken = Annotated[
@@ -119,26 +114,7 @@ Secret = Annotated[SecretStr, _secret(validators.secret)]
 BackupPassword = Annotated[SecretStr, _secret(validators.random_secret)]
 
 
-class _Section(BaseModel):
-    model_config = ConfigDict(
-        frozen=True,
-        extra="forbid",
-        alias_generator=to_camel,
-        populate_by_name=True,
-        validate_default=True,
-        hide_input_in_errors=True,
-    )
-
-    @model_validator(mode="before")
-    @classmethod
-    def _without_empty_lines(cls, given: Any) -> Any:
-        """`location:` with nothing behind it means the same as no such line."""
-        if not isinstance(given, dict):
-            return given
-        return {key: value for key, value in given.items() if value is not None}
-
-
-class Operator(_Section):
+class Operator(Section):
     """Who may reach the API server (6443) and ssh (22), and the key that every server gets."""
 
     api_cidrs: tuple[OperatorNetwork, ...] = Field(examples=[_OWN_ADDRESS])
@@ -154,7 +130,7 @@ class Operator(_Section):
         return cidrs
 
 
-class NodeSettings(_Section):
+class NodeSettings(Section):
     """One server. Its number (`honeydue-2` → 2) gives its private address: host 10 + number."""
 
     name: NodeName
@@ -169,7 +145,7 @@ class NodeSettings(_Section):
         return int(self.name.rpartition("-")[2])
 
 
-class ClusterSettings(_Section):
+class ClusterSettings(Section):
     # Servers, network and images are named after it. Each stack needs its own.
     name: ClusterName
     location: Location = "nbg1"
@@ -231,39 +207,32 @@ def _node_errors(nodes: tuple[NodeSettings, ...], cluster: Mapping[str, Any]) ->
             yield (i, "serverType"), "is sold in Europe only", "cpx31"
 
 
-class DnsSettings(_Section):
+class DnsSettings(Section):
     zone_id: ZoneId  # Cloudflare's dashboard, the zone's overview
     zone: Host  # myhoneydue.com
-    api: Host  # api.myhoneydue.com
-    admin: Host
-    landing: Host
+    # Added to the name of each host: api-staging. By default none in prod, else the stack's name.
+    suffix: Annotated[str, Field(pattern=r"^([a-z0-9]([a-z0-9-]*[a-z0-9])?)?$")] = ""
+    # Hosts that keep their records without a row. A rollback adds them: it deletes no record.
+    retained_hosts: tuple[HostAndPath, ...] = ()
     # For the whole zone. flexible: clear text to the nodes. full: any certificate is believed.
     ssl: Literal["flexible", "full", "strict"] = "strict"
     # Requests to the API in ten seconds from one address. More get 429. 0: no limit.
     client_limit: WholeNumber | None = Field(default=None, ge=0, le=10_000, examples=["100"])
-    # Who may open the admin panel, by Cloudflare Access. Empty: everybody gets to its login.
+    # Who may open `adminHosts`, by Cloudflare Access. Empty: everybody gets to their login.
     admin_emails: tuple[Email, ...] = Field(default=(), examples=['"$(git config user.email)"'])
+    admin_hosts: tuple[HostAndPath, ...] = ()
 
-    @property
-    def hosts(self) -> tuple[str, str, str]:
-        return self.api, self.admin, self.landing
-
-    @field_validator("api", "admin", "landing")
+    @field_validator("retained_hosts", "admin_hosts")
     @classmethod
-    def _in_the_zone(cls, host: str, earlier: ValidationInfo) -> str:
-        zone = earlier.data.get("zone", host)
-        if not f".{host}".endswith(f".{zone}"):
-            raise ValueError(f"is not in the zone {zone}")
-        name = host.removesuffix(zone).removesuffix(".")
-        if "." in name:
-            why = f"is more than one level below {zone}; Cloudflare's free certificate covers one"
-            refuse(((), why, f"{name.replace('.', '-')}.{zone}"))
-        if host in (earlier.data.get("api"), earlier.data.get("admin")):
-            raise ValueError("must be a host of its own")
-        return host
+    def _whole_names(cls, entries: tuple[str, ...], earlier: ValidationInfo) -> tuple[str, ...]:
+        zone, suffix = earlier.data.get("zone", ""), earlier.data.get("suffix", "")
+        hosts = tuple(stacks.host(entry, zone, suffix) for entry in entries)
+        problems = (stacks.host_problem(host.partition("/")[0], zone) for host in hosts)
+        refuse(*(((index,), cause, "") for index, cause in enumerate(problems) if cause and zone))
+        return hosts
 
 
-class DatabaseBackups(_Section):
+class DatabaseBackups(Section):
     """The bucket where restic keeps the backups of the database."""
 
     endpoint: HostAndPort  # s3.us-west-004.backblazeb2.com
@@ -290,7 +259,7 @@ class DatabaseBackups(_Section):
         }
 
 
-class DatabaseSettings(_Section):
+class DatabaseSettings(Section):
     """The external PostgreSQL."""
 
     # None: a CA that everybody trusts has signed its certificate.
@@ -298,8 +267,31 @@ class DatabaseSettings(_Section):
     max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)  # SHOW max_connections
     backups: DatabaseBackups | None = None  # None: somebody else makes them
 
+    def is_pooled(self, environment: Mapping[str, str]) -> bool:
+        """True when DB_HOST is a pooler, which takes more connections than the database has."""
+        named = "pooler" in environment.get("DB_HOST", "")
+        has_its_port = environment.get("DB_PORT") in ("6432", "6543")  # PgBouncer's, Supavisor's
+        return named or has_its_port or bool(self.backups and self.backups.host)
 
-class RegistryAuth(_Section):
+    def share_of_a_pod(self, rows: Table) -> int:
+        """In connections. PostgreSQL keeps three for its superuser."""
+        return max((self.max_connections - 3) // max(_database_pods(rows), 1), 1)
+
+    def too_many_connections(self, rows: Table, environment: Mapping[str, str]) -> Iterator[Error]:
+        """The new pods of a release could not connect."""
+        if int(environment.get(variables.CONNECTIONS, 0)) > (share := self.share_of_a_pod(rows)):
+            cause = (
+                f"is too much: {_database_pods(rows)} pods run during a rollout, and "
+                f"database.maxConnections is {self.max_connections}. Raise that, or lower this"
+            )
+            yield (variables.CONNECTIONS,), cause, str(share)
+
+
+def _database_pods(rows: Table) -> int:
+    return sum(pod.most_pods for pod in services.with_gates(rows) if pod.secrets == ALL)
+
+
+class RegistryAuth(Section):
     """The registry, with the login of everything that only reads images: nodes, pods, look-ups, and
     Pulumi's docker plugin, which wants it under this name and in this form."""
 
@@ -313,32 +305,17 @@ class RegistryAuth(_Section):
         return Login(server, self.username, self.password.get_secret_value())
 
 
-class Registry(_Section):
+class Registry(Section):
     namespace: Namespace  # admin
     token: Secret = Field(description="Gitea: a token with write:package")
 
 
-class Images(_Section):
-    """Digests in the registry, written by `python -m ops deploy`: this release is not built again.
-    They change no resource."""
-
-    commit: Commit
-    build: str = ""  # the hash of their build arguments
-    api: Digest
-    worker: Digest
-    admin: Digest
-
-
-class App(_Section):
+class App(Section):
     # The checkout: absolute, or relative to this repository. Read only when a release is built.
     path: Folder = Field(examples=["../honeyDueAPI-go"])
-    # How long api may start. It migrates the database first, and is killed when it takes longer.
-    boot_minutes: WholeNumber = Field(default=BOOT_MINUTES, ge=4, le=1440)
-    # Secrets that api and worker read as a file. The variable of that name holds its path.
-    files: tuple[str, ...] = ()
 
 
-class Move(_Section):
+class Move(Section):
     """Exists as long as the old cluster does (docs/moving-in.md). `python -m ops move` writes
     `users` and `worker` before it moves them."""
 
@@ -348,7 +325,11 @@ class Move(_Section):
     old_worker: str  # its Deployment there
 
 
-class Settings(_Section):
+def _digests(given: object) -> object:
+    return digests.of_setting(given) if isinstance(given, dict) else given
+
+
+class Settings(Section):
     stack: str = Field(alias="pulumi:stack")
     hcloud_token: HcloudToken = Field(description="Hetzner: your project, Security, API tokens")
     cloudflare_token: CloudflareToken = Field(description="Cloudflare: your profile, API tokens")
@@ -360,42 +341,77 @@ class Settings(_Section):
     cluster: ClusterSettings
     # What new nodes install. `init` and `nodes upgrade` write it.
     k3s: K3sRelease = Field(default=versions.K3S, alias="k3s")
+    services: dict[str, Service]  # what the application is made of (services.py)
     dns: DnsSettings
     database: DatabaseSettings
-    registry_auth: tuple[RegistryAuth] = Field(alias="docker:registryAuth")
-    registry: Registry
-    # What runs; images of another commit are built when it changes.
-    release: Commit = Field(examples=['"$(git -C ../honeyDueAPI-go rev-parse --short HEAD)"'])
-    images: Images | None = None  # of this release or of another one
-    app: App
+    # A table that builds nothing needs none of these four.
+    registry_auth: tuple[RegistryAuth] | None = Field(default=None, alias="docker:registryAuth")
+    registry: Registry | None = None
+    app: App | None = None
+    # The application's commit that runs. Its images are built when it changes.
+    release: Commit | None = Field(
+        default=None, examples=['"$(git -C ../honeyDueAPI-go rev-parse --short HEAD)"']
+    )
+    # Written by `python -m ops deploy`: these images are not built again (digests.py).
+    images: Annotated[dict[str, Digest], BeforeValidator(_digests)] = {}
+    # Written by a rollback: fingerprints of the `preDeploy` that must not run (`gate_fingerprint`).
+    skip_pre_deploy: SecretStr = SecretStr("")
     # Who has a kubeconfig. Another number makes a new one, and the old one opens nothing any more.
     kubeconfigs: dict[Person, WholeNumber] = {}  # the operator always has one
-    environment: dict[str, str]  # the application's variables: become the ConfigMaps
+    environment: dict[str, str]  # the variables that the rows share, with honeyDue's defaults
     secrets: dict[str, SecretStr] = Field(description="each one where it came from")
+    # True when DB_MAX_OPEN_CONNS follows from the number of pods.
+    derives_connections: bool = Field(default=False, alias="pulumi:derivesConnections")
 
     @field_validator("kubeconfigs")
     @classmethod
     def _with_the_operator(cls, people: dict[str, int]) -> dict[str, int]:
         return {"operator": 1} | people
 
+    @field_validator("release")
+    @classmethod
+    def _needed_for_builds(cls, release: str | None, earlier: ValidationInfo) -> str | None:
+        if not release and _builds_the_application(earlier.data["services"]):
+            raise ValueError("is required")
+        return release
+
+    @field_validator("dns")
+    @classmethod
+    def _protects_a_host(cls, dns: DnsSettings, earlier: ValidationInfo) -> DnsSettings:
+        """A misspelt host would leave the panel open."""
+        rows = earlier.data["services"]
+        if dns.admin_emails and not dns.admin_hosts:
+            panel = next(iter(variables.hosts_of("admin", rows)), "")
+            refuse((("adminHosts",), "is missing: which hosts do adminEmails protect?", panel))
+        known = {*services.hosts(rows.values()), *dns.retained_hosts}
+        for index, host in enumerate(dns.admin_hosts):
+            if rows and host.partition("/")[0] not in known:
+                refuse((("adminHosts", index), "is a host of no row in honeydue:services", ""))
+        return dns
+
     @field_validator("environment", mode="before")
     @classmethod
     def _check_environment(cls, given: object, earlier: ValidationInfo) -> object:
         if not isinstance(given, dict):
             raise ValueError("must be an object of KEY: value")
-        dns, database = earlier.data.get("dns"), earlier.data.get("database")
+        rows, dns, database = (earlier.data.get(key) for key in ("services", "dns", "database"))
+        assert rows is not None  # `parse` has read it
         names = {"database": stacks.database(earlier.data["stack"])}
-        if dns:
-            names |= {"zone": dns.zone, "api": dns.api, "admin": dns.admin, "landing": dns.landing}
-        environment = variables.complete(given, **names)
+        environment = variables.complete(
+            given, rows, **names, **({"zone": dns.zone} if dns else {})
+        )
         inherited = earlier.data.get("inherited")
-        wrong = _new(variables.environment_errors(environment), environment, inherited)
+        wrong = _new(variables.environment_errors(environment, rows), environment, inherited)
         right = {name: str(value) for name, value in environment.items()}
         for (name, *_), _, _ in wrong:
             right.pop(str(name), None)
-        cluster = earlier.data.get("cluster")
-        nodes = len(cluster.nodes) if cluster else 3
-        refuse(*wrong, *_new(_unfit(right, dns, database, nodes), right, inherited))
+        if database and variables.is_honeydue(rows) and variables.CONNECTIONS in right:
+            if given.get(variables.CONNECTIONS) is None:
+                usual = int(right[variables.CONNECTIONS])
+                right[variables.CONNECTIONS] = str(min(usual, database.share_of_a_pod(rows)))
+            elif not database.is_pooled(right):
+                wrong += _new(database.too_many_connections(rows, right), right, inherited)
+        refuse(*wrong)
         return right
 
     @field_validator("secrets", mode="before")
@@ -404,22 +420,104 @@ class Settings(_Section):
         if not isinstance(given, dict):
             raise ValueError("must be an object of KEY: value")
         given = {name: value for name, value in given.items() if value is not None}
-        refuse(*_new(variables.secret_errors(given), given, earlier.data.get("inherited")))
+        errors = variables.secret_errors(given, earlier.data["services"])
+        refuse(*_new(errors, given, earlier.data.get("inherited")))
         return given
 
     @model_validator(mode="after")
     def _variables_fit_together(self) -> Settings:
-        secrets = {name: value.get_secret_value() for name, value in self.secrets.items()}
-        unfit = variables.mismatches(self.environment, secrets)
-        refuse(*_new(unfit, self.environment | secrets, self.inherited))
-        missing = [name for name in self.app.files if name not in secrets]
-        refuse(*((("secrets", name), "is missing: app.files names it", "") for name in missing))
+        values = self.environment | self.secret_values
+        if variables.is_honeydue(self.services):
+            refuse(*_new(variables.mismatches(values), values, self.inherited))
+        needed = [("environment", name) for name in ("DB_HOST", "POSTGRES_DB", "POSTGRES_USER")]
+        refuse(
+            *(
+                (place, "is missing: database.backups needs it", "")
+                for place in (*needed, ("secrets", "POSTGRES_PASSWORD"))
+                if self.database.backups and place[1] not in getattr(self, place[0])
+            )
+        )
         return self
 
+    def doubts(self) -> Iterator[Error]:
+        """Settings that are allowed, and usually wrong."""
+        if variables.is_honeydue(self.services):
+            yield from variables.doubts(self.environment, self.secrets)
+            excess = self.database.too_many_connections(self.services, self.environment)
+            for place, cause, right in excess:
+                yield ("environment", *place), cause, right
+        for service in services.with_gates(self.services):
+            known = {*self.variables_of(service), *self.secret_variables_of(service)}
+            known |= {*service.environment, *(["PORT"] if service.port else ())}
+            named = {
+                name for text in service.environment.values() for name in table.references(text)
+            }
+            for name in sorted(named - known):
+                cause = f"names $({name}), which is no variable of this row, and stays as it is"
+                fix = Advice(f"give the row {name}, or write $$({name})")
+                yield ("services", service.row, "environment"), cause, fix
+
+    # What a row gets
+
     @property
-    def build(self) -> str:
-        """The hash of the build arguments. With other ones, a commit has other images."""
-        return content_hash(variables.build_arguments(self.environment))
+    def secret_values(self) -> dict[str, str]:
+        return {name: value.get_secret_value() for name, value in self.secrets.items()}
+
+    def variables_of(self, service: Service) -> dict[str, str]:
+        """The shared variables of a row. Its own `environment` comes on top."""
+        shared = variables.shared_with(service, self.services, self.environment)
+        if service.name != service.row and self.derives_connections:
+            shared.pop(variables.CONNECTIONS, None)  # or other replicas would run `preDeploy`
+        return shared
+
+    def secrets_of(self, service: Service) -> list[str]:
+        """The names of a row's secrets, sorted."""
+        names = {*self.secrets} if service.secrets == ALL else set()
+        of_redis = variables.OF_REDIS if REDIS in service.calls else ()
+        return sorted(names.union(service.named_secrets, of_redis))
+
+    def secret_variables_of(self, service: Service) -> list[str]:
+        """Those of its secrets that are no files."""
+        if any(file.secrets for file in service.files.values()):
+            return []
+        files = {file.secret for file in service.files.values()}
+        return [name for name in self.secrets_of(service) if name not in files]
+
+    def values_of(self, service: Service) -> dict[str, str]:
+        """All variables and secrets that the operator gives a row, secrets in clear."""
+        names = self.secrets_of(service)
+        secrets = {name: value for name, value in self.secret_values.items() if name in names}
+        return self.variables_of(service) | secrets | service.environment
+
+    def gate_fingerprint(self, gate: Service) -> str:
+        """Stands for a `preDeploy` with its pod, variables and secrets. It is a plain hash of
+        secrets, and so a secret itself."""
+        build = self.builds.get(gate.image_row)
+        image = digests.key(gate.image_row, build) if build else gate.image
+        fields = gate.model_dump(
+            mode="json", exclude={"build", "calls", "healthcheck", "start_seconds"}
+        )
+        pod = json.dumps([image, fields, self.secrets_of(gate), self.database.ca], sort_keys=True)
+        return content_hash({**self.values_of(gate), "": pod})
+
+    @property
+    def builds(self) -> dict[str, Build]:
+        """Row → its build, complete with its commit, its checkout and all its arguments."""
+        shared = variables.build_arguments(self.environment)
+        builds = {row.name: row.build for row in services.built(self.services) if row.build}
+        for name, build in builds.items():
+            if not build.path and self.app:
+                own = {"path": self.app.path, "commit": self.release, "args": shared | build.args}
+                builds[name] = build.model_copy(update=own)
+        return builds
+
+    # Names
+
+    @property
+    def hosts(self) -> list[str]:
+        """Every host that has DNS records. The primary's come first."""
+        retained = (host.partition("/")[0] for host in self.dns.retained_hosts)
+        return list(dict.fromkeys([*services.hosts(self.services.values()), *retained]))
 
     @property
     def labels(self) -> dict[str, str]:
@@ -433,30 +531,20 @@ class Settings(_Section):
         return f"{self.cluster.name}-{self.stack}"
 
     @property
-    def reader(self) -> Login:
-        """The registry's login of nodes, pods and look-ups."""
-        return self.registry_auth[0].login
+    def reader(self) -> Login | None:
+        """The registry's credentials for nodes, pods and look-ups."""
+        return self.registry_auth[0].login if self.registry_auth else None
 
     @property
     def image_prefix(self) -> str:
-        """`gitea.treytartt.com/admin/honeydue`; `-api` and the others follow."""
+        """`gitea.treytartt.com/admin/honeydue`; `-<row>` follows. Empty without a registry."""
+        if not (self.reader and self.registry):
+            return ""
         return f"{self.reader.server}/{self.registry.namespace}/{self.cluster.name}"
 
-    @property
-    def build_inputs(self) -> BuildInputs:
-        images = self.images
-        digests: tuple[str, ...] = ()
-        if images and (images.commit, images.build) == (self.release, self.build):
-            digests = (images.api, images.worker, images.admin)
-        return BuildInputs(
-            release=self.release,
-            image_prefix=self.image_prefix,
-            checkout=self.app.path,
-            digests=digests,
-            arguments=variables.build_arguments(self.environment),
-            reader=self.reader,
-            writer=replace(self.reader, token=self.registry.token.get_secret_value()),
-        )
+
+def _builds_the_application(rows: Table) -> bool:
+    return any(service.repository == "" for service in rows.values())
 
 
 def _new(
@@ -471,45 +559,22 @@ def _new(
     ]
 
 
-def _unfit(
-    environment: Mapping[str, str],
-    dns: DnsSettings | None,
-    database: DatabaseSettings | None,
-    nodes: int,
-) -> Iterator[Error]:
-    """Variables that do not fit to these settings. None: that one is wrong by itself."""
-    if dns:
-        for name in ("BASE_URL", "NEXT_PUBLIC_API_URL"):
-            if name in environment and urlsplit(environment[name]).hostname != dns.api:
-                yield (name,), f"must be at dns.api, {dns.api}", f"https://{dns.api}"
-        lists = {"ALLOWED_HOSTS": dns.api, "CORS_ALLOWED_ORIGINS": f"https://{dns.admin}"}
-        for name, needed in lists.items():
-            if name in environment and needed not in environment[name].split(","):
-                yield (name,), f"must contain {needed}", f"{needed},{environment[name]}"
-    # Else the new pods of a release cannot connect. PostgreSQL keeps three for its superuser.
-    most = int(environment.get("DB_MAX_OPEN_CONNS", 0))
-    pods = sum(workload.most for workload in workloads(nodes=nodes) if workload.secrets)
-    if database and most * pods > database.max_connections - 3:
-        why = f"is too much: {pods} pods run during a rollout, and database.maxConnections is "
-        allowed = (database.max_connections - 3) // pods
-        yield ("DB_MAX_OPEN_CONNS",), f"{why}{database.max_connections}", str(allowed)
-
-
 def load() -> Settings:
     """Reads the running stack's configuration; raises pulumi.RunError with every error at once."""
-
     stack = pulumi.get_stack()
     # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.
     everything = {**pulumi_config.get_config_env(), **pulumi_config.CONFIG.get()}
     # Pulumi calls a whole section secret when one of its values is. Only the file tells them apart.
     file = Path(f"Pulumi.{stack}.yaml")
-    written = yaml.safe_load(file.read_bytes()).get("config") if file.exists() else None
+    source = file.read_bytes() if file.exists() else b"{}"
+    written = yaml.safe_load(source).get("config")
+    spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as its text
     try:
-        settings = parse(stack, everything, written=written)
+        settings = parse(stack, everything, written=written, spelled=spelled)
     except SettingsError as error:
         problem = str(error)
     else:
-        for doubt in variables.doubts(settings.environment):
+        for doubt in settings.doubts():
             pulumi.log.warn(str(explain(doubt, fields(Settings), stack)).strip())
         return settings
     # Outside the except block: no chain of causes that could be printed with its values.
@@ -517,66 +582,109 @@ def load() -> Settings:
 
 
 def parse(
-    stack: str, config: Mapping[str, object], *, written: Mapping[str, object] | None = None
+    stack: str,
+    config: Mapping[str, object],
+    *,
+    written: Mapping[str, object] | None = None,
+    spelled: Mapping[str, object] | None = None,
 ) -> Settings:
     """The settings, or a `SettingsError` with every problem.
 
     `config` maps keys (`honeydue:` may be left out) to text as Pulumi hands it over, objects as
     JSON, or to plain objects. `written`: the same as the file has it, with encrypted secrets.
+    `spelled`: the file again, with each value as its text.
     """
-    given = {
+    given: dict[str, Any] = {
         _short(key): _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"
     }
-    # So that each missing line of a section is named, and not the section alone.
-    sections = ("operator", "cluster", "dns", "database", "registry", "app", "secrets")
-    for name in (*sections, "environment"):
-        given[name] = {} if given.get(name) is None else given[name]
-    given["docker:registryAuth"] = given.get("docker:registryAuth") or [{}]
-    given["pulumi:stack"] = stack
-    _name_after(stack, given)
-    errors: dict[Place, Error] = {}  # the first one of each place
+    rows, in_rows = read_table(stack, given)
+    wrong = [*wrongly_encrypted(written or {}), *_misread(spelled or {}, given)]
+    wrong += [(("services", *place), cause, right) for place, cause, right in in_rows]
     try:
-        settings = Settings.model_validate(given, by_alias=True, by_name=False)
-    except ValidationError as error:
-        for each in error.errors(include_url=False, include_input=False):
-            cause, right = (
-                each["msg"].removeprefix("Value error, "),
-                each.get("ctx", {}).get("value"),
-            )
-            errors.setdefault(each["loc"], (each["loc"], cause, right or ""))
-    known = fields(Settings)
-    for wrong in wrongly_encrypted(written or {}):
-        errors.setdefault(wrong[0], wrong)
+        settings = Settings.model_validate(
+            _with_defaults(stack, given, rows), by_alias=True, by_name=False
+        )
+    except ValidationError as failure:
+        wrong += errors_of(failure)
+    errors: dict[Place, Error] = {}  # the first one of each place
+    for error in wrong:
+        errors.setdefault(error[0], error)
     if errors:
+        known = fields(Settings)
         raise SettingsError(stack, [explain(error, known, stack) for error in errors.values()])
     return settings
 
 
-def _name_after(stack: str, given: dict[str, Any]) -> None:
-    """Adds the names that follow from the stack's, where the settings have none."""
-    cluster, dns = given["cluster"], given["dns"]
+def read_table(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:
+    """The table of these settings as far as it is right, and its errors. This needs no secret and
+    no other setting to be right, so it also reads the settings of earlier releases."""
+    given = {_short(key): value for key, value in config.items()}
+    dns = given["dns"] if isinstance(given.get("dns"), dict) else {}
+    zone, suffix = str(dns.get("zone")), dns.get("suffix")
+    try:
+        validators.host(zone)
+    except ValueError:
+        zone = _NO_ZONE  # The zone has its own error, and may be a secret in the wrong place.
+    right_suffix = isinstance(suffix, str) and re.fullmatch("[a-z0-9-]*", suffix)
+    rows, errors = table.read(
+        given.get("services"), zone, str(suffix) if right_suffix else stacks.suffix(stack)
+    )
+    return rows, [error for error in errors if f"zone {_NO_ZONE}" not in error[1]]
+
+
+def _with_defaults(stack: str, config: Mapping[str, Any], rows: Table) -> dict[str, Any]:
+    """Adds the names that follow from the stack's, and the sections that the table needs: then
+    each missing line of a section is named, and not the section alone."""
+    given = {**config, "services": rows, "pulumi:stack": stack}
+    always = ("operator", "cluster", "dns", "database", "secrets", "environment")
+    needed: dict[str, object] = {name: {} for name in always}
+    for section, is_needed in (
+        ({"registry": {}}, services.built(rows)),
+        ({"app": {}, "release": None}, _builds_the_application(rows)),
+    ):
+        if is_needed:
+            needed |= section
+        elif rows:  # It may still be a placeholder.
+            given |= dict.fromkeys(section)
+    if services.built(rows):
+        needed["docker:registryAuth"] = [{}]
+    given |= {name: empty for name, empty in needed.items() if given.get(name) in (None, [])}
+    cluster, dns, environment = given["cluster"], given["dns"], given["environment"]
     if isinstance(cluster, dict):
         name = cluster.get("name") or stacks.cluster(stack)
         nodes = [{"name": f"{name}-{number}"} for number in (1, 2, 3)]
         given["cluster"] = {"nodes": nodes, **cluster, "name": name}
-    if isinstance(dns, dict):
-        given["dns"] = {**stacks.hosts(stack, str(dns.get("zone"))), **dns}
+    if isinstance(dns, dict) and dns.get("suffix") is None:
+        given["dns"] = {**dns, "suffix": stacks.suffix(stack)}
+    if isinstance(environment, dict):
+        given["pulumi:derivesConnections"] = environment.get(variables.CONNECTIONS) is None
+    return given
 
 
 def wrongly_encrypted(written: Mapping[str, object]) -> Iterator[Error]:
-    """Secrets that anybody can read in the settings file, and encrypted plain variables."""
+    """Secrets that anybody can read in the settings file, and encrypted plain values."""
     secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
-    for place, value in _values({_short(key): each for key, each in written.items()}):
+    for place, value in _values({_short(key): section for key, section in written.items()}):
         names = tuple(part for part in place if isinstance(part, str))
         encrypted = isinstance(value, dict)
         if value and not encrypted and (names in secrets or place[0] == "secrets"):
             yield place, "is not encrypted; if it was ever committed, revoke it", ""
-        elif encrypted and place[0] == "environment":
-            yield (
-                place,
-                "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets",
-                "",
-            )
+        elif encrypted and place[0] in ("environment", "services"):
+            cause = "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets"
+            yield place, cause, REMOVE
+
+
+def _misread(spelled: Mapping[str, object], given: Mapping[str, object]) -> Iterator[Error]:
+    """Whole numbers that arrive as other text than the operator wrote: 010 arrives as 8."""
+    sections = ("environment", "services")
+    arrived = dict(_values({name: given.get(name) for name in sections}))
+    for place, spelling in _values({_short(key): value for key, value in spelled.items()}):
+        number = arrived.get(place)
+        is_text = place[0] == "environment" or {"environment", "args", "command"} & {*place[2:]}
+        is_odd = re.fullmatch(r"\+\d+|0[\dxob][\da-fA-F]*|\d+_[\d_]+", str(spelling))
+        if is_text and is_odd and type(number) is int:
+            fix = Advice("put it in quotes in Pulumi.{stack}.yaml")
+            yield place, "is read as a number, and would reach the pods as other text", fix
 
 
 def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:

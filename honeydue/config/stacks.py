@@ -8,7 +8,6 @@ from typing import Final
 
 PRODUCTION: Final = "prod"
 APPLICATION: Final = "honeydue"
-HOSTS: Final = ("api", "admin", "landing")
 
 
 def cluster(stack: str) -> str:
@@ -20,12 +19,34 @@ def database(stack: str) -> str:
     return cluster(stack).replace("-", "_")
 
 
-def hosts(stack: str, zone: str) -> dict[str, str]:
-    """The default hosts. Cloudflare's free certificate covers only one level below the zone."""
-    if stack == PRODUCTION:
-        return {"api": f"api.{zone}", "admin": f"admin.{zone}", "landing": zone}
-    own = f"{_label(stack)}.{zone}"
-    return {"api": f"api-{own}", "admin": f"admin-{own}", "landing": own}
+def suffix(stack: str) -> str:
+    """What the stack adds to the names of its hosts."""
+    return "" if stack == PRODUCTION else _label(stack)
+
+
+def host(entry: str, zone: str, suffix: str) -> str:
+    """Completes an entry of `hosts`, and keeps its path.
+
+        app       app.myhoneydue.com    app-staging.myhoneydue.com
+        @         myhoneydue.com        staging.myhoneydue.com
+
+    A name with a dot is complete already.
+    """
+    name, slash, path = entry.rstrip("/").partition("/")
+    if "." not in name:
+        label = "-".join(filter(None, (name.removeprefix("@"), suffix)))
+        name = f"{label}.{zone}" if label else zone
+    return name + slash + path
+
+
+def host_problem(host: str, zone: str) -> str:
+    """Says why Cloudflare cannot serve this host. Empty when it can."""
+    if not f".{host}".endswith(f".{zone}"):
+        return f"is not in the zone {zone}"
+    label = host.removesuffix(zone).removesuffix(".")
+    if "." in label:
+        return f"is more than one level below {zone}; Cloudflare's free certificate covers one"
+    return "is longer than the 63 characters of a DNS label" if len(label) > 63 else ""
 
 
 def _label(stack: str) -> str:

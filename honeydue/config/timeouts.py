@@ -23,3 +23,15 @@ TRAEFIK_IDLE_SECONDS: Final = 960
 https://developers.cloudflare.com/fundamentals/reference/connection-limits/"""
 POD_IDLE_SECONDS: Final = 4
 """Traefik closes an idle connection to a pod after this time. Node.js closes after 5."""
+
+ROLLOUT_SECONDS: Final = 600
+"""A rollout without progress for so long has failed."""
+WAIT_LONGER_SECONDS: Final = 120
+"""Pulumi's plugin does not stop when Kubernetes gives up: it waits this much longer."""
+PRE_DEPLOY_SECONDS: Final = 3600
+"""How long Pulumi waits for a `preDeploy`. The Job goes on after that."""
+
+
+def rollout_seconds(start_seconds: int) -> int:
+    """Longer than a pod's start may take, by six minutes for its image and its node."""
+    return max(ROLLOUT_SECONDS, start_seconds + 360)

@@ -13,11 +13,17 @@ import time
 import unicodedata
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
+from datetime import UTC, datetime
 from ipaddress import IPv4Address, IPv4Network, IPv6Network, ip_network
 from typing import Final
 
+from cronsim import CronSim, CronSimError
+
 Check = Callable[[str], str]  # returns the value as it came
 
+VARIABLE: Final = r"[A-Za-z_][A-Za-z0-9_]{0,127}"
+"""The name of a shared variable or of a secret."""
 _LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _HOST = rf"({_LABEL}\.)+[a-z]([a-z0-9-]*[a-z0-9])?"
 _PORT = r":([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
@@ -48,9 +54,12 @@ def plain(value: str) -> str:
     return value
 
 
-def text_or_json(value: str) -> str:
-    """Checks a variable that this program does not know. Its value may be a whole file."""
-    plain(" ".join(value.split()) if value.lstrip().startswith("{") else value)
+def filled_in(value: str) -> str:
+    """Checks a value that this program does not know. Only its own placeholder is wrong."""
+    if value == "CHANGE_ME":
+        raise ValueError("is still a placeholder")
+    if re.search("[\0\ud800-\udfff]", value):
+        raise ValueError("contains a character that no variable can hold")
     return value
 
 
@@ -76,12 +85,31 @@ def number(low: int, high: int) -> Check:
     return check
 
 
+_SHORTHANDS: Final = {
+    **{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@weekly": "0 0 * * 0"},
+    **{"@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *"},
+}
+
+
+def cron_line(value: str) -> str:
+    """Checks a schedule as Kubernetes reads it, and returns its five fields."""
+    line = _SHORTHANDS.get(value, value)
+    fields = line.split()
+    # Other crons know L, #, and 7 for Sunday.
+    if len(fields) == 5 and not re.search(r"(?i)\bL|\dL|#", line) and "7" not in fields[4]:
+        with suppress(CronSimError):
+            CronSim(line, datetime.now(UTC))
+            return " ".join(fields)
+    raise ValueError(
+        "must be a cron line in UTC: minute, hour, day, month, and weekday from 0 to 6"
+    )
+
+
 # Hosts and addresses
 
 host: Final = matching(
     rf"(?=.{{1,253}}$){_HOST}", "a host name in lower case, without https://, port and path"
 )
-hosts: Final = matching(rf"{_HOST}(,{_HOST})*", "host names, with commas and without blanks")
 host_and_port: Final = matching(
     rf"{_HOST}({_PORT})?", "a host name in lower case, with a port if needed, without https://"
 )
@@ -92,16 +120,12 @@ registry: Final = matching(
 https_url: Final = matching(
     rf"https://{_HOST}({_PORT})?(/[^\s?#]*)?", "https://<host>, without a password, ? and #"
 )
-https_origins: Final = matching(
-    rf"https://{_HOST}({_PORT})?(,https://{_HOST}({_PORT})?)*",
-    "https://<host>, several with commas, without a slash at the end",
-)
 mail_address: Final = matching(
     rf"[A-Za-z0-9._%+-]+@{_HOST}|[^<>@]+ <[A-Za-z0-9._%+-]+@{_HOST}>",
     "name@host or Name <name@host>",
 )
-bucket: Final = matching(  # without dots: TLS certificates do not cover them
-    r"[a-z0-9][a-z0-9-]{1,61}[a-z0-9]", "3 to 63 lower-case letters, digits and -"
+bucket: Final = matching(
+    r"[A-Za-z0-9][A-Za-z0-9.-]{1,61}[A-Za-z0-9]", "3 to 63 letters, digits, dots and -"
 )
 
 

@@ -1,8 +1,8 @@
-"""The application's variables: who reads each, what it may be, and its usual value.
+"""honeyDue's own variables: who reads each, what it may be, and its usual value.
 
-`ENVIRONMENT` is checked against the setting `honeydue:environment`, and becomes ConfigMaps.
-`SECRETS` is checked against `honeydue:secrets`, and becomes a Secret. A variable that is in neither
-table is passed on to api and worker as it is.
+`ENVIRONMENT` is checked against the setting `honeydue:environment`, and `SECRETS` against
+`honeydue:secrets`. Both apply only to a table that builds the target `api` of the application's
+repository. Every other variable is passed on as it is.
 """
 
 # ruff: noqa: E501 - one line a variable
@@ -15,12 +15,17 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from honeydue.config import validators
+from honeydue.config import services, validators
+from honeydue.config.base import REMOVE, Advice, Error, as_text
 from honeydue.config.hashing import content_hash
+from honeydue.config.services import ALL, Service, Table
 from honeydue.config.validators import Check, matching, number, one_of
 
-Service = Literal["api", "worker", "admin"]
-_BOTH: Final[tuple[Service, ...]] = ("api", "worker")
+Target = Literal["api", "worker", "admin"]
+TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")
+"""The stages of honeyDue's Dockerfile."""
+_BOTH: Final[tuple[Target, ...]] = ("api", "worker")
+CONNECTIONS: Final = "DB_MAX_OPEN_CONNS"
 
 
 @dataclass(frozen=True)
@@ -28,10 +33,10 @@ class Variable:
     name: str
     check: Check
     default: str = ""
-    """Its value when the settings do not have it; {api} and the like are the names of `dns`."""
+    """Its value when the settings do not have it; `complete` fills in {api} and the like."""
     example: str = ""
     meaning: str = ""
-    services: tuple[Service, ...] = _BOTH
+    targets: tuple[Target, ...] = _BOTH
     required: bool = True
     source: str = ""
     """The shell's words that supply a secret's value."""
@@ -45,34 +50,33 @@ _apple_id = matching(r"[A-Z0-9]{10}", "ten capital letters and digits")
 
 
 def _optional(
-    name: str, check: Check, example: str = "", services: tuple[Service, ...] = _BOTH
+    name: str, check: Check, example: str = "", targets: tuple[Target, ...] = _BOTH
 ) -> Variable:
     """A variable for which the application has its own default."""
-    return Variable(name, check, example=example, services=services, required=False)
+    return Variable(name, check, example=example, targets=targets, required=False)
 
 
 # fmt: off
 ENVIRONMENT: Final = (
     # Web
-    Variable("DEBUG", one_of("false"), "false", meaning="debug pages show settings to visitors"),
-    Variable("ALLOWED_HOSTS", validators.hosts, "{api},{landing}", meaning="the hosts that the API answers for", services=("api",)),
-    Variable("CORS_ALLOWED_ORIGINS", validators.https_origins, "https://{admin},https://{landing}", meaning="the origins whose scripts may call the API", services=("api",)),
+    Variable("DEBUG", _switch, "false"),
+    Variable("ALLOWED_HOSTS", validators.plain, "{hosts}", meaning="the hosts that the API answers for", targets=("api",)),
+    Variable("CORS_ALLOWED_ORIGINS", validators.plain, "{origins}", meaning="the origins whose scripts may call the API", targets=("api",)),
     Variable("BASE_URL", validators.https_url, "https://{api}", meaning="the beginning of links in mails"),
-    Variable("NEXT_PUBLIC_API_URL", validators.https_url, "https://{api}", meaning="where the admin panel finds the API", services=("admin",)),
-    _optional("TIMEZONE", matching(r"UTC|[A-Z][A-Za-z]+(/[A-Z][A-Za-z_-]+){1,2}", "an IANA time zone"), "UTC"),
+    Variable("NEXT_PUBLIC_API_URL", validators.https_url, "https://{api}", meaning="where the admin panel finds the API", targets=("admin",)),
     # PostgreSQL, which runs outside of the cluster
     Variable("DB_HOST", validators.host_or_public_address, example="pg1.provider.net", meaning="the database server"),
     Variable("DB_PORT", _port, "5432"),
     Variable("POSTGRES_DB", _name, "{database}"),
     Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's own user"),
-    Variable("DB_SSLMODE", one_of("require", "verify-ca", "verify-full"), "verify-full"),
-    Variable("DB_MAX_OPEN_CONNS", number(1, 1000), "13", meaning="of each pod; seven pods share database.maxConnections during a rollout"),
-    _optional("DB_MAX_IDLE_CONNS", number(0, 1000), "10"),
-    _optional("DB_MAX_LIFETIME", matching(r"[1-9][0-9]{0,5}[smh]", "a Go duration, such as 600s"), "600s"),
+    Variable("DB_SSLMODE", one_of("disable", "allow", "prefer", "require", "verify-ca", "verify-full"), "verify-full"),
+    Variable(CONNECTIONS, number(1, 100_000), "13", meaning="of each pod; fewer by default when all pods would not fit into database.maxConnections"),
+    _optional("DB_MAX_IDLE_CONNS", number(0, 100_000), "10"),
+    _optional("DB_MAX_LIFETIME", validators.plain, "600s"),
     # Mail
     Variable("EMAIL_HOST", validators.host, example="smtp.provider.net", meaning="the mail server"),
     Variable("EMAIL_PORT", _port, "587"),
-    Variable("EMAIL_USE_TLS", one_of("true"), "true"),
+    Variable("EMAIL_USE_TLS", _switch, "true"),
     Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the login at the mail server"),
     Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>"),
     # Push messages of Apple; the key itself is the secret APNS_AUTH_KEY
@@ -81,11 +85,11 @@ ENVIRONMENT: Final = (
     Variable("APNS_TOPIC", matching(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", "a bundle identifier, such as com.example.app"), example="com.myhoneydue.app", meaning="the app's bundle identifier"),
     Variable("APNS_USE_SANDBOX", _switch, "false"),
     # Push messages of Google, with the secret FCM_SERVER_KEY
-    _optional("FCM_PROJECT_ID", matching(r"[a-z][a-z0-9-]{4,28}[a-z0-9]", "a Google Cloud project id")),
+    _optional("FCM_PROJECT_ID", validators.plain),
     # Uploads to Backblaze B2, with the secrets B2_KEY_ID and B2_APP_KEY
     _optional("B2_BUCKET_NAME", validators.bucket),
     _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com"),
-    _optional("B2_REGION", matching(r"[a-z]+-[a-z]+-[0-9]{3}", "a B2 region, such as us-west-004"), "us-west-004"),
+    _optional("B2_REGION", validators.plain, "us-west-004"),
     # When the worker sends, as an hour of the day in UTC
     *(_optional(f"{task}_HOUR", _hour, hour, ("worker",)) for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
     *(_optional(f"FEATURE_{name}_ENABLED", _switch, "true") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
@@ -100,33 +104,73 @@ SECRETS: Final = (
 )
 # fmt: on
 
-# Some variables work only together.
-_GROUPS: Final = (
-    {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"},
-    {"FCM_PROJECT_ID", "FCM_SERVER_KEY"},
-)
-MADE_BY_THE_PROGRAM: Final = ("REDIS_URL", "REDIS_PASSWORD", "REDIS_DB", "PORT", "PGSSLROOTCERT")
+_B2: Final = {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"}  # all or none
+OF_REDIS: Final = ("REDIS_URL", "REDIS_PASSWORD")
+"""The secrets that a row gets with `calls: [redis]`."""
 PUBLIC: Final = "NEXT_PUBLIC_"
 """Next.js compiles variables that begin with this into the panel, where everybody can read them."""
+_DOUBTFUL: Final = (
+    ("DEBUG", ("true",), "shows the application's settings to visitors", "false"),
+    ("DB_SSLMODE", ("disable", "allow", "prefer", "require"), "lets others in between read all data, because nothing checks the server's certificate", "verify-full"),
+    ("EMAIL_USE_TLS", ("false",), "sends the mail server's password in clear", "true"),
+    ("EMAIL_PORT", ("25", "465"), "is blocked by Hetzner until you ask for it, so no mail leaves", "587"),
+)  # fmt: skip
 
-Place = tuple[str | int, ...]  # in the settings: ("operator", "apiCidrs", 0)
-Error = tuple[Place, str, str]  # the place, the cause, and the right value or ""
-REMOVE: Final = "remove it"
-"""Used in place of the right value when the fix is to remove the setting."""
+
+# Whose variables they are
 
 
-def complete(given: Mapping[str, object], **names: str) -> dict[str, object]:
-    """`given`, and the default of each variable that it lacks. `names` fill in the defaults; one
-    whose name is not known is left out."""
+def target_of(service: Service) -> str:
+    """One of TARGETS for a row of honeyDue, and "" for every other row."""
+    target = service.build.target if service.build and service.repository == "" else None
+    return target if target in TARGETS else ""
+
+
+def is_honeydue(table: Table) -> bool:
+    return any(target_of(service) == "api" for service in table.values())
+
+
+def hosts_of(target: Target, table: Table) -> list[str]:
+    return services.hosts(row for row in table.values() if target_of(row) == target)
+
+
+def complete(given: Mapping[str, object], table: Table, **names: str) -> dict[str, object]:
+    """`given`, and for honeyDue the default of each variable that it lacks. `names`: the `zone`
+    and the `database`. A default whose names are not all known is left out."""
+    values = {name: as_text(value) for name, value in given.items() if value is not None}
+    if not is_honeydue(table):
+        return values
+    if api := hosts_of("api", table):
+        origins = dict.fromkeys([*hosts_of("admin", table), *api[1:]] or api)
+        names |= {"api": api[0], "hosts": ",".join(api)}
+        names["origins"] = ",".join(f"https://{host}" for host in origins)
     usual: dict[str, object] = {
         variable.name: variable.default.format_map(names)
         for variable in ENVIRONMENT
         if variable.default and names.keys() >= {*re.findall(r"\{(\w+)\}", variable.default)}
     }
-    return usual | {name: _text(value) for name, value in given.items() if value is not None}
+    return usual | values
+
+
+def shared_with(service: Service, table: Table, environment: Mapping[str, str]) -> dict[str, str]:
+    """The part of `honeydue:environment` that a row gets: the content of its ConfigMap. A row of
+    honeyDue gets what it reads, so that no other variable restarts it."""
+    target = target_of(service) if is_honeydue(table) else ""
+    if not target:
+        return dict(environment) if service.secrets == ALL else {}
+    readers = {variable.name: variable.targets for variable in ENVIRONMENT}
+    readers |= dict.fromkeys(build_arguments(environment), ("admin",))
+    others = (target,) if service.secrets == ALL else ()
+    return {
+        name: value
+        for name, value in environment.items()
+        if target in readers.get(name, ())
+        or (others and (name not in readers or target == "admin"))
+    }
 
 
 def build_arguments(environment: Mapping[str, object]) -> dict[str, str]:
+    """Those that every image of the application's repository is built with."""
     return {name: str(value) for name, value in environment.items() if name.startswith(PUBLIC)}
 
 
@@ -135,98 +179,68 @@ def fingerprint(name: object, value: object) -> str:
     return content_hash({"variable": ascii((name, value))})
 
 
-def _text(value: object) -> object:
-    """`pulumi config set --path` makes a number of 587, and a truth value of `true`."""
-    if isinstance(value, bool):
-        return str(value).lower()
-    return str(value) if isinstance(value, int) else value
+# Their checks
 
 
-def environment_errors(values: Mapping[str, object]) -> Iterator[Error]:
+def environment_errors(values: Mapping[str, object], table: Table) -> Iterator[Error]:
     """The errors of single variables in `honeydue:environment`."""
-    return _errors(ENVIRONMENT, values, {secret.name for secret in SECRETS}, "honeydue:secrets")
+    for name in values.keys() & {secret.name for secret in SECRETS}:
+        yield (name,), "belongs into honeydue:secrets", REMOVE
+    yield from _errors(ENVIRONMENT if is_honeydue(table) else (), values, table)
 
 
-def secret_errors(values: Mapping[str, object]) -> Iterator[Error]:
+def secret_errors(values: Mapping[str, object], table: Table) -> Iterator[Error]:
     """The errors of single variables in `honeydue:secrets`."""
-    return _errors(SECRETS, values, {each.name for each in ENVIRONMENT}, "honeydue:environment")
+    if is_honeydue(table):
+        for name in values.keys() & {variable.name for variable in ENVIRONMENT}:
+            yield (name,), "belongs into honeydue:environment", REMOVE
+    yield from _errors(SECRETS if is_honeydue(table) else (), values, table)
+    for service in sorted(table.values(), key=lambda row: bool(row.extends)):
+        made = OF_REDIS if services.REDIS in service.calls else ()
+        for name in service.named_secrets.difference(values, made):
+            yield (name,), f"is missing: the row {service.name} names it", ""
 
 
 def _errors(
-    variables: Collection[Variable],
-    values: Mapping[str, object],
-    elsewhere: Collection[str],
-    other_setting: str,
+    known: Collection[Variable], values: Mapping[str, object], table: Table
 ) -> Iterator[Error]:
-    checks_by_name = {variable.name: variable.check for variable in variables}
+    checks = {variable.name: variable.check for variable in known}
     for name, value in ((str(name), value) for name, value in values.items()):
-        if name in elsewhere:
-            yield (name,), f"belongs into {other_setting}", REMOVE
-            continue
-        if name not in checks_by_name and (cause := _wrong_name(name, checks_by_name)):
+        if not re.fullmatch(validators.VARIABLE, name):
+            yield (name,), "is no name of a variable: letters, digits and _", REMOVE
+        elif name in OF_REDIS and services.has_redis(table):
+            cause = "is set by this program; for a Redis of your own, take redis out of all calls"
             yield (name,), cause, REMOVE
-            continue
-        try:
-            if not isinstance(value, str):
-                raise ValueError("must be text, in quotes")
-            checks_by_name.get(name, validators.text_or_json)(value)
-        except ValueError as error:
-            yield (name,), str(error), ""
-    for variable in variables:
+        elif not isinstance(value, str):
+            yield (name,), "must be text, in quotes", ""
+        else:
+            try:
+                checks.get(name, validators.filled_in)(value)
+            except ValueError as error:
+                yield (name,), str(error), ""
+    for variable in known:
         if variable.required and not variable.default and variable.name not in values:
             yield (variable.name,), f"is missing: {variable.meaning}", ""
 
 
-def _wrong_name(name: str, known: Collection[str]) -> str:
-    """The application may have variables that are in no table. A misspelt name is refused."""
-    if not re.fullmatch(r"[A-Z][A-Z0-9_]{0,63}", name):
-        return "is no name of a variable: capital letters, digits and _"
-    if name in MADE_BY_THE_PROGRAM:
-        return "is set by this program"
-    close = difflib.get_close_matches(name, known, n=1, cutoff=0.85)
-    return f"is unknown; is it {close[0]}?" if close else ""
+def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
+    """The variables and secrets that honeyDue's others need. Places begin with the setting."""
+    given = _B2 & {name for name, value in values.items() if value}
+    for name in _B2 - given if given else ():
+        setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
+        yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
 
 
-def mismatches(environment: Mapping[str, str], secrets: Mapping[str, object]) -> Iterator[Error]:
-    """Variables that do not fit to one another. Places begin with the name of the setting."""
-    most, idle = (int(environment.get(f"DB_MAX_{kind}_CONNS") or 0) for kind in ("OPEN", "IDLE"))
-    if most and idle > most:
-        yield ("environment", "DB_MAX_IDLE_CONNS"), "is more than DB_MAX_OPEN_CONNS", str(most)
-    given = {name for name, value in {**environment, **secrets}.items() if value}
-    for group in _GROUPS:
-        for name in group - given if group & given else ():
-            setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
-            yield (
-                (setting, name),
-                f"is missing, and needed by {', '.join(sorted(group & given))}",
-                "",
-            )
-    user, password = environment.get("POSTGRES_USER"), secrets.get("POSTGRES_PASSWORD")
-    if user and user.lower() in str(password).lower():
-        yield ("secrets", "POSTGRES_PASSWORD"), "contains POSTGRES_USER", ""
-    seen: set[object] = set()
-    for name, value in secrets.items():
-        if value in seen:
-            yield ("secrets", name), "is the same as another secret", ""
-        seen.add(value)
-
-
-def doubts(environment: Mapping[str, str]) -> Iterator[Error]:
-    """Values that are allowed and usually wrong: warnings."""
-    if environment["DB_SSLMODE"] == "require":
-        why = (
-            "lets others in between read all data, because nothing checks the server's certificate"
-        )
-        yield ("environment", "DB_SSLMODE"), why, "verify-full"
-    if environment["EMAIL_PORT"] in ("25", "465"):
-        why = "is blocked by Hetzner until you ask for it, so no mail leaves"
-        yield ("environment", "EMAIL_PORT"), why, "587"
-
-
-def environment_of(service: str, environment: Mapping[str, str]) -> dict[str, str]:
-    """The variables that `service` reads: the content of its ConfigMap."""
-    readers = {variable.name: variable.services for variable in ENVIRONMENT}
-    readers |= dict.fromkeys(build_arguments(environment), ("admin",))
-    return {
-        name: value for name, value in environment.items() if service in readers.get(name, _BOTH)
-    }
+def doubts(environment: Mapping[str, str], secrets: Collection[str]) -> Iterator[Error]:
+    """Warnings about honeyDue's variables: values that are usually wrong, and misspelt names."""
+    for name, values, cause, right in _DOUBTFUL:
+        if environment.get(name) in values:
+            yield ("environment", name), cause, right
+    for setting, names, known in (
+        ("environment", environment, {variable.name for variable in ENVIRONMENT}),
+        ("secrets", secrets, {secret.name for secret in SECRETS}),
+    ):
+        for name in sorted({*names} - known):
+            for meant in difflib.get_close_matches(name, known, n=1, cutoff=0.9):
+                fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
+                yield (setting, name), f"is passed on as it is, and looks like {meant}", fix

@@ -35,7 +35,7 @@ class NodesArgs:
     token: SecretStr
     operator: Operator
     k3s: str
-    registry: Login
+    registry: Login | None
     addresses: Sequence[NodeAddress]
     pki: Pki
     api: pulumi.Output[Cluster]

@@ -29,7 +29,7 @@ class ServersArgs:
     pki: Pki
     cluster_exists: pulumi.Input[bool]
     """Then nobody founds one: the first manager joins, as the others do."""
-    registry: Login
+    registry: Login | None
     ssh_public_key: str
     protect: bool
     after: pulumi.Output[list[pulumi.Resource]]

@@ -1,0 +1,1 @@
+"""From a commit to the digests of its images."""

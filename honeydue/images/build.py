@@ -1,11 +1,10 @@
-"""The three images of one commit: found in the registry, or built, pushed and scanned.
+"""The images of one commit: found in the registry, or built, pushed and scanned.
 
-    python -m honeydue.images.build 237c6b8 gitea.treytartt.com/admin/honeydue ../honeyDueAPI-go \\
-        sha256:… sha256:… sha256:…
+    python -m honeydue.images.build '{"commit": "237c6b8", "images": [{"row": "web", …}], …}'
 
-honeydue/images/release.py runs it. The digests are those of honeydue:images, in the order of SERVICES;
-without them everything is built. A tag is never trusted: whoever may write to the registry can push
-anything under the next commit's tag.
+honeydue/images/release.py runs it with a `BuildRequest` as JSON. An image without a known digest is
+built. A tag is never trusted: whoever may write to the registry can push anything under the next
+commit's tag.
 
 git, docker and trivy are called as you would by hand, each with its own login in the environment.
 So no secret is on a command line or on the disk.
@@ -22,35 +21,34 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
+from honeydue.config.base import INHERITED
 from honeydue.programs import environment, install
 from honeydue.registry import Login, LoginError, RegistryError
 
-SERVICES: Final = ("api", "worker", "admin")
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
 READER: Final = "READER_AUTH_CONFIG"  # the login that only reads, as DOCKER_AUTH_CONFIG has one
-ARGUMENTS: Final = "BUILD_ARGUMENTS"  # JSON: the variables that are compiled into the images
-INHERITED: Final = "inherited"  # the release of images that were taken over, and name no commit
 
 # A pattern of a program's output in lower case, its cause, and the fix. The first that fits counts.
+# The fields of the BuildRequest are filled in.
 CAUSES: Final = (
     (
         "not a valid object name",
-        "honeydue:release names a commit that the checkout in honeydue:app.path does not have",
-        "in that checkout: git fetch",
+        "the checkout {checkout} does not have the commit {commit}",
+        "git -C {checkout} fetch",
     ),
     (
-        "not a git repository",
-        "honeydue:app.path is not the application's git checkout",
-        "pulumi config set --path honeydue:app.path ../honeyDueAPI-go",
+        "not a git repository|cannot change to",
+        "{setting} names {checkout}, which is no git checkout",
+        "clone the repository there, or: pulumi config set --path {setting} FOLDER",
     ),
     (
         "connect to the docker ",  # daemon, or API: the newer form
@@ -59,8 +57,8 @@ CAUSES: Final = (
     ),
     (
         "target stage",
-        "the Dockerfile in honeydue:app.path does not have all targets: api, worker, admin",
-        "write `FROM … AS <target>` for the missing one, commit, and deploy that commit",
+        "the Dockerfile in {checkout} does not have the stage that a row's build.target names",
+        "correct the row; or write `FROM … AS <target>`, commit, and deploy that commit",
     ),
     (
         r"docker\.io.*(unauthorized|incorrect username)",
@@ -77,33 +75,51 @@ CAUSES: Final = (
 
 
 @dataclass(frozen=True, kw_only=True)
-class BuildInputs:
-    """Everything that this program needs for one release."""
+class Image:
+    """The image of one row."""
 
-    release: str
-    image_prefix: str
+    row: str
+    target: str | None = None
+    dockerfile: str = "Dockerfile"
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    serves_browsers: bool = False
+    digest: str = ""
+    """Empty when this commit was never built that way."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class BuildRequest:
+    """The images that are needed of one commit."""
+
+    commit: str
+    prefix: str
+    """`gitea.treytartt.com/admin/honeydue`; `-<row>` follows."""
     checkout: str
-    digests: tuple[str, ...]
-    """In the order of SERVICES. Empty when this release was never built."""
-    arguments: Mapping[str, str]
-    reader: Login
-    writer: Login
+    setting: str
+    """The one that names the checkout."""
+    images: Sequence[Image]
 
-    @property
-    def command_line(self) -> list[str]:
-        return [self.release, self.image_prefix, self.checkout, *self.digests]
+    def as_json(self) -> str:
+        return json.dumps(asdict(self))
 
-    @property
-    def environment(self) -> dict[str, str]:
-        """The build arguments, and the logins of docker and trivy."""
-        return {
-            ARGUMENTS: json.dumps(self.arguments),
-            "DOCKER_AUTH_CONFIG": self.writer.docker_config,
-            READER: self.reader.docker_config,
-            # Where there is no ~/.docker/config.json, trivy looks at the variable above only if
-            # this names some file.
-            "REGISTRY_AUTH_FILE": "/dev/null",
-        }
+    @staticmethod
+    def read(text: str) -> BuildRequest:
+        fields = json.loads(text)
+        return BuildRequest(**fields | {"images": [Image(**image) for image in fields["images"]]})
+
+    def name(self, image: Image) -> str:
+        return f"{self.prefix}-{image.row}"
+
+
+def credentials(*, reader: Login, writer: Login) -> dict[str, str]:
+    """The environment of a build: what docker and trivy log in with."""
+    return {
+        "DOCKER_AUTH_CONFIG": writer.docker_config,
+        READER: reader.docker_config,
+        # Where there is no ~/.docker/config.json, trivy looks at the variable above only if this
+        # names some file.
+        "REGISTRY_AUTH_FILE": "/dev/null",
+    }
 
 
 class Failed(Exception):  # noqa: N818 - reads as what it says
@@ -112,23 +128,44 @@ class Failed(Exception):  # noqa: N818 - reads as what it says
     def __init__(self, cause: str, fix: str, output: str = "") -> None:
         lines = [line for line in output.splitlines() if line.strip()][-40:]
         super().__init__("\n".join([*lines, f"error: {cause}", f"  fix: {fix}"]))
+        self.output = output
 
 
-def main(release: str, prefix: str, app: str, *digests: str) -> dict[str, Any]:
-    """`images`: service → `<prefix>-<service>@sha256:…`, all of them ready to run. `built`: when
-    they were pushed, in Unix time; 0 when the registry had them."""
-    images = named(prefix, digests)
-    if images and in_registry(images.values()):
-        return {"images": images, "built": 0}
-    if release == INHERITED:
+def main(request: BuildRequest) -> dict[str, Any]:
+    """Returns `images`: row → `<prefix>-<row>@sha256:…`, all of them ready to run. `pushed`: the
+    rows whose images were built now. `built`: when, in Unix time, or 0. Raises Failed."""
+    names = {image.row: f"{request.name(image)}@{image.digest}" for image in request.images}
+    missing = [
+        image for image in request.images if not (image.digest and in_registry(names[image.row]))
+    ]
+    if not missing:
+        return {"images": names, "pushed": [], "built": 0}
+    if request.commit == INHERITED:
         raise Failed(
-            "the old cluster's images name no commit, so they cannot be built again. The registry "
-            "has lost them, or a variable NEXT_PUBLIC_… has changed",
+            f"the old cluster's images name no commit, so that of {missing[0].row} cannot be "
+            "built. The registry has lost it, or the row's build has changed",
             "release a commit: python -m ops deploy",
         )
-    print(f"building {release}", *left_out(app), sep="\n", file=sys.stderr, flush=True)
-    with alone():
-        return {"images": build_and_scan(release, prefix, app), "built": time.time()}
+    with explained(request):
+        rows = ", ".join(image.row for image in missing)
+        warnings = left_out(request.checkout)
+        print(f"building {rows} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
+        with alone():
+            pushed = build_and_scan(request, missing)
+    return {"images": names | pushed, "pushed": [*pushed], "built": time.time()}
+
+
+@contextmanager
+def explained(request: BuildRequest) -> Iterator[None]:
+    """Gives the failure of a program its cause, if that is one of CAUSES."""
+    try:
+        yield
+    except Failed as failed:
+        for words, *texts in CAUSES:
+            if re.search(words, failed.output.lower()):
+                cause, fix = (text.format_map(vars(request)) for text in texts)
+                raise Failed(cause, fix, failed.output) from None
+        raise
 
 
 @contextmanager
@@ -143,28 +180,28 @@ def alone() -> Iterator[None]:
         yield
 
 
-def build_and_scan(release: str, prefix: str, app: str) -> dict[str, str]:
+def build_and_scan(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
+    """Row → its pushed image, by digest."""
     choose_builder()
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
-        context = export(app, release, Path(folder))
-        check_arguments(context, arguments())
-        tags = [f"{prefix}-{service}:{release}" for service in SERVICES]
-        images = named(prefix, pool.map(partial(build, context), SERVICES, tags))
-    for image in images.values():  # one after the other: trivy locks its cache
-        print(f"scanning {image}", file=sys.stderr, flush=True)
-        scan(image)
-    return images
+        context = export(request.checkout, request.commit, Path(folder))
+        check_dockerfiles(context, images)
+        tags = [f"{request.name(image)}:{request.commit}" for image in images]
+        digests = list(pool.map(partial(build, context), images, tags))
+    pushed = {
+        image.row: f"{request.name(image)}@{digest}"
+        for image, digest in zip(images, digests, strict=True)
+    }
+    for name in pushed.values():  # one after the other: trivy locks its cache
+        print(f"scanning {name}", file=sys.stderr, flush=True)
+        scan(name)
+    return pushed
 
 
-def named(prefix: str, digests: Iterable[str]) -> dict[str, str]:
-    pairs = zip(SERVICES, digests, strict=False)  # or none at all
-    return {service: f"{prefix}-{service}@{digest}" for service, digest in pairs}
-
-
-def in_registry(images: Iterable[str]) -> bool:
+def in_registry(image: str) -> bool:
     registry = Login.read(os.environ[READER])
     try:
-        return all(registry.has(image) for image in images)
+        return registry.has(image)
     except LoginError:
         raise Failed(
             f"{registry.server} refuses the token with read:package",
@@ -210,46 +247,51 @@ def left_out(app: str) -> list[str]:
     ]
 
 
-def arguments() -> dict[str, str]:
-    return dict(json.loads(os.environ.get(ARGUMENTS, "{}")))
-
-
-def check_arguments(context: Path, values: Mapping[str, str]) -> None:
-    """Docker drops a build argument that the Dockerfile does not declare. The panel would then
-    have no API, or another stack's."""
+def check_dockerfiles(context: Path, images: Sequence[Image]) -> None:
+    """Docker drops a build argument that the Dockerfile does not declare. A page would then have
+    no API, or another stack's."""
     files = {file: file.read_bytes() for file in context.rglob("*") if file.is_file()}
-    dockerfile = files.get(context / "Dockerfile", b"").decode()
-    for name in values:
-        used = any(f"process.env.{name}".encode() in text for text in files.values())
-        if used and not re.search(rf"(?im)^\s*ARG\b.*\s{name}\b", dockerfile):
+    declared: dict[str, str] = {}
+    for image in images:
+        if not (context / image.dockerfile).is_file():
             raise Failed(
-                f"the admin panel reads {name} when it is built, and the Dockerfile does not "
+                f"the commit has no file {image.dockerfile}, from which {image.row} is built",
+                f"pulumi config set --path honeydue:services.{image.row}.build.dockerfile FILE",
+            )
+        for name in image.arguments:
+            declared[name] = declared.get(name, "") + (context / image.dockerfile).read_text()
+    for name, dockerfiles in declared.items():
+        used = any(f"process.env.{name}".encode() in text for text in files.values())
+        if used and not re.search(rf"(?im)^\s*ARG\b.*\s{name}\b", dockerfiles):
+            raise Failed(
+                f"the application reads {name} when it is built, and the Dockerfile does not "
                 "pass it on",
-                f"write `ARG {name}` before the line that builds the panel, and deploy that commit",
+                f"write `ARG {name}` before the line that builds it, and deploy that commit",
             )
 
 
-def build(context: Path, service: str, image: str) -> str:
-    """Pushes `image`, and returns its digest.
+def build(context: Path, image: Image, tag: str) -> str:
+    """Pushes the image as `tag`, and returns its digest.
 
     The same files give the same digest, and a Deployment whose digest is the same does not roll:
-    every date in the image is 1970. Only the admin panel's files have one that follows from their
-    content, because Next.js tells browsers by date and size whether a file has changed.
+    every date in the image is 1970. Only an image that serves browsers has a date that follows
+    from its content, because web servers tell them by date and size whether a file has changed.
     """
-    push = f"name={image},push=true"
-    if service != "admin":
-        return export_image(service, context, push)
-    content = export_image(service, context, "push=false").removeprefix("sha256:")
+    push = f"name={tag},push=true"
+    if not image.serves_browsers:
+        return export_image(image, context, push)
+    content = export_image(image, context, "push=false").removeprefix("sha256:")
     date = int(content[:7], 16)  # 28 bits: before August 1978
-    return export_image(service, context, f"{push},source-date-epoch={date}")
+    return export_image(image, context, f"{push},source-date-epoch={date}")
 
 
-def export_image(service: str, context: Path, output: str) -> str:
+def export_image(image: Image, context: Path, output: str) -> str:
     """Its digest. What is built already comes from the builder's cache."""
-    metadata = context.parent / f"{service}.json"
+    metadata = context.parent / f"{image.row}.json"
     buildx(
-        "build", str(context), "--target", service, "--platform", "linux/amd64",
-        *(f"--build-arg={name}={value}" for name, value in arguments().items()),
+        "build", str(context), *(("--target", image.target) if image.target else ()),
+        "--file", str(context / image.dockerfile), "--platform", "linux/amd64",
+        *(f"--build-arg={name}={value}" for name, value in image.arguments.items()),
         # No provenance, which would say when it was built.
         "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
         # Most of a small change's build is to compress the layers: zstd is faster than gzip here
@@ -287,12 +329,9 @@ def run(*command: str, **secret: str) -> str:
     if command[0] == "trivy" and done.returncode == VULNERABLE:
         raise Failed(
             f"{command[-1]} has critical vulnerabilities, and is not released",
-            "update the package; or accept it until a day, in honeydue/trivyignore.yaml",
+            "update the package; or ignore it, with an expiry date, in honeydue/trivyignore.yaml",
             output,
         )
-    for words, cause, fix in CAUSES:
-        if re.search(words, output.lower()):
-            raise Failed(cause, fix, output)
     raise Failed(f"{' '.join(command[:3])} failed", "read what it says above", output)
 
 
@@ -300,6 +339,6 @@ if __name__ == "__main__":
     # Ctrl-C in `pulumi up` sends SIGTERM: the exported files are deleted all the same.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
-        print(json.dumps(main(*sys.argv[1:])))
+        print(json.dumps(main(BuildRequest.read(sys.argv[1]))))
     except Failed as failed:
         sys.exit(str(failed))

@@ -1,8 +1,9 @@
-"""The release: from the commit that `honeydue:release` names to the images that run.
+"""The release: from the commits that the settings name to the images that run.
 
-It is one command, keyed by the commit. While the commit is the same, Pulumi has the answer in its
-state, and neither the application's checkout nor Docker nor the registry is needed. An image
-resource of pulumi-docker would ask the Docker daemon in every preview (docs/decisions.md).
+The application's repository has one command, and so has each row of another repository. While
+their commits and builds are the same, Pulumi has the answer in its state, and neither a checkout
+nor Docker nor the registry is needed. An image resource of pulumi-docker would ask the Docker
+daemon in every preview (docs/decisions.md).
 """
 
 from __future__ import annotations
@@ -13,15 +14,21 @@ import shlex
 import sys
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import pulumi
 import pulumi_command as command
 
+from honeydue import deployed
+from honeydue.config import digests, variables
+from honeydue.config.digests import Digests
 from honeydue.config.hashing import content_hash
-from honeydue.images.build import SERVICES, BuildInputs
+from honeydue.config.services import Build
+from honeydue.config.settings import Settings
+from honeydue.images import build
 
 # Where Pulumi's docker plugin looks for Docker.
 SOCKETS: Final = (
@@ -31,65 +38,132 @@ SOCKETS: Final = (
 )
 
 
-@dataclass(frozen=True, kw_only=True)
-class ReleaseArgs:
-    inputs: BuildInputs
-
-
 class Release(pulumi.ComponentResource):
-    """All three images are ready before the first Deployment changes."""
+    """Every image is ready before the first Deployment changes."""
 
-    images: Mapping[str, pulumi.Output[str]]
-    """Service → `gitea.treytartt.com/admin/honeydue-api@sha256:…`. Without the tag: a commit that
+    images: dict[str, pulumi.Output[str]]
+    """Built row → `gitea.treytartt.com/admin/honeydue-web@sha256:…`. Without the tag: a commit that
     did not change the image must not restart its pods."""
+    digests: dict[str, pulumi.Output[str]]
+    """The same, as honeydue:images has them."""
 
     def __init__(
-        self, name: str, args: ReleaseArgs, opts: pulumi.ResourceOptions | None = None
+        self, name: str, settings: Settings, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:images:Release", name, None, opts)
-        inputs = args.inputs
-        self._commit, self._began = inputs.release, time.time()
-        build = command.local.Command(
-            name,
-            create=shlex.join(
-                [sys.executable, "-m", "honeydue.images.build", *inputs.command_line]
-            ),
-            environment=pulumi.Output.secret(inputs.environment),
-            triggers=[inputs.release, inputs.image_prefix, content_hash(inputs.arguments)],
-            opts=pulumi.ResourceOptions(
-                parent=self,
-                # Only the triggers run it again. A new token, key or path is used by the next run:
-                # a change of the triggers replaces the command, with all values.
-                ignore_changes=["create", "environment"],
-                # Any other change, such as a newer plugin's own, would run with the old token.
-                replace_on_changes=["*"],
-                # No secret is printed; should one ever be, the state must not hold it in clear.
-                additional_secret_outputs=["stderr"],
-            ),
+        self._began, self.images = time.time(), {}
+        known: pulumi.Output[Digests] = pulumi.Output.all().apply(
+            lambda _: _known_digests(settings)
         )
-        printed: pulumi.Output[dict[str, Any]] = build.stdout.apply(json.loads)
-        images: pulumi.Output[dict[str, str]] = printed.apply(self._as_served)
-        self.images = {service: images[service] for service in SERVICES}
+        for suffix, builds in by_command(settings).items():
+            run = command.local.Command(
+                name + suffix,
+                create=known.apply(partial(_command_line, settings, builds)),
+                environment=pulumi.Output.secret(credentials(settings)),
+                triggers=_triggers(settings, builds),
+                opts=pulumi.ResourceOptions(
+                    parent=self,
+                    # Only the triggers run it again. A new token, key or path is used by the next
+                    # run: a change of the triggers replaces the command, with all values.
+                    ignore_changes=["create", "environment"],
+                    # Any other change, such as a newer plugin's, would run with the old token.
+                    replace_on_changes=["*"],
+                    # No secret is printed; should one ever be, the state must not hold it in clear.
+                    additional_secret_outputs=["stderr"],
+                ),
+            )
+            printed: pulumi.Output[dict[str, Any]] = run.stdout.apply(json.loads)
+            images: pulumi.Output[dict[str, str]] = printed.apply(partial(self._as_served, builds))
+            self.images |= {row: images[row] for row in builds}
+        self.digests = {
+            digests.key(row, source): self.images[row].apply(lambda image: image.partition("@")[2])
+            for row, source in settings.builds.items()
+        }
         self.register_outputs({"images": self.images})
 
-    async def _as_served(self, printed: dict[str, Any]) -> dict[str, str]:
+    async def _as_served(
+        self, builds: Mapping[str, Build], printed: dict[str, Any]
+    ) -> dict[str, str]:
         """After a build, checks that the registry serves the pushed digests. Only then, because
         Pulumi's docker plugin fails without Docker."""
         images: dict[str, str] = printed["images"]
         if printed["built"] > self._began and docker_is_here():
             import pulumi_docker as docker  # noqa: PLC0415 - for builds alone
 
-            for image in images.values():
-                name, _, digest = image.partition("@")
-                asked = docker.get_registry_image_output(name=f"{name}:{self._commit}")
-                served = await asked.sha256_digest.future()
+            for row in printed["pushed"]:
+                name, _, digest = images[row].partition("@")
+                tag = f"{name}:{builds[row].commit}"
+                served = await docker.get_registry_image_output(name=tag).sha256_digest.future()
                 if served != digest:
                     raise pulumi.RunError(
-                        f"{name}:{self._commit} was pushed as {digest}, and the registry now has "
+                        f"{tag} was pushed as {digest}, and the registry now has "
                         f"{served} there: somebody else pushes to it\n  fix: replace the tokens "
                         "that may write to the registry, then run this again"
                     )
         return images
+
+
+def by_command(settings: Settings) -> dict[str, dict[str, Build]]:
+    """The end of a command's name → the rows that it builds."""
+    commands: dict[str, dict[str, Build]] = {}
+    for row, source in settings.builds.items():
+        suffix = f"-{row}" if settings.services[row].repository else ""
+        commands.setdefault(suffix, {})[row] = source
+    return commands
+
+
+def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> build.BuildRequest:
+    """`builds`: those of one command."""
+    first, source = next(iter(builds.items()))
+    own = f"services.{first}.build" if settings.services[first].repository else "app"
+    with_hosts = {service.image_row for service in settings.services.values() if service.hosts}
+    return build.BuildRequest(
+        commit=str(source.commit),
+        prefix=settings.image_prefix,
+        checkout=str(source.path),
+        setting=f"honeydue:{own}.path",
+        images=[
+            build.Image(
+                row=row,
+                target=source.target,
+                dockerfile=source.dockerfile,
+                arguments=source.args,
+                serves_browsers=row in with_hosts,
+                digest=known.get(digests.key(row, source), ""),
+            )
+            for row, source in builds.items()
+        ],
+    )
+
+
+def credentials(settings: Settings) -> dict[str, str]:
+    """The environment of a build."""
+    assert settings.reader  # a table that builds has both
+    assert settings.registry
+    writer = replace(settings.reader, token=settings.registry.token.get_secret_value())
+    return build.credentials(reader=settings.reader, writer=writer)
+
+
+async def _known_digests(settings: Settings) -> Digests:
+    """A new row must not build the others again, also when only the state has their digests."""
+    known = dict(settings.images)
+    if {digests.key(*entry) for entry in settings.builds.items()} - known.keys():
+        known |= digests.of_outputs(await deployed.outputs())
+    return known
+
+
+def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digests) -> str:
+    wanted = request(settings, builds, known).as_json()
+    return shlex.join([sys.executable, "-m", build.__name__, wanted])
+
+
+def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
+    fingerprints = {row: source.fingerprint(row) for row, source in builds.items()}
+    everything, shared = content_hash(fingerprints), {*fingerprints.values()}
+    # Version 1.0 built exactly these rows, and had their common fingerprint as its trigger.
+    if builds.keys() == {*variables.TARGETS} and len(shared) == 1:
+        (everything,) = shared
+    return [str(next(iter(builds.values())).commit), settings.image_prefix, everything]
 
 
 def docker_is_here() -> bool:

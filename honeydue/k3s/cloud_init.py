@@ -58,7 +58,7 @@ class NodeBoot:
     tls_files: Mapping[str, str] = field(repr=False)
     token: str = field(repr=False)
     node_password: str = field(repr=False)
-    registry: Login
+    registry: Login | None
 
 
 class UserDataTooLargeError(ValueError):
@@ -216,9 +216,11 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
     return config
 
 
-def registries(registry: Login) -> dict[str, Any]:
+def registries(registry: Login | None) -> dict[str, Any]:
     """/etc/rancher/k3s/registries.yaml: containerd's login to the registry. Our pods have a pull
     secret, too; this also serves pods without one, and a node that boots alone."""
+    if registry is None:
+        return {}
     return {
         "configs": {
             registry.server: {"auth": {"username": registry.username, "password": registry.token}}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -18,9 +19,10 @@ SETTLE_SECONDS: Final = 5.0
 
 @dataclass(frozen=True, kw_only=True)
 class AdmissionArgs:
-    """`images`: what the names of the application's images begin with."""
-
-    images: str
+    prefix: str
+    """What the names of the built images begin with. Empty when nothing is built."""
+    others: Sequence[str]
+    """The other images of the table, by their exact names."""
 
 
 class Admission(pulumi.ComponentResource):
@@ -43,7 +45,7 @@ class Admission(pulumi.ComponentResource):
         rule = KubernetesObject(
             "admissionregistration.k8s.io/v1:ValidatingAdmissionPolicy",
             f"{name}-pods",
-            **policy(args.images),
+            **policy(args.prefix, args.others),
             opts=pulumi.ResourceOptions(
                 parent=self,
                 # `create` too: a policy of a restored snapshot is taken over (upsert).

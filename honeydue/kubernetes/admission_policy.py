@@ -1,13 +1,14 @@
 """Which images may run in the cluster, as CEL that every API server evaluates itself: plain data.
 
 The last check (docs/decisions.md): whoever asks, what runs is from our registry and named by
-digest, or is Redis, or saves the database.
+digest, or stands in the table of services, or is Redis, or saves the database.
 """
 
 from __future__ import annotations
 
 import json
 import re
+from collections.abc import Sequence
 from typing import Any, Final
 
 from honeydue.application.manifests import labels
@@ -33,11 +34,13 @@ def binding() -> Manifest:
     }
 
 
-def policy(images: str) -> Manifest:
-    """`images`: what the names of our own begin with."""
+def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
+    """`images`: what the names of our own begin with, or "". `foreign`: exact names."""
     ours = json.dumps(f"^{re.escape(images)}-[a-z0-9._-]+@sha256:[a-f0-9]{{64}}$")
-    others = json.dumps([REDIS_IMAGE, *DATABASE_IMAGES.values()])
+    others = json.dumps([REDIS_IMAGE, *DATABASE_IMAGES.values(), *foreign])
     wanted = f"only {images}-<service>@sha256:… run in this cluster: push it there, and name it so"
+    if not images:
+        ours, wanted = '"^$"', "only the images of honeydue:services run in this cluster"
     return {
         "metadata": {"name": NAME, "labels": labels("admission")},
         "spec": {

@@ -21,6 +21,11 @@ import yaml
 from honeydue.errors import NoAnswerError, OpsError
 
 NAMESPACE: Final = "honeydue"
+NAME: Final = "app.kubernetes.io/name"
+"""The label that names the workload of an object."""
+PULL_SECRET: Final = "gitea-credentials"
+TAG_ANNOTATION: Final = "honeydue.com/image-tag"
+"""Of a Deployment or CronJob: the commit that it runs. A change of it restarts nothing."""
 TIMEOUT: Final = 5.0  # seconds; the API server's own check of etcd takes up to 2
 _GROUPS: Final = {
     **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"), "apis/apps"),

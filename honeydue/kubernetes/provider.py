@@ -91,9 +91,11 @@ def _owned(
 ) -> pulumi.ResourceTransformationResult | None:
     if not args.type_.startswith("kubernetes:"):
         return None
-    metadata = cast("dict[str, Any]", args.props["metadata"])  # as this program writes them
+    # Your own resource in __main__.py may have an ObjectMetaArgs here, or nothing.
+    given = args.props.get("metadata") or {}
+    metadata = cast("dict[str, Any]", given if isinstance(given, dict) else vars(given))
     annotations = {
-        **metadata.get("annotations", {}),
+        **(metadata.get("annotations") or {}),
         "pulumi.com/patchFieldManager": FIELD_OWNER,
         # Otherwise a field that somebody has set with kubectl would stop every later `up`.
         "pulumi.com/patchForce": "true",

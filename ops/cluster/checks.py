@@ -10,21 +10,20 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from honeydue.application.manifests import NAME
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.config import messages, settings
 from honeydue.errors import OpsError
-from honeydue.images.build import SERVICES
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
-from honeydue.kubernetes.client import dig, name_of
-from ops.cluster import certificates, traffic, usage
-from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose
-from ops.cluster.logs import last_words, masking
+from honeydue.kubernetes.client import NAME, dig, name_of
+from honeydue.kubernetes.logs import last_words, masking
+from ops.cluster import certificates, schedules, traffic, usage
+from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose, is_ours
 from ops.cluster.world import World
-from ops.pulumi.changes import MOVE, unfinished_move
-from ops.pulumi.history import commit_of, good_before, last_good
-from ops.pulumi.state import DEPLOYMENT
+from ops.pulumi.changes import MOVE, expected_replicas, unfinished_move
+from ops.pulumi.history import good_before, last_good, timeline
+from ops.pulumi.scope import Scope, source_of
+from ops.pulumi.state import CRON_JOB, DEPLOYMENT, declared, has_another_commit
 from ops.terminal import ago
 from ops.vendors import backups, images
 
@@ -113,26 +112,29 @@ def broken_urls(world: World) -> Iterator[Finding]:
             cause = "Cloudflare is down, or this machine has no network"
             yield Finding(each.url, "no answer", each.wrong, cause, "open it on your phone")
         elif each.wrong:
-            service = "admin" if each.name == "admin" else "api"  # it has the landing page too
             by_pod = each.by_application and each.status != 404
-            fix = _for_a_broken(service, world) if by_pod else REFRESH
+            fix = _for_a_broken(each.row, world) if by_pod else REFRESH
             yield Finding(each.url, "fails", "", each.wrong, fix)
 
 
 def _for_a_broken(service: str, world: World) -> str:
-    suspect = service in SERVICES and _is_the_release_new(world)
-    return ROLL_BACK if suspect else LOGS.format(service=service)
+    if service in world.table and world.updates:
+        scope = Scope.of_the_application()
+        if not scope.has(source_of(world.table[service])):
+            scope = Scope.of_row(service, [world.updates[0].config, world.stack.config()])
+        if _is_the_release_new(world, scope):
+            return ROLL_BACK + scope.option
+    return LOGS.format(service=service)
 
 
-def _is_the_release_new(world: World) -> bool:
+def _is_the_release_new(world: World, scope: Scope) -> bool:
     """True for one that is unfinished, or came in the last day and is no rollback itself."""
-    history = world.history
+    history = timeline(world.updates, scope)
     if not last_good(history):
         return False
     if dig(world.state, "pending_operations") or history[0].result != "succeeded":
         return True
-    commits = {commit_of(each) for each in world.objects["Deployment"]}
-    if commits - {None, history[0].commit}:  # a killed run has left it
+    if has_another_commit(world.state, filter(is_ours, world.objects["Deployment"])):
         return True
     before = good_before(history, history[0].config)
     since = history[: history.index(before)] if before else []
@@ -191,7 +193,7 @@ def _errors_of_users(world: World, cluster: Cluster) -> Iterator[Line]:
     """An application can be broken behind its health check."""
     found = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
     living = [pod for pod in world.objects["Pod"] if "deletionTimestamp" not in pod["metadata"]]
-    for service in ("api", "admin"):
+    for service in (name for name, row in world.table.items() if row.hosts):
         pods = [pod for pod in living if dig(pod, "metadata", "labels", NAME) == service]
         requests = traffic.answered_by(pods, found)
         failed = sum(each.failed for each in requests)
@@ -202,20 +204,22 @@ def _errors_of_users(world: World, cluster: Cluster) -> Iterator[Line]:
 
 def _changed_by_hand(world: World, _: Cluster) -> Iterator[Line]:
     """A plain `pulumi up` leaves it: Pulumi compares the settings with its state alone."""
-    planned = [
-        each["inputs"] for each in dig(world.state, "resources") if each["type"] == DEPLOYMENT
-    ]
-    wanted = {name_of(each): dig(each, "spec", "replicas") for each in planned}
-    there = {name_of(each): dig(each, "spec", "replicas") for each in world.objects["Deployment"]}
-    if unfinished_move(world.stack):
-        wanted.pop("worker", None)
-    elif move := world.stack.config().get(MOVE):  # the settings may be ahead of the state
-        wanted["worker"] = int(move["worker"] == "new")
+    planned = declared(world.state, DEPLOYMENT)
+    in_state = {name: dig(manifest, "spec", "replicas") for name, manifest in planned.items()}
+    wanted = expected_replicas(world.stack, in_state)
+    deployments = filter(is_ours, world.objects["Deployment"])
+    there = {name_of(live): dig(live, "spec", "replicas") for live in deployments}
     for name, replicas in wanted.items():
         if (pods := there.get(name, 0)) != replicas:
             cause = f"it is set to {pods} pods, and it should have {replicas}"
             symptom = "scaled by hand" if name in there else "deleted"
             yield Finding(name, symptom, "", cause, REFRESH, grave=not pods)
+    cron_jobs = {name_of(live): live for live in filter(is_ours, world.objects["CronJob"])}
+    for name, manifest in declared(world.state, CRON_JOB).items():
+        if name not in cron_jobs:
+            yield Finding(name, "deleted", "", "this job does not run any more", REFRESH)
+        elif dig(cron_jobs[name], "spec", "suspend") and not dig(manifest, "spec", "suspend"):
+            yield Finding(name, "job has stopped", "", "it was suspended by hand", REFRESH)
 
 
 def _records(world: World, _: Cluster) -> Iterator[Line]:
@@ -281,6 +285,7 @@ OF_THE_CLUSTER: Final[Mapping[str, Callable[[World, Cluster], Iterable[Line]]]] 
     "DNS": _records,
     "services": _changed_by_hand,
     "pods": _pods,
+    "jobs": lambda world, cluster: schedules.check(world.table, world.objects, cluster),
     "requests": _errors_of_users,
     "disks and memory": lambda world, cluster: usage.check(cluster, world.nodes),
     "certificates": lambda _, cluster: certificates.check(cluster),

@@ -12,8 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
-from honeydue.application.manifests import NAME
-from honeydue.kubernetes.client import NAMESPACE, Object, condition, dig, is_true, name_of
+from honeydue.kubernetes.client import NAME, NAMESPACE, Object, condition, dig, is_true, name_of
 from ops.terminal import duration
 
 KINDS: Final = ("Node", "Pod", "Event", "Deployment", "ReplicaSet")
@@ -57,7 +56,7 @@ class Explanation(NamedTuple):
     permanent: bool = False
 
 
-BUILD_AGAIN: Final = "pulumi up --replace '**Command::release'"
+BUILD_AGAIN: Final = "pulumi up --replace '**Command::release*'"
 ROLL_BACK: Final = "python -m ops rollback"
 _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
 LOGS: Final = f"{_KUBECTL} logs -l {NAME}={{service}} --prefix --tail=100"
@@ -108,9 +107,10 @@ _SCHEDULE: Final = (
 _CREATE: Final = (
     Explanation(
         "honeydue-images-",
-        "the cluster runs only images of our registry, by digest",
+        "the cluster runs only the images of honeydue:services, by digest",
         "release with python -m ops deploy",
     ),
+    Explanation("violates PodSecurity", "its patch asks for more than a pod may", ROLL_BACK, True),
 )
 
 
@@ -212,7 +212,7 @@ class _Pod:
         cause = "it crashes, and its last lines say why"
         if ended.get("reason") == "OOMKilled":
             symptom = "OOMKilled"
-            cause = "it needs more than its memory_mib in honeydue/application/manifests.py"
+            cause = "it needs more than the memory of its row in honeydue:services"
         return self._finding(symptom, said, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
 
     def _by(self, rules: Sequence[Explanation], symptom: str, said: str, otherwise: str) -> Finding:
@@ -250,13 +250,15 @@ class _Pod:
 
 def _replicaset(replicaset: Object) -> Finding | None:
     failure = condition(replicaset, "ReplicaFailure")
-    if failure.get("status") != "True":
+    if failure.get("status") != "True" or dig(replicaset, "spec", "replicas") == 0:
         return None
     said = failure.get("message", "")
     otherwise = Explanation("", "Kubernetes refuses its pods", ROLL_BACK)
     rule = next(rule for rule in (*_CREATE, otherwise) if re.search(rule.pattern, said))
     service = dig(replicaset, "metadata", "labels", NAME) or name_of(replicaset)
-    return Finding(service, "FailedCreate", short(said), rule.cause, rule.fix)
+    return Finding(
+        service, "FailedCreate", short(said), rule.cause, rule.fix, permanent=rule.permanent
+    )
 
 
 def _deployment(deployment: Object) -> Finding | None:
@@ -265,6 +267,11 @@ def _deployment(deployment: Object) -> Finding | None:
     name = name_of(deployment)
     cause = "its rollout stands still, and no new release starts"
     return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")
+
+
+def is_ours(item: Object) -> bool:
+    """True for an object in the application's namespace."""
+    return dig(item, "metadata", "namespace") in (None, NAMESPACE)
 
 
 def moment(value: object) -> datetime | None:

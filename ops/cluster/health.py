@@ -10,15 +10,16 @@ from typing import Final, Literal
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.client import Object, dig, name_of
-from ops.cluster import checks, urls
+from honeydue.kubernetes.logs import harmless
+from ops.cluster import checks, schedules, urls
 from ops.cluster.checks import Fact, Line
-from ops.cluster.diagnosis import Finding
+from ops.cluster.diagnosis import Finding, is_ours
 from ops.cluster.world import World, look
 from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack
-from ops.terminal import aligned, harmless, paint
+from ops.terminal import aligned, paint
 
-SERVICES: Final = ("api", "worker", "admin", "redis", "traefik")
+_BESIDE_THE_TABLE: Final = ("redis", "traefik")
 
 
 @dataclass(frozen=True)
@@ -71,8 +72,9 @@ def _urgency(finding: Finding) -> tuple[bool, bool]:
 def _one_fix(findings: Sequence[Finding], world: World) -> list[Finding]:
     """Errors of pods and URLs follow from a broken node or service, and then get no fix of their
     own. Nor does an unfinished `up`: to complete it could complete a bad release."""
-    effects = {"`pulumi up`", *SERVICES, *(each.url for each in world.answers)}
-    causes = {"DNS", *SERVICES, *(node.name for node in world.nodes)}
+    services = {*_services(world), *(name for name, row in world.table.items() if not row.schedule)}
+    effects = {"`pulumi up`", *services, *(answer.url for answer in world.answers)}
+    causes = {"DNS", *services, *(node.name for node in world.nodes)}
     explained = not world.cluster or any(node.problem for node in world.nodes)
     result = []
     for each in findings:
@@ -83,10 +85,19 @@ def _one_fix(findings: Sequence[Finding], world: World) -> list[Finding]:
 
 def _overview(world: World) -> list[Fact]:
     nodes = [Fact(n.name, paint(n.problem, "red") if n.problem else "Ready") for n in world.nodes]
-    known = {
-        name_of(each): each for each in (*world.objects["Deployment"], *world.objects["DaemonSet"])
+    services = [Fact(name, _pods(workload)) for name, workload in _services(world).items()]
+    return [*nodes, *services, *map(Fact._make, schedules.overview(world.table, world.objects))]
+
+
+def _services(world: World) -> dict[str, Object]:
+    """Name → Deployment or DaemonSet, in the order of the table."""
+    workloads = {
+        name_of(workload): workload
+        for workload in (*world.objects["Deployment"], *world.objects["DaemonSet"])
+        if name_of(workload) == "traefik" or is_ours(workload)
     }
-    return nodes + [Fact(name, _pods(known[name])) for name in SERVICES if name in known]
+    order = [*world.table, *sorted(workloads.keys() - {*_BESIDE_THE_TABLE}), *_BESIDE_THE_TABLE]
+    return {name: workloads[name] for name in order if name in workloads}
 
 
 def _pods(service: Object) -> str:

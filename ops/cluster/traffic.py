@@ -8,9 +8,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from honeydue.application.manifests import NAME
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, dig, is_true, name_of
+from honeydue.kubernetes.client import NAME, Object, dig, is_true, name_of
 
 
 @dataclass(frozen=True)

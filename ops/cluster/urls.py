@@ -9,20 +9,18 @@ from __future__ import annotations
 import os
 import ssl
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Final
 
 import httpx
 
-from honeydue.application.manifests import WORKLOADS
 from honeydue.https import HEADERS, stopped_by_cloudflare
 from ops.terminal import aligned, paint
 
 PATIENCE: Final = 30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
 _PAUSE: Final = 3.0
-_HEALTH: Final[Mapping[str, str]] = {each.name: each.health for each in WORKLOADS if each.health}
 
 _ERRORS: Final[Mapping[int, str]] = {
     404: "no Ingress has this name, or the path has changed",
@@ -41,7 +39,7 @@ _ERRORS: Final[Mapping[int, str]] = {
 
 @dataclass(frozen=True)
 class UrlAnswer:
-    name: str
+    row: str
     url: str
     status: int  # 0 without an answer
     seconds: float
@@ -55,21 +53,23 @@ class UrlAnswer:
         return 0 < self.status < 520 or self.status == 524
 
 
-def check(urls: Mapping[str, str], *, patience: float = 0) -> list[UrlAnswer]:
+def check(urls: Mapping[str, Sequence[str]], *, patience: float = 0) -> list[UrlAnswer]:
     """Asks each URL of the stack's output `urls`, all at once, for at most `patience` seconds."""
 
-    def one(name: str) -> UrlAnswer:
+    def one(row: str, url: str) -> UrlAnswer:
         limit = time.monotonic() + patience
-        while (answer := _ask(name, urls[name])).wrong and time.monotonic() < limit:
+        while (answer := _ask(row, url)).wrong and time.monotonic() < limit:
             time.sleep(_PAUSE)
         return answer
 
-    with ThreadPoolExecutor(max(len(urls), 1)) as pool:
-        return list(pool.map(one, urls))
+    # The state of version 1.0 has one URL in place of each list.
+    lists = {row: [own] if isinstance(own, str) else own for row, own in urls.items()}
+    with ThreadPoolExecutor(max(sum(map(len, lists.values())), 1)) as pool:
+        answers = [pool.submit(one, row, url) for row in lists for url in lists[row]]
+        return sorted((answer.result() for answer in answers), key=lambda answer: answer.row)
 
 
-def _ask(name: str, base: str) -> UrlAnswer:
-    url = base.rstrip("/") + _HEALTH.get(name, "/")
+def _ask(row: str, url: str) -> UrlAnswer:
     began = time.monotonic()
     client = httpx.Client(
         transport=_Transport(), headers=HEADERS, timeout=10, follow_redirects=True
@@ -78,8 +78,8 @@ def _ask(name: str, base: str) -> UrlAnswer:
         with client:
             response = client.get(url)
     except httpx.HTTPError as error:
-        return UrlAnswer(name, url, 0, time.monotonic() - began, str(error) or "no answer")
-    answer = UrlAnswer(name, url, response.status_code, time.monotonic() - began)
+        return UrlAnswer(row, url, 0, time.monotonic() - began, str(error) or "no answer")
+    answer = UrlAnswer(row, url, response.status_code, time.monotonic() - began)
     if blocked := stopped_by_cloudflare(response):
         return replace(answer, blocked=blocked)
     if response.is_success:

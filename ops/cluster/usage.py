@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterable, Iterator
 from typing import Any, Final
 
-from honeydue.application.manifests import REDIS
+from honeydue.application.redis_manifests import REDIS
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.client import dig
 from ops.cluster.diagnosis import Finding
@@ -48,7 +48,7 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
             if container["name"] == REDIS.name:
                 used, _ = _memory(container)
                 cause = "when it is full, it refuses every write, new tasks too"
-                fix = "raise its data_mib in honeydue/application/manifests.py, then: pulumi up"
+                fix = "raise its data_mib in honeydue/application/redis_manifests.py"
                 yield from _warning("Redis", used, REDIS.data_mib * 2**20, cause, fix)
 
 

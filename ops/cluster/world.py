@@ -7,9 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Any
 
-from honeydue.config import stacks
+from honeydue.config import services
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.client import Object
@@ -18,7 +19,8 @@ from ops.cluster.diagnosis import KINDS
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import MaintenancePlan, unfinished
 from ops.cluster.operation import Operation, current
-from ops.pulumi.history import PastRelease, releases
+from ops.pulumi.changes import table_of
+from ops.pulumi.history import PastRelease, timeline, updates
 from ops.pulumi.stack import Stack
 
 
@@ -29,7 +31,7 @@ class World:
     stack: Stack
     silent: dict[str, OpsError] = field(default_factory=dict)
     state: Mapping[str, Any] | None = None
-    history: Sequence[PastRelease] = ()
+    updates: Sequence[PastRelease] = ()
     answers: Sequence[urls.UrlAnswer] = ()
     losses: Losses | None = None
     cluster: Cluster | None = None
@@ -37,6 +39,16 @@ class World:
     nodes: Sequence[Node] = ()
     operation: Operation | None = None
     maintenance: MaintenancePlan | None = None
+
+    @cached_property
+    def history(self) -> list[PastRelease]:
+        return timeline(self.updates)
+
+    @cached_property
+    def table(self) -> services.Table:
+        """That of the last update, or else that of the settings."""
+        deployed = table_of(self.updates[0].config, self.stack.name) if self.updates else {}
+        return deployed or table_of(self.stack.config(), self.stack.name)
 
     @contextmanager
     def asking(self, whom: str) -> Iterator[None]:
@@ -50,10 +62,10 @@ def look(stack: Stack) -> World:
     world, outputs = World(stack), {}
     with ThreadPoolExecutor() as pool:
         with world.asking("Pulumi's state"):
-            state, history = pool.submit(stack.export), pool.submit(releases, stack, secrets=True)
+            state, history = pool.submit(stack.export), pool.submit(updates, stack, secrets=True)
             outputs = stack.outputs()
-            world.state, world.history = state.result(), history.result()
-        answers = pool.submit(urls.check, outputs.get("urls") or _urls_in_settings(stack))
+            world.state, world.updates = state.result(), history.result()
+        answers = pool.submit(urls.check, outputs.get("urls") or services.urls(world.table))
         if world.state:
             losses = pool.submit(Losses.of, stack)
             with world.asking("the cluster"):
@@ -64,18 +76,12 @@ def look(stack: Stack) -> World:
     return world
 
 
-def _urls_in_settings(stack: Stack) -> dict[str, str]:
-    dns = stack.config().get("honeydue:dns") or {}
-    hosts = (stacks.hosts(stack.name, dns["zone"]) if "zone" in dns else {}) | dns
-    return {name: f"https://{hosts[name]}" for name in stacks.HOSTS if name in hosts}
-
-
 def _look_into(world: World, cluster: Cluster) -> None:
     missing = {
         name: Node(name, name in cluster.servers, ready=False, problem="it has not joined")
         for name in world.stack.outputs()["nodes"]
     }
     world.nodes = [*(missing | cluster.nodes()).values()]
-    world.objects = cluster.get(*KINDS, "DaemonSet", namespace="")
+    world.objects = cluster.get(*KINDS, "DaemonSet", "CronJob", "Job", namespace="")
     world.operation, world.maintenance = current(cluster), unfinished(cluster)
     world.cluster = cluster

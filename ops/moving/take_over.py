@@ -8,19 +8,22 @@ from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any, Final
 
-from honeydue.config import variables
-from honeydue.config.hashing import content_hash
-from honeydue.config.variables import ENVIRONMENT, MADE_BY_THE_PROGRAM, PUBLIC, SECRETS
+from honeydue.config import digests, stacks, variables
+from honeydue.config.base import INHERITED
+from honeydue.config.services import Build
+from honeydue.config.variables import ENVIRONMENT, OF_REDIS, PUBLIC, SECRETS
 from honeydue.errors import OpsError
-from honeydue.images import build
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import dig, name_of
 from ops.moving.queue import Queue
 from ops.moving.running import Process, routes
+from ops.pulumi.changes import SERVICES, applied, table_of
+from ops.pulumi.stack import Stack
 from ops.terminal import choose
 
 _IMAGE: Final = re.compile(r"([^/]+)/(.+)/([^/:@]+)-api(?::([^@]+))?(?:@.*)?")
 _PLAIN: Final = {each.name for each in ENVIRONMENT}
+_MADE_BY_THE_PROGRAM: Final = (*OF_REDIS, "REDIS_DB", "PORT", "PGSSLROOTCERT")
 _CONNECTIONS: Final = ("DB_MAX_OPEN_CONNS", "DB_MAX_IDLE_CONNS")
 # The old cluster has another network, and its panel did not read this URL when it ran.
 _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
@@ -29,7 +32,10 @@ _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 class TakeOver:
     """`plain` and `secret`: settings by their path. `left_out`: lines for the operator."""
 
-    def __init__(self, old: Cluster, zone: str, database: str) -> None:
+    def __init__(self, old: Cluster, stack: Stack) -> None:
+        config = stack.config()
+        zone = config["honeydue:dns"]["zone"]
+        self._files: set[str] = set()
         self.plain: dict[str, Any] = {}
         self.secret: dict[str, str] = {}
         self.left_out: list[str] = []
@@ -48,13 +54,20 @@ class TakeOver:
             "admin": Process(old, "Service", *hosts[dns["admin"]]),
         }
         self._login(api, registry, owner)
-        usual = variables.complete({}, database=database, zone=zone, **dns)
+        table = table_of(applied(config, self._rows), stack.name)
+        usual = variables.complete({}, table, database=stacks.database(stack.name), zone=zone)
         self._variables(services, usual)
-        release = tag[:7] if re.fullmatch("[0-9a-f]{7,40}", tag) else build.INHERITED
+        release = tag[:7] if re.fullmatch("[0-9a-f]{7,40}", tag) else INHERITED
         arguments = variables.build_arguments(usual | self.plain["honeydue:environment"])
-        source = {"commit": release, "build": content_hash(arguments)}
-        digests = {name: each.digest() for name, each in services.items()}
-        self.plain |= {"honeydue:release": release, "honeydue:images": source | digests}
+        known = {
+            digests.key(row, Build(target=row, args=arguments, commit=release)): process.digest()
+            for row, process in services.items()
+        }
+        self.plain |= {"honeydue:release": release, "honeydue:images": known}
+        for row in ("api", "worker") if self._files else ():
+            paths = {name: f"/secrets/{name}" for name in sorted(self._files)}
+            self.plain[f"{SERVICES}.{row}.environment"] = paths
+            self.plain[f"{SERVICES}.{row}.files"] = {paths[n]: {"secret": n} for n in paths}
         self._other_workloads(old, [each.pod for each in (*services.values(), Queue(api).redis)])
 
     def _hosts(self, hosts: Mapping[str, tuple[str, str]], zone: str) -> dict[str, str]:
@@ -65,7 +78,11 @@ class TakeOver:
         admin = choose("Which host is the admin panel?", hosts.keys() - {api}, f"admin.{zone}")
         same = [host for host in hosts if host != api and hosts[host] == hosts[api]]
         dns = {"api": api, "admin": admin, "landing": min(same, key=len, default=f"landing.{zone}")}
-        self.plain |= {f"honeydue:dns.{key}": host for key, host in dns.items()}
+        self._rows = {
+            f"{SERVICES}.api.hosts": [api, dns["landing"]],
+            f"{SERVICES}.admin.hosts": [admin],
+        }
+        self.plain |= self._rows
         self.left_out += [f"the host {host}" for host in hosts if host not in dns.values()]
         return dns
 
@@ -87,7 +104,7 @@ class TakeOver:
         for service, process in services.items():
             for name, value in self._with_files(process).items():
                 unread = service == "admin" and not name.startswith(PUBLIC)
-                if name in MADE_BY_THE_PROGRAM or (service == "admin" and name in values):
+                if name in _MADE_BY_THE_PROGRAM or (service == "admin" and name in values):
                     continue
                 if name in _CONNECTIONS and int(value) > int(str(usual[_CONNECTIONS[0]])):
                     self.left_out.append(f"{name}={value}: more pods share the database here")
@@ -116,8 +133,7 @@ class TakeOver:
                 if done.stdout.isascii()
             }
             values |= files
-            known = self.plain.get("honeydue:app.files", [])
-            self.plain["honeydue:app.files"] = sorted({*known, *files})
+            self._files.update(files)
             if not files and not folder.startswith(("/tmp", "/var/run/secrets/kubernetes.io")):
                 self.left_out.append(f"the files in {folder}")
         return values

@@ -2,44 +2,75 @@
 
 from __future__ import annotations
 
-import json
+import copy
 import re
 from collections.abc import Mapping
-from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import dig, name_of
-from ops.cluster.diagnosis import moment
+from honeydue.config import stacks
+from honeydue.config.services import REDIS, Table
+from honeydue.config.settings import read_table
+from honeydue.kubernetes.client import dig
 from ops.pulumi.stack import Stack, keep
 from ops.terminal import say
 
 RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"
+SERVICES: Final = "honeydue:services"
 ENVIRONMENT: Final = "honeydue:environment"
 SECRETS: Final = "honeydue:secrets"
+SKIP_PRE_DEPLOY: Final = "honeydue:skipPreDeploy"
+RETAINED_HOSTS: Final = "honeydue:dns.retainedHosts"
 K3S: Final = "honeydue:k3s"
 MOVE: Final = "honeydue:move"
+WRITING_TOKEN: Final = "honeydue:registry.token"
+READING_TOKEN: Final = "docker:registryAuth[0].password"
+RECORDED: Final = (RELEASE, IMAGES, SKIP_PRE_DEPLOY, RETAINED_HOSTS)
+"""The settings in which the commands record what they have done."""
+_ENCRYPTED: Final = (SECRETS, SKIP_PRE_DEPLOY)
 _DATABASE: Final = ("DB_HOST", "DB_PORT", "DB_SSLMODE", "POSTGRES_DB", "POSTGRES_USER")
-_HASHED: Final = re.compile(r"honeydue-(config-\w+|secrets)-[0-9a-f]+")
 
 Change = Mapping[str, Any]
 """`honeydue:environment.EMAIL_PORT` → its new value; None removes it."""
+Config = Mapping[str, Any]
+"""All settings of a stack, as `Stack.config` has them."""
+
+
+def table_of(config: Config, stack: str = stacks.PRODUCTION) -> Table:
+    """The rows, as far as they are right. Only their hosts depend on the `stack`."""
+    return read_table(stack, config)[0]
 
 
 def write(stack: Stack, change: Change) -> None:
-    """Writes the values that differ. Each one may take a second."""
-    now = stack.config(secrets=any(path.startswith(SECRETS) for path in change))
+    """Writes the values that differ. Each secret takes a second."""
+    now = stack.config(secrets=any(path.startswith(_ENCRYPTED) for path in change))
     for path, new in change.items():
         old = value(now, path)
         if new is None and old is not None:
             stack.unset(path)
         elif new is not None and new != old:
-            stack.set(path, new, secret=path.startswith(SECRETS))
+            stack.set(path, new, secret=path.startswith(_ENCRYPTED))
 
 
-def difference(old: Change, new: Change) -> Change:
-    """The change that turns the variables and secrets of `old` into those of `new`."""
+def applied(config: Config, change: Change) -> Config:
+    """A copy of the settings with this change. Its paths have no number in them."""
+    result = copy.deepcopy(dict(config))
+    for path, new in change.items():
+        *parents, last = path.split(".")
+        section = result
+        for key in parents:
+            section[key] = section.get(key) or {}
+            section = section[key]
+        if new is None:
+            section.pop(last, None)
+        else:
+            section[last] = copy.deepcopy(new)
+    return result
+
+
+def difference(old: Config, new: Config) -> Change:
+    """The change that turns the table, the variables and the secrets of `old` into those of `new`.
+    A release of version 1.0 has no table, and differs from none."""
     change: dict[str, Any] = {}
     for setting in (ENVIRONMENT, SECRETS):
         before, after = (config.get(setting) or {} for config in (old, new))
@@ -47,15 +78,42 @@ def difference(old: Change, new: Change) -> Change:
         if isinstance(before, dict) and isinstance(after, dict):
             keys = [key for key in before | after if str(before.get(key)) != str(after.get(key))]
             change |= {f"{setting}.{key}": after.get(key) for key in keys}
+    before, after = old.get(SERVICES), new.get(SERVICES)
+    if isinstance(before, dict) and isinstance(after, dict):
+        for row in before | after:
+            was, now = before.get(row), after.get(row)
+            if isinstance(was, dict) and isinstance(now, dict):
+                fields = [field for field in was | now if was.get(field) != now.get(field)]
+                change |= {f"{SERVICES}.{row}.{field}": now.get(field) for field in fields}
+            elif was != now:
+                change[f"{SERVICES}.{row}"] = now
     return change
+
+
+def with_dependencies(change: Change, now: Config, other: Config) -> Change:
+    """Adds the rows and secrets that the table would name and lack after a partial change. They
+    stay as they are `now`, or else come from `other`."""
+    while True:
+        after = applied(now, change)
+        rows = table_of(after).values()
+        needed = {f"{SERVICES}.{name}" for row in rows for name in row.calls if name != REDIS}
+        needed |= {f"{SECRETS}.{name}" for row in rows for name in row.named_secrets}
+        missing = {
+            path: found
+            for path in sorted(needed)
+            if value(after, path) is None and (found := value(now, path) or value(other, path))
+        }
+        if not missing:
+            return change
+        change = {**change, **missing}
 
 
 def is_login(path: str) -> bool:
     """True for secrets and the database's address. Their old values may not work any more."""
-    return path.startswith(SECRETS) or path.rpartition(".")[2] in _DATABASE
+    return path.startswith(SECRETS) or path.removeprefix(f"{ENVIRONMENT}.") in _DATABASE
 
 
-def take_back(stack: Stack, tried: Change, back: Change) -> None:
+def take_back(stack: Stack, tried: Config, back: Change) -> None:
     """After a rollback, removes the failed release's settings from Pulumi.<stack>.yaml. Otherwise
     the next `pulumi up` would deploy them again. Later edits are kept."""
     stack.forget()
@@ -63,34 +121,21 @@ def take_back(stack: Stack, tried: Change, back: Change) -> None:
     change = {
         path: back[path]
         for path in back
-        if path in (RELEASE, IMAGES) or value(mine, path) == value(tried, path)
+        if path in RECORDED or value(mine, path) == value(tried, path)
     }
-    names = [path for path in change if path not in (RELEASE, IMAGES)]
+    names = [path for path in change if path not in RECORDED]
     if names:
         say(f"Taken back in {stack.file.name}: {', '.join(sorted(names))}")
         say(f"Your version of the file: {keep(stack.file.name, stack.file.read_text())}")
     write(stack, change)
 
 
-def value(config: Change, path: str) -> Any:
+def value(config: Config, path: str) -> Any:
     """`docker:registryAuth[0].password`; None where there is no such setting."""
     found: Any = config
     for part in re.findall(r"[^.\[\]]+", path):
         found = dig(found, int(part) if isinstance(found, list) else part)
     return found
-
-
-def prune(cluster: Cluster) -> None:
-    """Deletes the application's old ConfigMaps and Secrets. Keeps those that a ReplicaSet names,
-    for `kubectl rollout undo`, and those of the last hour, which may belong to a running update."""
-    objects = cluster.get("ConfigMap", "Secret", "ReplicaSet", "Pod")
-    named = json.dumps([objects["ReplicaSet"], objects["Pod"]])
-    for kind in ("ConfigMap", "Secret"):
-        for each in objects[kind]:
-            name, created = name_of(each), moment(dig(each, "metadata", "creationTimestamp"))
-            old = created and datetime.now(UTC) - created > timedelta(hours=1)
-            if old and name not in named and _HASHED.fullmatch(name):
-                cluster.delete(kind, name)
 
 
 def unfinished_move(stack: Stack) -> str:
@@ -99,3 +144,12 @@ def unfinished_move(stack: Stack) -> str:
     if not move or move["users"] == move["worker"]:
         return ""
     return "python -m ops move" + (" --back" if move["users"] == "old" else "")
+
+
+def expected_replicas(stack: Stack, declared: Mapping[str, int]) -> Mapping[str, int]:
+    """The replicas of the state's Deployments. A move scales the worker before the state knows."""
+    move = stack.config().get(MOVE)
+    if not move:
+        return declared
+    others = {name: replicas for name, replicas in declared.items() if name != "worker"}
+    return others if unfinished_move(stack) else {**others, "worker": int(move["worker"] == "new")}

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from itertools import islice
 from typing import Any, Final
 
-from honeydue.application.manifests import GATEKEEPER, TAG_ANNOTATION
+from honeydue.config import digests
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, dig
-from ops.pulumi.changes import IMAGES, RELEASE, Change, difference
+from honeydue.kubernetes.client import TAG_ANNOTATION, Object, dig
+from ops.pulumi.changes import IMAGES, RELEASE, SERVICES, Change, Config, applied, table_of
+from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack
 
 UNDO: Final = "undo "
@@ -24,38 +26,55 @@ ROLL_BACK: Final = "roll back to "
 class PastRelease:
     """One `pulumi up`. `config`: the configuration that it ran with."""
 
-    commit: str
+    commit: str  # empty when nothing is built
     at: datetime
     result: str  # succeeded, failed, rolled back, in-progress
     message: str
-    config: Mapping[str, Any] = field(repr=False)
+    config: Config = field(repr=False)
     left: datetime | None = None  # when it was rolled back
+    scope: Scope = field(default=EVERYTHING, repr=False)
 
-    def is_like(self, config: Change) -> bool:
-        """True for the same commit with the same variables and secrets."""
-        return self.commit == str(config.get(RELEASE)) and not difference(self.config, config)
+    def is_like(self, config: Config) -> bool:
+        """True for the same commit with the same rows, variables and secrets, in its scope."""
+        return not self.scope.difference(self.config, config)
+
+    def __str__(self) -> str:
+        return self.commit or f"the release of {self.at.astimezone():%d %b %H:%M}"
+
+
+def updates(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[PastRelease]:
+    """As Pulumi has recorded them. The newest come first."""
+    recorded = []
+    for update in stack.history(limit, secrets=secrets):
+        config = {key: _value(setting.value) for key, setting in update.config.items()}
+        if update.kind == "update" and config.keys() & {RELEASE, SERVICES}:
+            at, message = update.start_time.replace(tzinfo=UTC), update.message.partition("\n")[0]
+            recorded.append(PastRelease("", at, update.result, message, config))
+    return recorded
+
+
+def timeline(recorded: Sequence[PastRelease], scope: Scope = EVERYTHING) -> list[PastRelease]:
+    """The `updates` as releases of this scope, with their commits and what was rolled back."""
+    found: list[PastRelease] = []
+    for update in reversed(recorded):
+        release = replace(update, commit=scope.commit(update.config), scope=scope)
+        if release.message.startswith(UNDO) and found:
+            found[0] = replace(found[0], result="rolled back", left=release.at)
+        elif release.message.startswith(ROLL_BACK) and release.result == "succeeded":
+            _mark_left(found, release)
+        found.insert(0, release)
+    return found
 
 
 def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[PastRelease]:
     """The newest come first."""
-    found: list[PastRelease] = []
-    for update in reversed(stack.history(limit, secrets=secrets)):
-        config = {key: _value(each.value) for key, each in update.config.items()}
-        if update.kind == "update" and RELEASE in config:
-            at, message = update.start_time.replace(tzinfo=UTC), update.message.partition("\n")[0]
-            release = PastRelease(str(config[RELEASE]), at, update.result, message, config)
-            if message.startswith(UNDO) and found:
-                found[0] = replace(found[0], result="rolled back", left=at)
-            elif message.startswith(ROLL_BACK) and release.result == "succeeded":
-                _mark_left(found, release)
-            found.insert(0, release)
-    return found
+    return timeline(updates(stack, limit, secrets=secrets))
 
 
 def _mark_left(earlier: list[PastRelease], rollback: PastRelease) -> None:
     """Marks the releases between a rollback and its target. No later rollback returns to them."""
     same_commit = [n for n, each in enumerate(earlier) if each.commit == rollback.commit]
-    same = [n for n in same_commit if earlier[n].is_like(rollback.config)]
+    same = [*islice((n for n in same_commit if earlier[n].is_like(rollback.config)), 1)]
     for number in range((same or same_commit or [0])[0]):
         earlier[number] = replace(earlier[number], result="rolled back", left=rollback.at)
     if same_commit and not same:  # it has kept newer secrets, and takes its target's place
@@ -72,7 +91,7 @@ def last_good(found: Iterable[PastRelease]) -> PastRelease | None:
     return next((each for each in found if each.result == "succeeded"), None)
 
 
-def good_before(found: Sequence[PastRelease], config: Change) -> PastRelease | None:
+def good_before(found: Sequence[PastRelease], config: Config) -> PastRelease | None:
     """The last good release that has another commit, or other settings."""
     return last_good(each for each in found if not each.is_like(config))
 
@@ -85,20 +104,30 @@ def find(found: Sequence[PastRelease], wanted: str) -> PastRelease:
     raise OpsError(f"no release {wanted} ever ran", "python -m ops releases lists them")
 
 
-def way_back(found: Sequence[PastRelease], target: PastRelease, now: Change) -> Change:
-    """The change of the configuration `now` that brings a release back."""
-    change = {RELEASE: target.commit, **difference(now, target.config)}
-    # The digests of a release are in the configuration of the update after it.
-    later = [each.config for each in reversed(found) if each.at > target.at]
-    for config in (*later, now, target.config):
-        if dig(config, IMAGES, "commit") == target.commit:
-            return change | {IMAGES: config[IMAGES]}
-    return change
+def way_back(found: Sequence[PastRelease], target: PastRelease, now: Config) -> Change:
+    """The change of the settings `now` that brings a release back, in that release's scope."""
+    change = target.scope.difference(now, target.config)
+    after = applied(now, change)
+    commits = {row.build.commit for row in table_of(after).values() if row.build}
+    commits.add(str(after.get(RELEASE)))
+    # The digests of a release are in the settings of the update after it.
+    known: digests.Digests = {}
+    for config in (*(release.config for release in reversed(found)), now):
+        known |= digests.of_setting(config.get(IMAGES))
+    needed = {key: digest for key, digest in known.items() if digests.commit_of(key) in commits}
+    return {**change, IMAGES: needed} if needed else change
 
 
-def running(cluster: Cluster) -> str | None:
-    """The commit that the services run, or are being changed to."""
-    return commit_of(cluster.find("Deployment", GATEKEEPER))
+def edits_outside(scope: Scope, wanted: Config, recorded: Sequence[PastRelease]) -> Change:
+    """Undoes the edits that a release of this scope leaves for later."""
+    good = last_good(timeline(recorded))
+    return scope.without_other_edits(wanted, good.config, recorded[0].config) if good else {}
+
+
+def running(cluster: Cluster, scope: Scope, config: Config) -> str | None:
+    """The commit that these rows run, or are being changed to. The primary gets it first."""
+    commits = (commit_of(cluster.find("Deployment", row.name)) for row in scope.released(config))
+    return next(filter(None, commits), None)
 
 
 def commit_of(deployment: Object) -> str | None:

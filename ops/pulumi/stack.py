@@ -457,6 +457,8 @@ def _quoted(value: Any) -> Any:
     """Without quotes, Pulumi would read the commit 12e4567 as a number."""
     if isinstance(value, dict):
         return {key: _quoted(each) for key, each in value.items()}
+    if isinstance(value, list):
+        return [_quoted(item) for item in value]
     return DoubleQuotedScalarString(value) if isinstance(value, str) else value
 
 

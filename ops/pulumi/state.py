@@ -9,10 +9,12 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.errors import OpsError
+from honeydue.kubernetes.client import Object, dig, name_of
+from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Exported, Stack
 from ops.vendors.inventory import Found, Vendors
 
@@ -21,6 +23,8 @@ Resource = dict[str, Any]
 Resources = dict[str, Resource]
 """Entries by their URNs."""
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
+JOB: Final = "kubernetes:batch/v1:Job"
+CRON_JOB: Final = "kubernetes:batch/v1:CronJob"
 VENDORS: Final = ("hcloud:", "cloudflare:")
 """The prefixes of the vendors' resource types."""
 TOKENS: Final = {
@@ -52,10 +56,26 @@ def complete_state(stack: Stack) -> None:
 
 
 def refresh_services(stack: Stack) -> None:
-    """Reads into the state the Deployments as the cluster has them."""
-    services = [each["urn"] for each in stack.export()["resources"] if each["type"] == DEPLOYMENT]
-    if services:
-        stack.refresh(urns=services, quiet=True)
+    """Reads into the state the Deployments and jobs as the cluster has them."""
+    resources = stack.export()["resources"]
+    if urns := [
+        entry["urn"] for entry in resources if entry["type"] in (DEPLOYMENT, JOB, CRON_JOB)
+    ]:
+        stack.refresh(urns=urns, quiet=True)
+
+
+def declared(state: Mapping[str, Any] | None, type_: str) -> dict[str, Object]:
+    """Name → the manifest that Pulumi has last applied, of each object of this type."""
+    entries = [entry for entry in dig(state, "resources") or () if entry["type"] == type_]
+    return {
+        name_of(entry["inputs"]): entry["inputs"] for entry in entries if not entry.get("delete")
+    }
+
+
+def has_another_commit(state: Mapping[str, Any] | None, deployments: Iterable[Object]) -> bool:
+    """True when a Deployment runs a commit that the state does not know. A killed run does that."""
+    known = {name: commit_of(manifest) for name, manifest in declared(state, DEPLOYMENT).items()}
+    return any(known.get(name_of(live)) not in (None, commit_of(live)) for live in deployments)
 
 
 def _interrupted(state: Exported) -> Resources:

@@ -1,6 +1,7 @@
 """`python -m ops deploy --canary`: the rollout stops after its first new pod and asks you.
 
-Three old pods and the new one then share the requests. Traefik's access log has their errors.
+The old pods of the primary and the new one then share the requests.
+Traefik's access log has their errors.
 """
 
 from __future__ import annotations
@@ -11,58 +12,56 @@ from datetime import UTC, datetime, timedelta
 from threading import Event
 from typing import Final
 
-from honeydue.application.manifests import GATEKEEPER, NAME
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import dig, is_true
+from honeydue.kubernetes.client import NAME, dig, is_true
 from ops.cluster import traffic
 from ops.terminal import table
 
-_DEPLOYMENT: Final = ("Deployment", GATEKEEPER)
 _HASH: Final = ("metadata", "labels", "pod-template-hash")
 _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to the old release > "
 
 
-def accepted(cluster: Cluster, old: Collection[str], over: Event) -> bool:
+def accepted(cluster: Cluster, name: str, old: Collection[str], over: Event) -> bool:
     """Waits for the first new pod, and asks. `old`: each `pod-template-hash` before the rollout.
     `over`: set when the rollout has ended without an answer."""
-    before = cluster.find(*_DEPLOYMENT)["spec"]["template"]
-    while not _new_pods(cluster, old):
+    before = cluster.find("Deployment", name)["spec"]["template"]
+    while not _new_pods(cluster, name, old):
         if over.wait(0.5):
             return True
-    cluster.patch(*_DEPLOYMENT, spec={"paused": True})
-    while not any(is_true(pod, "Ready") for pod in _new_pods(cluster, old)):
+    cluster.patch("Deployment", name, spec={"paused": True})
+    while not any(is_true(pod, "Ready") for pod in _new_pods(cluster, name, old)):
         if over.wait(2):
             break
     answer = ""
     while answer not in ("y", "n") and not over.is_set():
-        print(f"\n{compare(cluster, old)}")
+        print(f"\n{compare(cluster, name, old)}")
         answer = input(_QUESTION).strip().lower()
     if answer != "y":
-        cluster.patch(*_DEPLOYMENT, spec={"template": before})
-    end_pause(cluster)
+        cluster.patch("Deployment", name, spec={"template": before})
+    end_pause(cluster, name)
     return answer == "y"
 
 
-def end_pause(cluster: Cluster) -> None:
+def end_pause(cluster: Cluster, name: str) -> None:
     """When nobody has answered, a paused rollout would stop the way back, too."""
     with suppress(OpsError):  # usually it is not paused
-        cluster.patch(*_DEPLOYMENT, spec={"paused": None})
+        cluster.patch("Deployment", name, spec={"paused": None})
 
 
-def _new_pods(cluster: Cluster, old: Collection[str]) -> list[object]:
+def _new_pods(cluster: Cluster, name: str, old: Collection[str]) -> list[object]:
     pods = cluster.all("Pod")
     return [
         pod
         for pod in pods
-        if dig(pod, "metadata", "labels", NAME) == GATEKEEPER and dig(pod, *_HASH) not in old
+        if dig(pod, "metadata", "labels", NAME) == name and dig(pod, *_HASH) not in old
     ]
 
 
-def compare(cluster: Cluster, old: Collection[str]) -> str:
+def compare(cluster: Cluster, name: str, old: Collection[str]) -> str:
     """The requests of the old and the new pods, as Traefik has logged them."""
     found = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=10))
-    pods = _new_pods(cluster, ())
+    pods = _new_pods(cluster, name, ())
     sides = {
         "old": [pod for pod in pods if dig(pod, *_HASH) in old],
         "new": [pod for pod in pods if dig(pod, *_HASH) not in old],

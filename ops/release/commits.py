@@ -1,21 +1,27 @@
-"""The application's commits, as git knows them in honeydue:app.path."""
+"""The commits of a repository, as git knows them in its checkout."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
+from honeydue.config.base import INHERITED
+from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.images.build import INHERITED
+from honeydue.kubernetes.logs import harmless
 from ops.processes import run
+from ops.pulumi.changes import SERVICES, value
 from ops.pulumi.stack import Stack
-from ops.terminal import harmless
 
 
 class Checkout:
-    def __init__(self, stack: Stack) -> None:
-        app = stack.config().get("honeydue:app") or {}
-        self.folder: Path = stack.folder / app.get("path", "missing")
+    def __init__(self, stack: Stack, row: Service | None = None) -> None:
+        """That of this row, or else the application's."""
+        own = row and row.repository
+        self._setting = (
+            f"{SERVICES}.{row.image_row}.build.path" if row and own else "honeydue:app.path"
+        )
+        self.folder: Path = stack.folder / (value(stack.config(), self._setting) or "missing")
 
     def short(self, commit: str) -> str:
         """The commit's short name, as images are tagged with it."""
@@ -27,8 +33,8 @@ class Checkout:
             raise OpsError(f"{self.folder} has no commit {commit}", f"git -C {self.folder} fetch")
         if commit == "HEAD":
             raise OpsError(
-                f"{self.folder} is no checkout of the application",
-                "pulumi config set --path honeydue:app.path ../honeyDueAPI-go",
+                f"{self.folder} is no git checkout",
+                f"clone it there, or: pulumi config set --path {self._setting} FOLDER",
             )
         return commit[:7]  # without a checkout: the registry may have its images
 

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import cached_property
+from textwrap import shorten
 from typing import Final
 
 from honeydue.errors import OpsError
-from ops.pulumi.changes import RELEASE, SECRETS, Change, difference
-from ops.pulumi.history import PastRelease, last_good, releases
+from ops.pulumi.changes import SECRETS, SERVICES, Config, difference
+from ops.pulumi.changes import value as value_at
+from ops.pulumi.history import PastRelease, last_good, releases, timeline, updates
+from ops.pulumi.scope import Scope
 from ops.pulumi.stack import Stack, Step
 from ops.release.commits import Checkout
 from ops.terminal import confirmed, say
@@ -23,25 +28,35 @@ _OF_A_RELEASE: Final = ("Command::release", "::configuration-")
 @dataclass(frozen=True)
 class Plan:
     draft: Stack
-    config: Change  # of the draft, with secrets in clear
+    config: Config  # of the draft, with secrets in clear
     steps: Sequence[Step]
-    history: Sequence[PastRelease]
+    updates: Sequence[PastRelease]
+    scope: Scope
 
     @staticmethod
-    def of(draft: Stack) -> Plan:
-        history = releases(draft, secrets=True)  # first, so that `is_current` misses no update
+    def of(draft: Stack, scope: Scope) -> Plan:
+        recorded = updates(draft, secrets=True)  # first, so that `is_current` misses no update
         steps = draft.preview(quiet=True)
         changes = [s for s in steps if s.op.value in ("create", "update", "replace", "delete")]
-        return Plan(draft, draft.config(secrets=True), changes, history)
+        return Plan(draft, draft.config(secrets=True), changes, recorded, scope)
+
+    @cached_property
+    def history(self) -> list[PastRelease]:
+        return timeline(self.updates)
 
     @property
     def commit(self) -> str:
-        return str(self.config[RELEASE])
+        """Of its scope. Empty when nothing is built."""
+        return self.scope.commit(self.config)
 
     @property
     def good(self) -> PastRelease | None:
         """The release that comes back after a failure."""
         return last_good(self.history)
+
+    @property
+    def checkout(self) -> Checkout:
+        return Checkout(self.draft, next(iter(self.scope.released(self.config)), None))
 
     def is_current(self) -> bool:
         """False when a `pulumi up` has begun or ended since the preview."""
@@ -63,21 +78,19 @@ class Plan:
         return confirmed(question, yes=yes)
 
     def _lines(self) -> Iterator[tuple[str, str]]:
-        good = self.good
-        if good and good.commit != self.commit:
-            yield (
-                "commit",
-                f"{self.commit}, {Checkout(self.draft).compare(good.commit, self.commit)}",
-            )
-            if left := next(
-                (each.left for each in self.history if each.commit == self.commit), None
-            ):
-                yield "careful", f"it was rolled back at {left.astimezone():%H:%M on %d %b}"
-        else:
-            yield "commit", f"{self.commit}, the last good one" if good else self.commit
-        for path, value in difference(good.config if good else {}, self.config).items():
+        before = self.good.config if self.good else {}
+        yield from self._commit_lines(self.scope.commit(before))
+        for path, value in difference(before, self.config).items():
             name, new = path.partition(".")[2], "not set" if value is None else value
-            yield ("secret", name) if path.startswith(SECRETS) else ("setting", f"{name} → {new}")
+            if path.startswith(SECRETS):
+                yield "secret", name
+            elif not path.startswith(SERVICES):
+                yield "setting", f"{name} → {new}"
+            elif "." not in name:
+                yield "service", f"{name} is {'removed' if value is None else 'new'}"
+            elif not name.endswith(".build") or self._builds_differ(before, path):
+                text = new if isinstance(new, str) else json.dumps(new, ensure_ascii=False)
+                yield "service", f"{name} → {shorten(text, 90, placeholder=' …')}"
         others = [
             step for step in self.steps if not any(each in step.urn for each in _OF_A_RELEASE)
         ]
@@ -85,6 +98,20 @@ class Plan:
             kinds = Counter(_kind(step) for step in others if step.op.value == operation)
             yield operation, ", ".join(f"{count} {kind}" for kind, count in kinds.items())
         yield "details", str(self.draft.log)
+
+    def _commit_lines(self, old: str) -> Iterator[tuple[str, str]]:
+        if self.commit and old not in ("", self.commit):
+            yield "commit", f"{self.commit}, {self.checkout.compare(old, self.commit)}"
+            history = timeline(self.updates, self.scope)
+            if left := next((past.left for past in history if past.commit == self.commit), None):
+                yield "careful", f"it was rolled back at {left.astimezone():%H:%M on %d %b}"
+        elif self.commit:
+            yield "commit", f"{self.commit}, the last good one" if old else self.commit
+
+    def _builds_differ(self, before: Config, path: str) -> bool:
+        """False when the line about the commit has said it all."""
+        old, new = (value_at(config, path) or {} for config in (before, self.config))
+        return bool({**old, "commit": self.commit} != new)
 
     def _losses(self) -> list[Step]:
         return [

@@ -3,21 +3,22 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from threading import Event, Thread
 from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
-from honeydue.application.manifests import NAME
+from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, dig, is_true, name_of
+from honeydue.kubernetes.client import NAME, Object, dig, is_true, name_of
+from honeydue.kubernetes.jobs import label_of
+from honeydue.kubernetes.logs import last_words, masking
 from ops.cluster.diagnosis import KINDS, Finding, diagnose
-from ops.cluster.logs import last_words, masking
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import DEPLOYMENT
+from ops.pulumi.state import DEPLOYMENT, JOB
 from ops.release import canary
 from ops.terminal import Clock, say
 
@@ -29,8 +30,11 @@ class Rollout:
     def __init__(self, stack: Stack, cluster: Cluster, clock: Clock, *, end_early: bool) -> None:
         self.begun: set[str] = set()
         """The Deployments that Pulumi has begun to change."""
+        self.began_gate = False
         self.failed = ""
         """Why `up` was ended early."""
+        self.failed_singleton = ""
+        """Its name, when that was the reason. It has no old pod that goes on."""
         self._stack, self._cluster, self._clock = stack, cluster, clock
         self._end_early = end_early
         self._old = {name_of(pod): _revision(pod) for pod in cluster.all("Pod")}
@@ -42,42 +46,50 @@ class Rollout:
         if step and step.op.value != "same":
             if step.type == DEPLOYMENT:
                 self.begun.add(step.urn.rpartition("::")[2])
-            elif step.urn.endswith("Command::release"):
+            elif step.type == JOB and step.op.value in ("create", "create-replacement"):
+                self.began_gate = True
+                row = step.urn.rpartition("::workloads-")[2].removesuffix(PRE_DEPLOY)
+                self._clock.say_once(f"preDeploy of {row} runs")
+            elif "Command::release" in step.urn and step.op.value != "delete":
                 self._clock.say_once("the images are built, unless the registry has them")
 
     @contextmanager
-    def watched(self, *, with_canary: bool = False) -> Iterator[None]:
+    def watched(self, *, canary_of: str = "") -> Iterator[None]:
+        """`canary_of`: the Deployment whose rollout stops after its first new pod."""
         watcher = Thread(target=self._watch, daemon=True)
         watcher.start()
-        if with_canary:  # its question may never be answered, so nobody waits for it
-            Thread(target=self._ask, daemon=True).start()
+        if canary_of:  # its question may never be answered, so nobody waits for it
+            Thread(target=self._ask, args=(canary_of,), daemon=True).start()
         try:
             yield
         finally:
             self._over.set()
             watcher.join()
-            if with_canary:
-                canary.end_pause(self._cluster)
+            if canary_of:
+                canary.end_pause(self._cluster, canary_of)
 
     def _watch(self) -> None:
         while not self._over.wait(_EVERY):
-            if self.begun and not self.failed:
+            if (self.begun or self.began_gate) and not self.failed:
                 with suppress(OpsError):  # an API server may restart, and Pulumi waits for it too
                     self._look()
 
     def _look(self) -> None:
         objects = self._cluster.get(*KINDS)
-        new = [pod for pod in objects["Pod"] if _revision(pod) and name_of(pod) not in self._old]
+        new = [pod for pod in objects["Pod"] if name_of(pod) not in self._old]
         for pod in new:
-            if is_true(pod, "Ready"):
+            if _revision(pod) and is_true(pod, "Ready"):
                 self._clock.say_once(f"{name_of(pod)} is ready")
-        # This rollout has not caused the problems of an old revision.
-        ours = [pod for pod in new if _revision(pod) not in self._old.values()]
+        # This rollout has not caused the problems of an old revision, or of a scheduled job.
+        ours = [pod for pod in new if _revision(pod) not in ("", *self._old.values())]
+        ours += [pod for pod in new if label_of(pod).endswith(PRE_DEPLOY)]
         for problem in diagnose({**objects, "Pod": ours}):
             self._show(problem)
             if problem.permanent and self._end_early:
                 since = self._failing_since.setdefault(problem.about, time.monotonic())
                 if time.monotonic() - since >= _SURE:
+                    if problem.about in _singletons(objects["Deployment"]):
+                        self.failed_singleton = problem.about
                     self._end(f"{problem.about}: {problem.symptom}")
 
     def _show(self, problem: Finding) -> None:
@@ -87,10 +99,10 @@ class Rollout:
             for line in filter(None, last_words(self._cluster, who, mask) or [mask(problem.said)]):
                 say(f"        | {line}")
 
-    def _ask(self) -> None:
+    def _ask(self, name: str) -> None:
         with suppress(OpsError):
-            if not canary.accepted(self._cluster, self._old.values(), self._over):
-                self._end("you have sent the first new pod back")
+            if not canary.accepted(self._cluster, name, self._old.values(), self._over):
+                self._end("you rejected the canary")
 
     def _end(self, why: str) -> None:
         if not self.failed:  # at a second interrupt, Pulumi would not write down its state
@@ -98,16 +110,21 @@ class Rollout:
             self._stack.interrupt()
 
 
-def refuse_beside_a_lost_worker(cluster: Cluster) -> None:
-    """A new worker waits until the old one has ended, and a lost node never says so."""
+def refuse_beside_a_lost_singleton(cluster: Cluster) -> None:
+    """Its new pod waits until the old one has terminated, and a lost node never says so."""
     lost = {name_of(node) for node in cluster.all("Node") if not is_true(node, "Ready")}
-    for pod in cluster.all("Pod", labelSelector=f"{NAME}=worker"):
-        if (node := pod["spec"].get("nodeName")) in lost:
-            raise OpsError(
-                f"{node} is not Ready and still has a pod of the worker, so no new one could start",
-                "python -m ops status\n       If you cannot wait, and that server is off or gone: "
-                f"kubectl -n honeydue delete pod {name_of(pod)} --force",
-            )
+    for name in _singletons(cluster.all("Deployment")) if lost else ():
+        for pod in cluster.all("Pod", labelSelector=f"{NAME}={name}"):
+            if (node := pod["spec"].get("nodeName")) in lost:
+                raise OpsError(
+                    f"{node} is not Ready and still has a pod of {name}, so no new one could start",
+                    "python -m ops status\n       If you cannot wait, and that server is off or "
+                    f"gone: kubectl -n honeydue delete pod {name_of(pod)} --force",
+                )
+
+
+def _singletons(deployments: Iterable[Object]) -> list[str]:
+    return [name_of(d) for d in deployments if dig(d, "spec", "strategy", "type") == "Recreate"]
 
 
 def _revision(pod: Object) -> str:

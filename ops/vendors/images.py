@@ -5,15 +5,16 @@ from __future__ import annotations
 import base64
 import json
 import re
+from collections.abc import Iterable
 from typing import Final
 
-from honeydue.application.manifests import PULL_SECRET
+from honeydue.config.services import built
 from honeydue.errors import OpsError
-from honeydue.images.build import SERVICES
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import dig
+from honeydue.kubernetes.client import PULL_SECRET, dig
 from honeydue.registry import Login, RegistryError
-from ops.pulumi.history import releases
+from ops.pulumi.changes import RELEASE, Config, table_of
+from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
 
 KEPT: Final = 30  # releases
@@ -26,7 +27,7 @@ def missing(cluster: Cluster) -> list[str]:
     if not secret:  # nothing was ever deployed
         return []
     login = Login.read(base64.b64decode(secret).decode())
-    deployments = json.dumps(cluster.get("Deployment"))
+    deployments = json.dumps(cluster.get("Deployment", "CronJob"))
     ours = {image for image in _IMAGE.findall(deployments) if image.startswith(f"{login.server}/")}
     try:
         return [image for image in sorted(ours) if not login.has(image)]
@@ -41,20 +42,23 @@ def prune(stack: Stack, cluster: Cluster) -> None:
     """After a good deploy: deletes old images that the cluster does not use. Gitea frees the space
     within a day."""
     config = stack.config(secrets=True)
+    if not (rows := built(table_of(config))):
+        return
     place, section = config["docker:registryAuth"][0], config["honeydue:registry"]
     login = Login(place["address"], place["username"], section["token"])
-    names = [f"{section['namespace']}/{stack.cluster}-{service}" for service in SERVICES]
+    names = {row.name: f"{section['namespace']}/{stack.cluster}-{row.name}" for row in rows}
     try:
-        tags = {name: _releases(login, name) for name in names}
-        if len(set().union(*tags.values())) < KEPT + 10:  # a bucket's history is slow to read
+        tags = {row: _releases(login, name) for row, name in names.items()}
+        if max(map(len, tags.values())) < KEPT + 10:  # a bucket's history is slow to read
             return
-        newest = list(dict.fromkeys(each.commit for each in releases(stack, 200)))[:KEPT]
-        if len(newest) < KEPT:  # nobody knows what the others are
-            return
-        objects = json.dumps(cluster.get("Pod", "Deployment", "ReplicaSet"))
+        history = [_commits(update.config, names) for update in updates(stack, 200)]
+        objects = json.dumps(cluster.get("Pod", "Deployment", "ReplicaSet", "CronJob", "Job"))
         in_use = {image.partition("/")[2] for image in _IMAGE.findall(objects)}
-        for name in names:
-            for tag in tags[name].difference(newest):
+        for row, name in names.items():
+            newest = list(dict.fromkeys(past[row] for past in history if row in past))[:KEPT]
+            if len(newest) < KEPT:  # nobody knows what the others are
+                continue
+            for tag in tags[row].difference(newest):
                 manifest = f"/v2/{name}/manifests/{tag}"
                 digest = login.ask("HEAD", manifest).headers.get("Docker-Content-Digest")
                 if digest and f"{name}@{digest}" not in in_use:
@@ -63,6 +67,14 @@ def prune(stack: Stack, cluster: Cluster) -> None:
         raise OpsError(
             f"old images stay in {login.server}: {error}", "the next deploy tries it again"
         ) from None
+
+
+def _commits(config: Config, today: Iterable[str]) -> dict[str, str]:
+    """Row → its commit in these settings. Those of version 1.0 have no table: `today`'s rows."""
+    release = str(config.get(RELEASE))
+    rows = built(table_of(config))
+    commits = {row.name: row.build.commit or release for row in rows if row.build}
+    return commits or dict.fromkeys(today, release)
 
 
 def _releases(login: Login, name: str) -> set[str]:

@@ -21,6 +21,7 @@ def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) 
     with lab.serving():
         stack = lab.stack
         stack.set("honeydue:dns.adminEmails", ["me@honeydue.test"])
+        stack.set("honeydue:dns.adminHosts", ["admin"])
         stack.preview()
         stack.up(message="first")
         state = stack.export()

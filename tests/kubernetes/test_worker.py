@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import time
-from typing import Any
 
 import pytest
 
-from honeydue.application.manifests import WORKLOADS, deployment
+from honeydue.application.manifests import strategy
 from rehearsal.cluster.clients import Api
 from tests.kubernetes.test_policies import create, images_of, thing, until
 
@@ -21,10 +20,8 @@ def api(kubeconfig: str) -> Api:
 
 def worker(api: Api) -> str:
     """Its path. The pod is pretended, the strategy is the program's."""
-    names: dict[str, Any] = dict.fromkeys(("namespace", "image", "tag", "config", "secrets"), "x")
-    (own,) = [each for each in WORKLOADS if each.singleton]
     one = thing("Deployment", "old", namespace="kube-system")
-    one["spec"]["strategy"] = deployment(own, **names, ca=None, host=None)["spec"]["strategy"]
+    one["spec"]["strategy"] = strategy(singleton=True)
     one["spec"]["template"]["spec"]["nodeName"] = "nobody-ends-it-here"
     path = create(api, one)
     until(lambda: images_of(api, path) == ["old"])

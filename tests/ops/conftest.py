@@ -56,6 +56,6 @@ def production(
     shutil.copytree(state, tmp_path / "state", dirs_exist_ok=True)
     found = Production(tmp_path)
     monkeypatch.setattr(stack, "_connect", lambda _: found.cluster)
-    monkeypatch.setattr("ops.rollback.running", lambda _: found.running)
+    monkeypatch.setattr("ops.rollback.running", lambda *_: found.running)
     with found.serving(port):
         yield found

@@ -59,6 +59,8 @@ SETTINGS = """\
 # ours
 config:
   honeydue:release: aaaaaaa
+  honeydue:services:
+    api: { build: { target: api }, primary: true, port: 8000 }
   honeydue:environment:
     EMAIL_PORT: "587" # the usual one
 """

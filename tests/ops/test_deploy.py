@@ -96,11 +96,7 @@ def test_a_deploy_brings_the_settings_too_and_remembers_the_images(production: P
     production.edit(port="2525")
     assert deploy(production.stack, "aaaaaaa", yes=True) == 0
     assert production.port == "2525"
-    assert production.stack.config()["honeydue:images"] == {
-        "commit": "aaaaaaa",
-        "build": "",
-        "api": "sha256:aaaaaaa",
-    }
+    assert production.stack.config()["honeydue:images"] == {"api/aaaaaaa/": "sha256:aaaaaaa"}
 
 
 def test_settings_that_fail_leave_the_file_too_and_are_named(
@@ -140,7 +136,8 @@ def test_an_edit_during_a_rollout_stays_and_is_not_deployed(
 def test_a_release_names_the_lost_node_that_a_new_worker_would_wait_for(
     production: Production,
 ) -> None:
-    production.objects(node("honeydue-2", "Unknown"))
+    worker = {"metadata": {"name": "worker"}, "spec": {"strategy": {"type": "Recreate"}}}
+    production.objects(node("honeydue-2", "Unknown"), {"kind": "Deployment", **worker})
     production.cluster.pods = [pod("w", "honeydue-2", **{"app.kubernetes.io/name": "worker"})]
     with pytest.raises(OpsError, match="honeydue-2 is not Ready"):
         deploy(production.stack, "bbbbbbb", yes=True)
@@ -233,7 +230,7 @@ def test_a_rollback_brings_the_environment_of_its_release_but_not_its_database(
     environment = production.stack.config()["honeydue:environment"]
     assert environment == {"EMAIL_PORT": "587", "POSTGRES_DB": "restored"}
     images = production.stack.config()["honeydue:images"]
-    assert images == {"commit": "bbbbbbb", "build": "", "api": "sha256:bbbbbbb"}, "no new build"
+    assert images == {"api/bbbbbbb/": "sha256:bbbbbbb"}, "no new build"
 
 
 def test_a_rollback_also_takes_an_older_bad_release_out_of_the_file(production: Production) -> None:

@@ -53,6 +53,7 @@ def stack(*commits: str) -> Any:
     """That has had these releases, the newest first."""
     config = {
         "docker:registryAuth": [{"address": LOGIN.server, "username": "a"}],
+        "honeydue:services": {row: {"build": {}} for row in ("api", "worker", "admin")},
         "honeydue:registry": {"namespace": "admin", "token": "b"},
     }
     updates = [

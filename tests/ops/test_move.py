@@ -35,7 +35,8 @@ redis.call('HSET', KEYS[1], 'msg', all)
 return redis.sha1hex(all)
 """
 READ = "return redis.sha1hex(redis.call('HGET', KEYS[1], 'msg'))"
-DNS = sample.settings().dns
+SETTINGS = sample.settings()
+DNS, HOSTS = SETTINGS.dns, SETTINGS.hosts
 PASSWORD = "p@ss 100%"
 
 
@@ -124,9 +125,9 @@ def test_a_worker_is_not_changed_when_reminders_are_due(monkeypatch: pytest.Monk
 def test_an_ill_pod_stops_the_way_in_but_not_the_way_back() -> None:
     old, new = (mock.Mock(problems=[], unready=["2 of 3 pods ready"]) for _ in range(2))
     old.name, new.name = "old", "new"
-    assert move._agreed(new, old, [], DNS, yes=True)
+    assert move._agreed(new, old, [], SETTINGS, yes=True)
     with pytest.raises(OpsError, match="2 of 3"):
-        move._agreed(old, new, [], DNS, yes=True)
+        move._agreed(old, new, [], SETTINGS, yes=True)
 
 
 @pytest.mark.parametrize(
@@ -144,8 +145,8 @@ def test_records_of_any_kind_lead_users_in_and_back(
         comment = f"honeydue-1{moving.MADE_BY}prod" if content == NEW else None
         zone.call("POST", "zones/{zone}/dns_records", record | {"comment": comment})
     for to, address in (("new", NEW), ("new", NEW), ("old", OLD), ("new", NEW)):
-        zone.rename(moving.renames(zone.records(), DNS, to))
-        assert find(cloud.app.store.snapshot(), DNS.api).origins == (address,)
+        zone.rename(moving.renames(zone.records(), DNS.zone, HOSTS, to))
+        assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (address,)
     ours = [each for each in zone.records() if each["content"] == NEW]
     with pytest.raises(OpsError, match="users stay"):  # the old records were deleted
-        moving.renames(ours, DNS, "old")
+        moving.renames(ours, DNS.zone, HOSTS, "old")

@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from honeydue.application.manifests import TAG_ANNOTATION
 from honeydue.errors import OpsError
+from honeydue.kubernetes.client import TAG_ANNOTATION
 from ops.cluster import checks, health
 from ops.cluster.losses import Losses
 from tests.clouds.hetzner_cloud import BASE, TOKEN, running

@@ -4,25 +4,33 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 from honeydue.cloudflare.ranges import PINNED
-from honeydue.images.build import SERVICES
+from honeydue.images.build import BuildRequest
 
 from .recording import Properties, Recorded
 
-IMAGES: Final = {
-    service: f"gitea.treytartt.com/admin/honeydue-{service}@sha256:{digit * 64}"
-    for service, digit in zip(SERVICES, "abc", strict=True)
-}
+
+def images(resource: Recorded) -> dict[str, str]:
+    """What a build prints: a digest that follows from the row."""
+    request = BuildRequest.read(shlex.split(resource.inputs["create"])[-1])
+    digits = {"api": "a", "worker": "b", "admin": "c"}
+    return {
+        image.row: f"{request.name(image)}@sha256:{digits.get(image.row, 'd') * 64}"
+        for image in request.images
+    }
 
 
 def vendor(resource: Recorded) -> Mapping[str, Any]:
     """A resource's outputs."""
     kind = resource.type.rpartition(":")[2]
-    if resource.name == "release":  # what honeydue/images/build.py prints
-        return {"stdout": json.dumps({"images": IMAGES, "built": 0})}
+    if kind == "Command" and resource.name.startswith(
+        "release"
+    ):  # what honeydue/images/build.py prints
+        return {"stdout": json.dumps({"images": images(resource), "built": 0})}
     if kind == "PrimaryIp":
         (number,) = re.findall(r"-(\d+)-ipv", resource.name)
         ipv4 = resource.inputs["type"] == "ipv4"
@@ -42,6 +50,8 @@ def vendor(resource: Recorded) -> Mapping[str, Any]:
 
 
 def cloudflare_says(token: str, _: Properties) -> Mapping[str, Any]:
+    if token == "pulumi:pulumi:readStackResourceOutputs":  # the state is empty
+        return {"outputs": {}}
     assert token == "cloudflare:index/getIpRanges:getIpRanges", token
     return {
         "ipv4Cidrs": [cidr for cidr in reversed(PINNED) if ":" not in cidr],

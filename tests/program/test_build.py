@@ -11,13 +11,15 @@ import shutil
 import subprocess
 import sys
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
+from honeydue.images.build import BuildRequest, Image
 from honeydue.registry import Login
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
@@ -56,6 +58,22 @@ STANDIN: Final = """\
 """
 
 
+def request(
+    commit: str, prefix: str, checkout: str, known: Sequence[str], arguments: Mapping[str, str]
+) -> str:
+    """For honeyDue's three rows. `known`: their digests, or none."""
+    images = [
+        Image(
+            row=row, target=row, arguments=arguments, serves_browsers=row == "admin", digest=digest
+        )
+        for row, digest in zip_longest(("api", "worker", "admin"), known, fillvalue="")
+    ]
+    setting = "honeydue:app.path"
+    return BuildRequest(
+        commit=commit, prefix=prefix, checkout=checkout, setting=setting, images=images
+    ).as_json()
+
+
 class World:
     """One application, one registry, and the two programs."""
 
@@ -66,6 +84,7 @@ class World:
         self.git("init", "--quiet")
         (self.app / "Dockerfile").write_text("FROM scratch AS api\n")
         self.release = self.commit()
+        self.arguments: dict[str, str] = {}
         self.fails: dict[str, tuple[int, str]] = {}
         programs = folder / "bin"
         programs.mkdir()
@@ -97,14 +116,8 @@ class World:
     def run(self, release: str = "", *digests: str) -> subprocess.CompletedProcess[str]:
         (self.folder / "fails.json").write_text(json.dumps(self.fails))
         (self.folder / "calls").write_text("")
-        words = [
-            "-m",
-            "honeydue.images.build",
-            release or self.release,
-            PREFIX,
-            str(self.app),
-            *digests,
-        ]
+        wanted = request(release or self.release, PREFIX, str(self.app), digests, self.arguments)
+        words = ["-m", "honeydue.images.build", wanted]
         return subprocess.run(
             [sys.executable, *words], cwd=ROOT, env=self.environment,
             capture_output=True, text=True, check=False,
@@ -159,7 +172,7 @@ def test_a_release_of_which_the_registry_has_lost_one_image_is_built_again(world
     images = world.images()
     (world.folder / "registry/honeydue-worker" / world.release).unlink()
     assert world.images("", *digests(images)) == images
-    assert len([call for call in world.calls if "buildx build" in call]) == 4
+    assert len([call for call in world.calls if "buildx build" in call]) == 1, "that one alone"
 
 
 def test_what_somebody_pushed_under_the_next_commits_tag_never_runs(world: World) -> None:
@@ -239,7 +252,7 @@ def test_a_registry_that_does_not_answer_is_no_reason_to_build(world: World) -> 
 
 
 def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(world: World) -> None:
-    world.environment["BUILD_ARGUMENTS"] = '{"NEXT_PUBLIC_API_URL": "https://api-staging.test"}'
+    world.arguments = {"NEXT_PUBLIC_API_URL": "https://api-staging.test"}
     (world.app / ".gitignore").write_text(".env*")
     (world.app / ".env.production").write_text("NEXT_PUBLIC_API_URL=https://api.test")
     said = world.run(world.commit("fetch(process.env.NEXT_PUBLIC_API_URL)")).stderr

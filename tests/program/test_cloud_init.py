@@ -58,6 +58,7 @@ def test_k3s_never_starts_while_pods_could_read_the_metadata() -> None:
 @pytest.mark.parametrize("key", ["004e12", "00489", "0o17"])
 def test_a_key_that_gos_yaml_would_read_as_a_number_stays_text(key: str) -> None:
     node = boot(2)
+    assert node.registry
     told = files(replace(node, registry=replace(node.registry, token=key)))
     text = told["/etc/rancher/k3s/registries.yaml"]["content"]
     assert f"password: '{key}'\n" in text

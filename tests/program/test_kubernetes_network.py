@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from honeydue.application.network_rules import external_ports
 from tests.settings import sample
+from tests.settings.sample import GROWN
 
 from .cluster_program import declared, selects
 
@@ -88,3 +90,52 @@ def test_a_pod_reaches_what_it_has_passwords_for_and_nothing_inside(
     assert not any(allowed("egress", name, other, port) for other in inside for port in tried)
     assert allowed("egress", name, "redis", 6379) == (name in ("api", "worker"))
     assert allowed("egress", name, "kube-dns", 53) == (name != "redis")
+
+
+def reaches(client: str, server: str, port: int) -> bool:
+    return allowed("egress", client, server, port, GROWN) and allowed(
+        "ingress", server, client, port, GROWN
+    )
+
+
+def test_exactly_the_calls_of_the_table_are_open() -> None:
+    ports = {"api": 8000, "admin": 3000, "web": 3000, "pdf": 3000, "redis": 6379}
+    pods = (*ports, "worker", "agent", "cleanup", "api-pre-deploy")
+    open_pairs = {
+        (client, server)
+        for client in pods
+        for server, port in ports.items()
+        if allowed("egress", client, server, port, GROWN)
+        or allowed("ingress", server, client, port, GROWN)
+    }
+    assert open_pairs == {
+        *(("web", "api"), ("agent", "api"), ("web", "pdf")),
+        *((client, "redis") for client in ("api", "worker", "cleanup", "api-pre-deploy")),
+    }
+    assert all(reaches(client, server, ports[server]) for client, server in open_pairs)
+    assert all(allowed("egress", pod, "kube-dns", 53, GROWN) for pod in pods if pod != "redis")
+    assert allowed("ingress", "web", NODE, 3000, GROWN)
+    assert not allowed("ingress", "pdf", NODE, 3000, GROWN), "it has no host"
+    assert [pod for pod in pods if allowed("egress", pod, NODE, 6443, GROWN)] == ["agent"]
+
+
+@pytest.mark.parametrize(
+    ("value", "ports"),
+    [
+        ("postgres://app:p%40ss@db.vendor.net:25060/app?sslmode=require", {25060}),
+        ("postgresql+psycopg://app@db.vendor.net/app", {5432}),
+        ("postgres://app@$(HOST):6543/app", {6543}),
+        ("host=db.vendor.net port=6432", {6432}),
+        ("smtp.vendor.net:2525", {2525}),
+        ("a.vendor.net:9092,192.0.2.5:9093", {9092, 9093}),
+        ("app:pass@tcp(db.vendor.net:3306)/app", {3306}),
+        ("Server=db.vendor.net;Port=5433", {5433}),
+        ("postgres://app.name:1234@db.vendor.net/app", {5432}),
+        ("0.0.0.0:8080", set()),
+        ("http://api", set()),
+    ],
+)
+def test_the_port_of_an_address_in_a_variable_is_open(value: str, ports: set[int]) -> None:
+    environment = {"HOST": "db.vendor.net", "ADDRESS": value}
+    settings = sample.settings(sample.row("admin", environment=environment))
+    assert external_ports(settings, settings.services["admin"]) == {443, *ports}

@@ -9,8 +9,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from honeydue.application.manifests import REDIS
-from honeydue.application.redis_manifests import redis_conf
+from honeydue.application.redis_manifests import REDIS, redis_conf
 from honeydue.config.timeouts import UPLOAD_SECONDS
 from tests.golden import agrees
 from tests.settings import sample
@@ -111,10 +110,10 @@ def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> N
         assert spread["nodeTaintsPolicy"] == "Honor", "nor does a dead node, which has none"
 
 
-def test_one_node_gets_one_pod_of_each() -> None:
-    """A second one would be lost with the first. CoreDNS' own would wait for a node for ever."""
+def test_one_node_gets_the_replicas_of_the_table_and_one_coredns() -> None:
+    """A second CoreDNS would wait for a node for ever."""
     one = sample.config("cluster.nodes", [{"name": "honeydue-1"}])
-    assert {each.inputs["spec"]["replicas"] for each in workloads(one).values()} == {1}
+    assert workloads(one)["api"].inputs["spec"]["replicas"] == 3
     dns = [each.named("coredns").inputs["spec"]["replicas"] for each in (declared(one), declared())]
     assert dns == [1, 2]
 
@@ -136,7 +135,7 @@ def test_a_busy_pod_is_not_killed_and_one_that_ends_finishes_its_requests(name: 
     assert pod(workload)["terminationGracePeriodSeconds"] >= waits + longest
 
 
-SLOW = sample.config("app.bootMinutes", 60)
+SLOW = sample.row("api", startSeconds=3600)
 
 
 @pytest.mark.parametrize(("changes", "minutes"), [((), 4), ((SLOW,), 60)])

@@ -12,7 +12,8 @@ from honeydue.cloudflare.taken import Claim
 from honeydue.errors import OpsError, RefusedError
 from tests.settings import sample
 
-DNS = sample.settings().dns
+DNS, HOSTS = sample.settings().dns, sample.settings().hosts
+PANEL = "admin.myhoneydue.com"
 GUARD = guard.GuardArgs(dns=DNS, token="t", stack="prod", cluster="honeydue", operator_cidrs=())
 
 
@@ -29,13 +30,13 @@ def test_each_record_that_also_has_our_host_is_told_with_what_it_means() -> None
         record("myhoneydue.com", "pages.vendor.net", type_="CNAME"),
         record("mail.myhoneydue.com", "192.0.2.8"),
     ]
-    left, by_hand, staging, cname = Claim(DNS, "prod", "honeydue").warnings(found)
+    left, cname, by_hand, staging = Claim(DNS, HOSTS, "prod", "honeydue").warnings(found)
     assert "192.0.2.1, which a broken run" in left
     assert "192.0.2.9, which gets a part of your users" in by_hand
     assert "192.0.2.5, of the stack staging" in staging
     assert "beside a CNAME" in cname
-    with pytest.raises(OpsError, match=r"192.0.2.1, of the stack prod.*\n.*dns.api api-try"):
-        Claim(DNS, "try", "honeydue-try").warnings(found)
+    with pytest.raises(OpsError, match=r"192.0.2.1, of the stack prod.*\n.*Pulumi.try.yaml"):
+        Claim(DNS, HOSTS, "try", "honeydue-try").warnings(found)
 
 
 # --- what a zone has once ---
@@ -56,10 +57,10 @@ def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, [])
-    assert guard.rate_rules(GUARD) == guard.hidden_hosts(GUARD) == ""
+    assert guard.rate_rules(GUARD) == guard.hidden_hosts(GUARD, PANEL) == ""
     zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
     assert "give the token more" in guard.rate_rules(GUARD)
-    assert "give the token more" in guard.hidden_hosts(GUARD)
+    assert "give the token more" in guard.hidden_hosts(GUARD, PANEL)
     for theirs in ("default", "honeydue-staging"):
         zone_has(monkeypatch, {"name": theirs, "rules": ["theirs"]})
         assert "the zone's own rate limiting rules" in guard.rate_rules(GUARD)
@@ -70,5 +71,5 @@ def test_what_a_broken_run_has_left_in_the_zone_does_not_keep_ops_repair_from_it
 ) -> None:
     zone_has(monkeypatch, {"name": "honeydue", "rules": ["ours"]})
     assert guard.rate_rules(GUARD) == guard.LEFT
-    zone_has(monkeypatch, [{"domain": DNS.admin}])
-    assert guard.hidden_hosts(GUARD) == guard.LEFT
+    zone_has(monkeypatch, [{"domain": PANEL}])
+    assert guard.hidden_hosts(GUARD, PANEL) == guard.LEFT

@@ -15,6 +15,7 @@ import pytest
 
 from honeydue.cloudflare import guard
 from honeydue.config import settings as honeydue_settings
+from honeydue.config.hashing import content_hash
 from tests.golden import agrees
 from tests.program.production import cloudflare_says, vendor
 from tests.program.recording import SECRET, Outputs, Recorded, Recording, record
@@ -28,6 +29,7 @@ IRREPLACEABLE = ("hcloud:index/server:", "hcloud:index/primaryIp:", "tls:", "ran
 EVERYTHING = sample.both(
     sample.config("dns.ssl", "strict"),
     sample.config("dns.adminEmails", ["me@myhoneydue.com"]),
+    sample.config("dns.adminHosts", ["admin"]),
     sample.config(
         "database.backups",
         {
@@ -137,8 +139,7 @@ def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     """Another name is a replacement. When that breaks off and is taken back, Pulumi takes the old
     object over, and then deletes it by its name."""
     renamed = sample.both(
-        sample.config("dns.admin", "panel.myhoneydue.com"),
-        sample.env("CORS_ALLOWED_ORIGINS", "https://panel.myhoneydue.com"),
+        sample.row("admin", hosts=["panel"]), sample.config("dns.adminHosts", ["panel"])
     )
     names: dict[str, set[str]] = {}
     for changes in ([], [EVERYTHING], [EVERYTHING, renamed]):
@@ -167,7 +168,8 @@ def test_only_a_new_commit_registry_or_argument_builds_images(
 ) -> None:
     """And no new token, for which neither Docker nor the application's checkout may be needed."""
     release = run(monkeypatch).named("release")
-    wanted = ["237c6b8", "gitea.treytartt.com/admin/honeydue", sample.settings().build]
+    arguments = {"NEXT_PUBLIC_API_URL": "https://api.myhoneydue.com"}  # as in version 1.0
+    wanted = ["237c6b8", "gitea.treytartt.com/admin/honeydue", content_hash(arguments)]
     assert release.inputs["triggers"] == wanted
     assert release.ignore_changes == ("create", "environment")
 

@@ -10,14 +10,10 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+import yaml
 
-from honeydue.application.manifests import (
-    PRIORITIES,
-    PULL_SECRET,
-    WORKLOADS,
-    deployment,
-    encoded,
-)
+from honeydue.application.manifests import PRIORITIES, encoded
+from honeydue.kubernetes.client import PULL_SECRET
 from honeydue.registry import Login
 from ops.cluster.diagnosis import diagnose
 from rehearsal.cluster.clients import Api
@@ -30,6 +26,7 @@ from tests.rehearsal.machines import machine, real_keys, user_data
 
 pytestmark = [pytest.mark.images, pytest.mark.long]
 
+GOLDEN: Final = Path(__file__).parents[1] / "program/golden/deployment-api.yaml"
 ADDRESS: Final = "127.35.0.1"
 PATIENCE: Final = 300.0  # seconds; only a machine that stands still needs more than some
 
@@ -72,21 +69,16 @@ def start(forge: Forge, api: Api, namespace: str, token: str) -> None:
         classes = "/apis/scheduling.k8s.io/v1/priorityclasses"
         api.create(classes, {"metadata": {"name": name}, "value": value})
     at = f"/api/v1/namespaces/{namespace}"
-    api.create(f"{at}/configmaps", {"metadata": {"name": "config"}, "data": {"DEBUG": "false"}})
-    api.create(f"{at}/secrets", {"metadata": {"name": "secrets"}, "data": {"KEY": encoded("x")}})
+    wanted = yaml.safe_load(GOLDEN.read_text())
+    (container,) = wanted["spec"]["template"]["spec"]["containers"]
+    config, secrets = (next(iter(source.values())) for source in container["envFrom"])
+    api.create(f"{at}/configmaps", {"metadata": config, "data": {"DEBUG": "false"}})
+    api.create(f"{at}/secrets", {"metadata": secrets, "data": {"KEY": encoded("x")}})
     login = {".dockerconfigjson": encoded(Login(forge.server, USER, token).docker_config)}
     kind = "kubernetes.io/dockerconfigjson"
     api.create(f"{at}/secrets", {"metadata": {"name": PULL_SECRET}, "type": kind, "data": login})
-    wanted = deployment(
-        WORKLOADS[0],
-        namespace=namespace,
-        image=f"{image}@{forge.builder.digest(f'{image}:real')}",
-        tag="real",
-        config="config",
-        secrets="secrets",
-        ca=None,
-        host="api.honeydue.test",
-    )
+    container["image"] = f"{image}@{forge.builder.digest(f'{image}:real')}"
+    wanted["metadata"]["namespace"] = namespace
     api.create(f"/apis/apps/v1/namespaces/{namespace}/deployments", wanted)
 
 

@@ -13,7 +13,7 @@ import pytest
 from pulumi import automation
 
 from honeydue.images import release
-from honeydue.images.release import Release, ReleaseArgs
+from honeydue.images.release import Release
 from rehearsal.plugins.server import start
 from tests.ops.conftest import programs
 from tests.program.test_build import World, world
@@ -36,7 +36,7 @@ def stack(
             sample.config("release", world.release), sample.config("app.path", str(world.app))
         )
         options = pulumi.ResourceOptions(providers=[command.Provider("command")])
-        images = Release("release", ReleaseArgs(inputs=settings.build_inputs), options).images
+        images = Release("release", settings, options).images
         pulumi.export("images", images)
 
     (tmp_path / "state").mkdir()

@@ -13,12 +13,13 @@ from typing import Any, Final
 import pytest
 
 from honeydue import registry
-from honeydue.images.build import READER, SERVICES
+from honeydue.images.build import READER
 from honeydue.registry import Login
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
+from tests.program.test_build import request
 
 pytestmark = pytest.mark.images
 
@@ -46,7 +47,7 @@ class Operator:
         self, commit: str, *digests: str, app: str = ""
     ) -> subprocess.CompletedProcess[str]:
         module = (sys.executable, "-m", "honeydue.images.build")
-        return self.run(*module, commit, self.prefix, app or str(self.app), *digests)
+        return self.run(*module, request(commit, self.prefix, app or str(self.app), digests, {}))
 
     def commit(self, *words: str) -> str:
         who = ("-c", "user.name=test", "-c", "user.email=test@honeydue.test")
@@ -91,7 +92,7 @@ def test_a_release_is_found_again_and_only_what_changed_is_another_image(
     first = operator.commit()
     before = operator.release(first)
     after = operator.release(operator.edit("api/main.go"))
-    assert {service for service in SERVICES if after[service] != before[service]} == {"api"}
+    assert {service for service in after if after[service] != before[service]} == {"api"}
     assert operator.release(first, *digests(before), app=NO_CHECKOUT) == before
 
 

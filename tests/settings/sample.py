@@ -8,8 +8,10 @@ from __future__ import annotations
 import copy
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any, Final
 
+import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -29,12 +31,14 @@ SSH_KEY: Final = (
     "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIBERERERERERERERERERERERERERERERERERERERERER sample"
 )
 
+PRODUCTION: Final = Path(__file__).parents[2] / "Pulumi.prod.yaml"
 DIGEST: Final = f"sha256:{'0a' * 32}"
 
 CONFIG: Final[dict[str, Any]] = {
     "hcloudToken": "SampleHcloudToken".ljust(64, "0"),
     "cloudflareToken": "sample-cloudflare-token".ljust(40, "0"),
     "protect": "true",
+    "services": yaml.safe_load(PRODUCTION.read_text())["config"]["honeydue:services"],
     "operator": {
         "apiCidrs": ["203.0.113.7/32"],
         "sshCidrs": ["2001:db8:0:1::/64"],
@@ -48,9 +52,6 @@ CONFIG: Final[dict[str, Any]] = {
     "dns": {
         "zoneId": "0123456789abcdef0123456789abcdef",
         "zone": "myhoneydue.com",
-        "api": "api.myhoneydue.com",
-        "admin": "admin.myhoneydue.com",
-        "landing": "myhoneydue.com",
         "ssl": "flexible",
         "clientLimit": 100,
     },
@@ -63,7 +64,7 @@ CONFIG: Final[dict[str, Any]] = {
     ],
     "registry": {"namespace": "admin", "token": "sample-registry-token"},
     "release": "237c6b8",
-    "images": {"commit": "0184a1f", **dict.fromkeys(("api", "worker", "admin"), DIGEST)},
+    "images": {"api/0184a1f/5d41402abc": DIGEST},
     "app": {"path": "../honeyDueAPI-go"},
     "environment": {
         "DB_HOST": "db.vendor.net",
@@ -128,12 +129,36 @@ def env(key: str, value: object) -> Change:
     return config(f"environment.{key}", value)
 
 
+def row(name: str, **fields: object) -> Change:
+    """Adds a row to the table, or changes fields of one."""
+
+    def change(stack: dict[str, Any]) -> None:
+        stack["services"][name] = stack["services"].get(name, {}) | fields
+
+    return change
+
+
 def both(*changes: Change) -> Change:
     def change(stack: dict[str, Any]) -> None:
         for one in changes:
             one(stack)
 
     return change
+
+
+FOREIGN: Final = f"gotenberg/gotenberg:8@{DIGEST}"
+GROWN: Final = both(
+    row("api", preDeploy={"command": ["migrate"], "environment": {"DB_HOST": "direct.vendor.net"}}),
+    row(
+        "web",
+        build={"path": "../web", "commit": "9f3c2ab"},
+        **{"port": 3000, "hosts": ["app", "@/app"], "calls": ["api", "pdf"]},
+    ),
+    row("agent", image=FOREIGN, calls=["api"], readsPods=True, secrets=["B2_KEY_ID"]),
+    row("pdf", image=FOREIGN, port=3000),
+    row("cleanup", extends="api", command=["cleanup"], schedule="0 3 * * *"),
+)
+"""The table after some weeks."""
 
 
 def settings(*changes: Change, stack: str = "prod") -> Settings:

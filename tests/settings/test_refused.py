@@ -28,9 +28,10 @@ def nodes(*numbers: int, **more: str) -> list[dict[str, Any]]:
 REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("protekt", "unknown", "true"),
     ("cluster.nodes[0].servertype", "unknown", "cx33"),
-    ("secrets.FCM_SERVER_KY", "is it FCM_SERVER_KEY", "abcdefgh"),
-    ("DB_MAX_OPEN_CON", "is it DB_MAX_OPEN_CONNS", "13"),
-    ("db_host", "no name", "db.vendor.net"),
+    ("environment.db-host", "no name", "db.vendor.net"),
+    ("DEBUG", "true or false", "ture"),
+    ("dns.api", "now the field hosts", "api.myhoneydue.com"),
+    ("app.bootMinutes", "now the field startSeconds", 60),
     ("REDIS_URL", "set by this program", "redis://redis:6379"),
     ("hcloudToken", "required", GONE),
     ("dns.zoneId", "required", GONE, None),
@@ -51,15 +52,8 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ),
     ("secrets.SECRET_KEY", "random", "Kq7vT2mZx9Lw4Rb8Nc3H" * 3),
     ("secrets.POSTGRES_PASSWORD", "12", "hunter2", "aaaaaaaaaaaaab"),
-    ("secrets.POSTGRES_PASSWORD", "POSTGRES_USER", "honeydue_app-2026"),
-    ("secrets.EMAIL_HOST_PASSWORD", "same", "sample-database-password"),
     ("POSTGRES_PASSWORD", "belongs into honeydue:secrets", "abcdefghijkl"),
     ("secrets.DB_HOST", "belongs into honeydue:environment", "db.vendor.net"),
-    ("DEBUG", "false", "true"),
-    ("DB_SSLMODE", "require", "disable"),
-    ("EMAIL_USE_TLS", "true", "false"),
-    ("ALLOWED_HOSTS", "host name", "*"),
-    ("CORS_ALLOWED_ORIGINS", "https", "http://admin.myhoneydue.com"),
     ("database.ca", "present CA", certificate(begins=-9, ends=-1), certificate(begins=1)),
     ("database.ca", "not that of its CA", certificate(ca=False)),
     # What works nowhere
@@ -74,37 +68,25 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("operator.apiCidrs[0]", "public", "192.168.1.0/24", "fd00:1::/64"),
     ("cluster.nodes[1].serverType", "cx33", "cax21", "cpx11"),
     ("cluster.location", "fsn1", "fra1"),
-    ("dns.api", "host name", "https://api.myhoneydue.com", "my_api.myhoneydue.com"),
     ("release", "commit", "latest", "237c6b8-dirty", "1.237e+12"),
-    ("images.api", "64 hexadecimal digits", "latest", "sha256:0a"),
     ("secrets.APNS_AUTH_KEY", "whole", APNS_KEY.replace("\n", "\\n")),
     ("secrets.B2_KEY_ID", "quotes", 123456789012),
     ("secrets.REDIS_PASSWORD", "set by this program", "abcdefgh"),
     ("DB_HOST", "public", "10.10.1.20"),
     ("DB_PORT", "65535", "70000"),
-    ("DB_MAX_LIFETIME", "duration", "600"),
-    ("TIMEZONE", "time zone", "utc+2"),
     # What does not fit to another setting
     ("cluster.nodes", "majority", [], nodes(1, 2)),
     ("cluster.nodes[0].role", "'manager' or 'worker'", "master"),
     ("cluster.nodes[2].name", "no other", "honeydue-2", "casera-3"),
     ("cluster.nodes[2].name", "over 200", "honeydue-201"),
-    ("dns.landing", "zone", "notmyhoneydue.com"),
-    ("dns.landing", "own", "api.myhoneydue.com"),
-    ("dns.admin", "one level", "admin.eu.myhoneydue.com"),
-    ("ALLOWED_HOSTS", "api.myhoneydue.com", "myhoneydue.com"),
-    ("CORS_ALLOWED_ORIGINS", "admin.myhoneydue.com", "https://myhoneydue.com"),
-    ("BASE_URL", "api.myhoneydue.com", "https://www.myhoneydue.com"),
     ("DB_MAX_OPEN_CONNS", "rollout", "14"),
-    ("DB_MAX_IDLE_CONNS", "DB_MAX_OPEN_CONNS", "14"),
     ("secrets.B2_APP_KEY", "needed by", GONE),
-    ("FCM_PROJECT_ID", "needed by", GONE),
 )
 
 
 @pytest.mark.parametrize(("setting", "cause", "values"), [(a, b, c) for a, b, *c in REFUSED])
 def test_a_wrong_setting_is_named_with_its_cause(setting: str, cause: str, values: Any) -> None:
-    if setting.isupper() or setting == "db_host":
+    if setting.isupper():
         setting = f"environment.{setting}"
     for value in values:
         (problem,) = problems(config(re.sub(r"\[(\d+)\]", r".\1", setting), value))
@@ -139,8 +121,7 @@ def test_nodes_that_cannot_be_are_named(setting: str, cause: str, change: Change
     ("path", "value"),
     [
         ("secrets.SECRET_KEY", "only-twenty-letters!"),
-        ("secrets.POSTGRES_PASSWORD", "honeydue_app-2026"),
-        ("environment.ALLOWED_HOSTS", "*"),
+        ("environment.APNS_KEY_ID", "short"),
     ],
 )
 def test_a_value_that_ran_is_right_and_a_new_one_is_checked(path: str, value: str) -> None:
@@ -170,9 +151,10 @@ BACKUPS: Final = {
             f"{SET} --path 'honeydue:dns.adminEmails[0]' \"$(git config user.email)\"",
             config("dns.adminEmails", ["you@example.com"]),
         ),
+        (f"{SET} --path honeydue:services.api.port 8080", config("services.api.port", "x")),
         (
-            f"{SET} --path honeydue:dns.api api-eu.myhoneydue.com",
-            config("dns.api", "api.eu.myhoneydue.com"),
+            f"{SET} --path 'honeydue:dns.adminHosts[0]' admin.myhoneydue.com",
+            config("dns.adminEmails", ["me@myhoneydue.com"]),
         ),
         # As an argument it would be taken for an option: it begins with -
         (f"{SET} --path honeydue:database.ca < ca.pem", config("database.ca", "ca.pem")),

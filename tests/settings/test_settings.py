@@ -72,12 +72,11 @@ def test_what_follows_from_the_domain_is_no_setting_of_its_own() -> None:
 
 def test_a_copy_of_productions_settings_has_names_of_its_own() -> None:
     """Nothing in it can take production's users or change its data."""
-    follows = [config(f"dns.{host}", GONE) for host in ("api", "admin", "landing")]
-    follows += [config("cluster", {})]
+    follows = [config("cluster", {})]
     production, staging = settings(*follows), settings(*follows, stack="staging")
-    assert staging.dns.hosts == (
-        *("api-staging.myhoneydue.com", "admin-staging.myhoneydue.com", "staging.myhoneydue.com"),
-    )
+    assert staging.hosts == [
+        f"{name}.myhoneydue.com" for name in ("api-staging", "staging", "admin-staging")
+    ]
     assert staging.environment["POSTGRES_DB"] == "honeydue_staging"
     assert staging.image_prefix == f"{production.image_prefix}-staging"
     assert [node.name for node in production.cluster.nodes] == [f"honeydue-{n}" for n in (1, 2, 3)]
@@ -91,7 +90,7 @@ def test_every_problem_is_reported_at_once_sorted_by_place() -> None:
         config("cluster.bootMinutes", 1),
         config("secrets.SECRET_KEY", "short"),
         env("DB_MAX_OPEN_CONNS", "25"),
-        env("DEBUG", "true"),
+        env("DEBUG", "ture"),
     )
     assert [problem.setting for problem in found] == [
         "honeydue:cluster.bootMinutes",
@@ -102,7 +101,7 @@ def test_every_problem_is_reported_at_once_sorted_by_place() -> None:
         "honeydue:secrets.SECRET_KEY",
     ]
     with pytest.raises(SettingsError) as caught:
-        parse("prod", {})
+        parse("prod", {"services": CONFIG["services"]})
     missing = {problem.setting for problem in caught.value.problems}
     assert missing > {
         *("honeydue:operator.sshPublicKey", "honeydue:secrets.SECRET_KEY"),

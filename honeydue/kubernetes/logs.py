@@ -7,16 +7,26 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from honeydue.k3s.cluster import Cluster
-from ops.terminal import harmless
+from honeydue.kubernetes.client import Kubernetes
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret
 _LOGIN: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
+_COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
-def last_words(cluster: Cluster, pod: str, mask: Mask) -> tuple[str, ...]:
-    """Three lines of the container before its last restart, or else of the present one."""
+def plain(text: str) -> str:
+    """Removes the colors."""
+    return _COLORS.sub("", text)
+
+
+def harmless(text: str) -> str:
+    """Text of a pod or a server, without the characters that could draw on the terminal."""
+    return "".join(letter if letter.isprintable() else " " for letter in plain(text))
+
+
+def last_words(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) -> tuple[str, ...]:
+    """The last lines of the container before its last restart, or else of the present one."""
     for previous in ("true", "false"):
         said = cluster.log(pod, tailLines=100, previous=previous)
         if lines := [line for line in said.splitlines() if line.strip()]:
@@ -24,11 +34,11 @@ def last_words(cluster: Cluster, pod: str, mask: Mask) -> tuple[str, ...]:
             panics = [
                 n for n, line in enumerate(lines) if line.startswith(("panic:", "fatal error:"))
             ]
-            return tuple(mask(line)[:300] for line in lines[(panics or [-3])[0] :][:3])
+            return tuple(mask(line)[:300] for line in lines[(panics or [-count])[0] :][:count])
     return ()
 
 
-def masking(cluster: Cluster) -> Mask:
+def masking(cluster: Kubernetes) -> Mask:
     """Masks the values of the cluster's Secrets, and logins in URLs."""
     values = {
         line.strip()

@@ -1,0 +1,238 @@
+"""The pod of a row. Its Deployment, its CronJob and its `preDeploy` all run this one."""
+
+from __future__ import annotations
+
+import math
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, cast
+
+import pulumi
+from pulumi_kubernetes.core import v1 as core
+from pydantic.alias_generators import to_snake
+
+from honeydue.application import manifests
+from honeydue.application.manifests import BACKGROUND, SERVING, TOLERATIONS
+from honeydue.config.services import Service
+from honeydue.config.table import in_order
+from honeydue.kubernetes.client import NAME, PULL_SECRET
+
+CA_FILE: Final = "ca.pem"  # in its ConfigMap, and in the pods
+PROBE_SECONDS: Final = 5  # the period of the startup and readiness probes
+PRE_STOP_SECONDS: Final = 10
+"""Between "terminating" and SIGTERM: Traefik needs that long to see the endpoint removed."""
+
+Mount = tuple[core.VolumeArgsDict, list[core.VolumeMountArgsDict]]
+
+
+@dataclass(frozen=True, kw_only=True)
+class PodConfiguration:
+    """The ConfigMaps and the Secret of a pod, by their names. None: it has no such object.
+
+    They are named by their content, so a new value changes the pod, and with it starts a rollout.
+    """
+
+    variables: pulumi.Input[str] | None = None
+    secrets: pulumi.Input[str] | None = None
+    texts: pulumi.Input[str] | None = None
+    database_ca: pulumi.Input[str] | None = None
+    secret_names: Sequence[str] = ()
+    """All keys of its Secret."""
+    secret_variables: Sequence[str] = ()
+    """Those of them that are no files."""
+
+
+def pod_spec(
+    service: Service, image: pulumi.Input[str], configuration: PodConfiguration
+) -> core.PodSpecArgsDict:
+    """With the row's `patch`."""
+    mounts = [*_writable(service), *_files(service, configuration)]
+    container: core.ContainerArgsDict = {
+        "name": service.row,
+        "image": image,
+        "image_pull_policy": "IfNotPresent",  # a digest is the same for ever
+        "resources": manifests.resources(cpu=service.cpu, memory=service.memory),
+        "security_context": manifests.container_security(read_only="/" not in service.writable),
+        "volume_mounts": [place for _, places in mounts for place in places],
+    }
+    if service.command:
+        container["args"] = list(service.command)  # the image's ENTRYPOINT stays
+    _add_variables(container, service, configuration)
+    if service.port:
+        _add_port(container, service, service.port)
+    is_gate = service.name != service.row
+    pod: core.PodSpecArgsDict = {
+        "automount_service_account_token": service.reads_pods,
+        "enable_service_links": False,  # else API_PORT=tcp://… and the like would be set
+        "image_pull_secrets": [{"name": PULL_SECRET}],
+        # No pod of ours has a higher priority, so none takes the place of a migration.
+        "priority_class_name": SERVING if service.primary or is_gate else BACKGROUND,
+        "termination_grace_period_seconds": service.stop_seconds,
+        "security_context": manifests.pod_security(user=service.user, group=service.user),
+        "containers": [container],
+        "volumes": [volume for volume, _ in mounts],
+    }
+    if service.reads_pods:
+        pod["service_account_name"] = f"{service.row}-reads-pods"
+    if service.schedule or is_gate:
+        pod["restart_policy"] = "Never"
+    else:  # A job is not started again elsewhere, so it waits for a node that may come back.
+        pod["tolerations"] = list(TOLERATIONS)
+    if service.replicas > 1:
+        pod["topology_spread_constraints"] = [_spread(service.name)]
+    patched = merged(pod, service.patch)
+    if is_gate:  # A sidecar would keep the Job from ending, and a probe would kill it.
+        own = patched["containers"][0]
+        own = {key: own[key] for key in own if not re.search("Probe$|^lifecycle$|^ports$", key)}
+        patched["containers"] = [{**own, "args": list(service.command)}]
+    return cast("core.PodSpecArgsDict", patched)
+
+
+def merged(base: Any, patch: Any) -> Any:
+    """Merges as `kubectl patch` does: lists of named things by `name`, and null removes a field.
+
+    `patch` has Kubernetes' spelling and `base` that of Python. Pulumi passes both on.
+    """
+    if isinstance(base, Mapping) and isinstance(patch, Mapping):
+        result = dict(base)
+        for name, value in patch.items():
+            key = to_snake(name) if to_snake(name) in base else name
+            result[key] = merged(base.get(key), value)
+        return {key: value for key, value in result.items() if value is not None}
+    if _is_named(base) and _is_named(patch):
+        names = {item["name"] for item in base}
+        changes = {item["name"]: item for item in patch if item["name"] in names}
+        # One volume may be mounted at several paths, so a mount is always added.
+        changes = {name: item for name, item in changes.items() if "mountPath" not in item}
+        kept = [merged(item, changes.get(item["name"], {})) for item in base]
+        return kept + [item for item in patch if changes.get(item["name"]) is not item]
+    return patch
+
+
+def _is_named(items: object) -> bool:
+    return isinstance(items, list) and all(isinstance(i, Mapping) and "name" in i for i in items)
+
+
+def _add_variables(
+    container: core.ContainerArgsDict, service: Service, configuration: PodConfiguration
+) -> None:
+    """The row's own variables win over its secrets, and those over the shared variables."""
+    sources: list[core.EnvFromSourceArgsDict] = []
+    single: list[core.EnvVarArgsDict] = []
+    if configuration.variables is not None:
+        sources.append({"config_map_ref": {"name": configuration.variables}})
+    if (secret := configuration.secrets) is not None:
+        if configuration.secret_variables == configuration.secret_names:
+            sources.append({"secret_ref": {"name": secret}})
+        else:
+            single += [
+                {"name": name, "value_from": {"secret_key_ref": {"name": secret, "key": name}}}
+                for name in configuration.secret_variables
+                if name not in service.environment
+            ]
+    own = {"PORT": str(service.port)} if service.port else {}
+    if configuration.database_ca is not None:  # Go's drivers read this variable, as libpq does.
+        own["PGSSLROOTCERT"] = f"/etc/postgresql/{CA_FILE}"
+    values = own | service.environment
+    names = [*(name for name in own if name not in service.environment)]
+    single += [{"name": n, "value": values[n]} for n in (*names, *in_order(service.environment))]
+    if sources:
+        container["env_from"] = sources
+    if single:
+        container["env"] = single
+
+
+def _add_port(container: core.ContainerArgsDict, service: Service, port: int) -> None:
+    request: core.HTTPGetActionArgsDict = {"path": service.healthcheck, "port": "http"}
+    if service.hosts:  # Else it is the pod's address, which is in no ALLOWED_HOSTS.
+        request["http_headers"] = [{"name": "Host", "value": service.routes[0].host}]
+
+    def probe(failures: int) -> core.ProbeArgsDict:
+        return {
+            "http_get": request,
+            "timeout_seconds": 3,
+            "period_seconds": PROBE_SECONDS,
+            "failure_threshold": failures,
+        }
+
+    container["ports"] = [{"name": "http", "container_port": port, "protocol": "TCP"}]
+    container["startup_probe"] = probe(math.ceil(service.start_seconds / PROBE_SECONDS))
+    container["readiness_probe"] = probe(3)
+    container["liveness_probe"] = manifests.liveness_probe("http")
+    # Kubernetes' own sleep needs no shell in the image. It is a part of stopSeconds.
+    if seconds := min(PRE_STOP_SECONDS, service.stop_seconds // 2):
+        container["lifecycle"] = {"pre_stop": {"sleep": {"seconds": seconds}}}
+
+
+def _writable(service: Service) -> list[Mount]:
+    """An empty folder for each path, named after its end: `next-cache` for /app/.next/cache."""
+    names: dict[str, str] = {}
+    for path in dict.fromkeys(("/tmp", *service.writable)):
+        name = "-".join(re.findall("[a-z0-9]+", path.lower())[-2:])[-50:].strip("-")
+        if not name or name in names or name.startswith(("secrets", "texts", "database-ca")):
+            name = f"writable-{len(names)}"
+        if path != "/":
+            names[name] = path
+    return [
+        (
+            {"name": name, "empty_dir": {"size_limit": service.disk}},
+            [{"name": name, "mount_path": path}],
+        )
+        for name, path in names.items()
+    ]
+
+
+def text_files(service: Service) -> dict[str, tuple[str, str]]:
+    """Key in the ConfigMap → the path and the content of a file."""
+    texts = [(path, file.text) for path, file in service.files.items() if file.text is not None]
+    return {f"file-{number}": text for number, text in enumerate(sorted(texts))}
+
+
+def _files(service: Service, configuration: PodConfiguration) -> list[Mount]:
+    """A single file is mounted by `subPath`, so the image's other files in its folder stay."""
+
+    def at(volume: str, path: str, key: str = "") -> core.VolumeMountArgsDict:
+        mount: core.VolumeMountArgsDict = {"name": volume, "mount_path": path, "read_only": True}
+        return {**mount, "sub_path": key} if key else mount
+
+    mounts: list[Mount] = []
+    if (ca := configuration.database_ca) is not None:
+        place = at("database-ca", "/etc/postgresql")
+        mounts.append(({"name": "database-ca", "config_map": {"name": ca}}, [place]))
+    if (texts := configuration.texts) is not None:
+        places = [at("texts", path, key) for key, (path, _) in text_files(service).items()]
+        mounts.append(({"name": "texts", "config_map": {"name": texts}}, places))
+    if (secret := configuration.secrets) is None:
+        return mounts
+    single = {path: file.secret for path, file in sorted(service.files.items()) if file.secret}
+    for number, folder in enumerate(path for path, file in service.files.items() if file.secrets):
+        paths = {name: name for name in configuration.secret_names}
+        for path in [path for path in single if path.startswith(f"{folder}/")]:
+            paths[posixpath.relpath(path, folder)] = single.pop(path)
+        name = f"secrets-{number}"
+        items: list[core.KeyToPathArgsDict] = [{"key": paths[path], "path": path} for path in paths]
+        volume: core.VolumeArgsDict = {
+            "name": name,
+            "secret": {"secret_name": secret, "items": items},
+        }
+        mounts.append((volume, [at(name, folder)]))
+    if single:
+        places = [at("secrets", path, key) for path, key in single.items()]
+        mounts.append(({"name": "secrets", "secret": {"secret_name": secret}}, places))
+    return mounts
+
+
+def _spread(name: str) -> core.TopologySpreadConstraintArgsDict:
+    return {
+        "max_skew": 1,
+        "topology_key": "kubernetes.io/hostname",
+        "when_unsatisfiable": "DoNotSchedule",
+        # A lost or cordoned node is tainted, and must not count as an empty place that forbids the
+        # others a second pod.
+        "node_taints_policy": "Honor",
+        "label_selector": {"match_labels": {NAME: name}},
+        # Counts each revision by itself, so that a rollout ends as evenly as it began.
+        "match_label_keys": ["pod-template-hash"],
+    }

@@ -1,0 +1,298 @@
+"""A row of the table `honeydue:services`: its fields, with their defaults.
+
+docs/book/06-services.md explains them. table.py reads the rows, and checks them together.
+"""
+
+from __future__ import annotations
+
+import json
+import posixpath
+import re
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, Final, Literal, NamedTuple
+
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    field_validator,
+    model_validator,
+)
+
+from honeydue.config import validators
+from honeydue.config.base import Commit, Folder, Section, WholeNumber, YesOrNo, as_text, text
+from honeydue.config.hashing import content_hash
+
+REDIS: Final = "redis"
+PRE_DEPLOY: Final = "-pre-deploy"
+"""Ends the name of the pods that run a row's `preDeploy`."""
+ROW_NAME: Final = r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?"
+"""With PRE_DEPLOY and a hash, it fits into the 63 characters of a label."""
+IMAGE: Final = r"[a-z0-9][\w.:/-]*@sha256:[0-9a-f]{64}"
+ALL: Final = "all"
+
+
+def _exact_text(value: object) -> object:
+    if not isinstance(value := as_text(value), str):
+        raise ValueError("must be text, in quotes: without them, YAML reads 1.10 as 1.1")
+    return validators.filled_in(value)
+
+
+def _number_as_text(value: object) -> object:
+    return str(value) if type(value) in (int, float) else value
+
+
+def _list(value: object) -> object:
+    if not isinstance(value, list | tuple):
+        raise ValueError("must be a list, such as [first, second]")
+    return value
+
+
+def _pattern(pattern: str, wanted: str) -> AfterValidator:
+    """Unlike `text`, this takes no word for a placeholder: a service may be called todo."""
+
+    def check(value: str) -> str:
+        if not re.fullmatch(pattern, value, re.ASCII):
+            raise ValueError(f"must be {wanted}")
+        return value
+
+    return AfterValidator(check)
+
+
+_LIST: Final = BeforeValidator(_list)
+Text = Annotated[str, BeforeValidator(_exact_text)]
+Words = Annotated[tuple[Text, ...], _LIST]
+RowName = Annotated[str, _pattern(ROW_NAME, "the name of a row")]
+VariableName = Annotated[str, _pattern(validators.VARIABLE, "the name of a variable")]
+Variables = dict[Annotated[str, _pattern(r"[A-Za-z_][\w.-]*", "the name of a variable")], Text]
+Image = Annotated[str, _pattern(IMAGE, "<name>:<tag>@sha256:<digest>: anybody may move a tag")]
+AbsolutePath = Annotated[
+    str, _pattern(r"/[^\s:]*", "a path that begins with /"), AfterValidator(posixpath.normpath)
+]
+HostAndPath = Annotated[
+    str,
+    _pattern(
+        r"(@|[a-z0-9]([a-z0-9.-]*[a-z0-9])?)(/[\w.~-]+)*/?",
+        'a name such as app, or "@" for the domain itself, with a path if needed',
+    ),
+]
+Cpu = Annotated[
+    str, BeforeValidator(_number_as_text), text(r"\d+m|\d+(\.\d{1,3})?", "cores, such as 250m or 2")
+]
+Size = Annotated[
+    str,
+    BeforeValidator(_number_as_text),
+    text(r"\d+(\.\d+)?([KMGT]i|[kMGT])", "a size with its unit, such as 512Mi or 2Gi"),
+]
+
+
+class Build(Section):
+    """How an image is built. Without `path`, from the application's repository and release."""
+
+    target: Annotated[str, _pattern(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
+    dockerfile: Annotated[str, _pattern(r"[^/~].*", "a path in the repository")] = "Dockerfile"
+    args: Variables = {}
+    path: Folder | None = Field(default=None, examples=["../web"])
+    commit: Commit | None = None
+
+    def fingerprint(self, row: str) -> str:
+        """With another one, the same commit has another image."""
+        stage = {} if self.target == row else {"--target": self.target or ""}
+        file = {} if self.dockerfile == "Dockerfile" else {"--file": self.dockerfile}
+        return content_hash(self.args | stage | file)
+
+
+class PreDeploy(Section):
+    """A command that must succeed before any Deployment changes. A list is the command alone."""
+
+    command: Annotated[Words, Field(min_length=1)]
+    environment: Variables = {}
+
+    @model_validator(mode="before")
+    @classmethod
+    def _command_alone(cls, given: object) -> object:
+        return given if isinstance(given, dict) else {"command": _list(given)}
+
+
+class MountedFile(Section):
+    """What is at a path of the container: one secret, a folder with all of them, or a text."""
+
+    secret: VariableName | None = None
+    secrets: Literal["all"] | None = None
+    text: Text | None = None
+
+    @model_validator(mode="before")
+    @classmethod
+    def _one_source(cls, given: object) -> object:
+        if not isinstance(given, dict) or sum(value is not None for value in given.values()) != 1:
+            raise ValueError("must be { secret: NAME }, { secrets: all } or { text: … }")
+        return given
+
+
+class Row(Section):
+    """One row, as the operator writes it."""
+
+    # Its image: one of these three.
+    build: Build | None = None
+    image: Image | None = None
+    extends: RowName | None = None
+    # What it runs, and when.
+    command: Words = ()
+    pre_deploy: PreDeploy | None = None
+    schedule: Annotated[str, AfterValidator(validators.cron_line)] | None = Field(
+        default=None, examples=["'0 3 * * *'"]
+    )
+    replicas: WholeNumber = Field(default=1, ge=0)
+    singleton: YesOrNo = False
+    primary: YesOrNo = False
+    # Who reaches it, and whom it reaches.
+    port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
+    healthcheck: Annotated[str, _pattern(r"/\S*", "a path that begins with /")] = "/"
+    hosts: Annotated[tuple[HostAndPath, ...], _LIST] = ()
+    calls: Annotated[tuple[RowName, ...], _LIST] = ()
+    reads_pods: YesOrNo = False
+    # What it gets.
+    environment: Variables = {}
+    secrets: Literal["all"] | tuple[str, ...] = ()
+    files: dict[AbsolutePath, MountedFile] = {}
+    # Its container.
+    user: WholeNumber = Field(default=1000, ge=1, lt=2**31)
+    writable: Annotated[tuple[AbsolutePath, ...], _LIST] = ()  # besides /tmp
+    cpu: Cpu = "100m"  # requested, and not limited: a limit throttles a pod while the node idles
+    memory: Size = "512Mi"  # request and limit
+    disk: Size = "256Mi"  # the limit of each writable folder; above it the pod is evicted
+    start_seconds: WholeNumber = Field(default=120, ge=1)
+    stop_seconds: WholeNumber = Field(default=45, ge=1)
+    patch: dict[str, Any] = {}
+
+    @field_validator("secrets", mode="before")
+    @classmethod
+    def _all_or_names(cls, given: object) -> object:
+        if given == ALL:
+            return ALL
+        names = given if isinstance(given, list | tuple) else [None]
+        if not all(isinstance(n, str) and re.fullmatch(validators.VARIABLE, n) for n in names):
+            raise ValueError("must be all, or a list of names in honeydue:secrets")
+        return tuple(names)
+
+    @field_validator("user", mode="before")
+    @classmethod
+    def _not_root(cls, user: object) -> object:
+        if user in (0, "0", "root"):
+            raise ValueError("is root, which no pod may be. Most images work with any other number")
+        return user
+
+
+class Route(NamedTuple):
+    """Requests for `host` whose path begins with `path` go to the row `row`."""
+
+    host: str
+    path: str
+    row: str
+
+
+class Service(Row):
+    """A row, complete: with the fields of the row that it extends, and with whole host names."""
+
+    name: str
+    """Of its Deployment, CronJob or Job, and in the label of its pods."""
+    row: str
+    """The row that declares it. Only the Job of a `preDeploy` has another name."""
+    image_row: str
+    """The row that declares its image."""
+
+    @property
+    def routes(self) -> list[Route]:
+        parts = (entry.partition("/") for entry in self.hosts)
+        return [Route(host, f"/{path}", self.name) for host, _, path in parts]
+
+    @property
+    def repository(self) -> str | None:
+        """The path of its own checkout. "" for the application's, None when it is not built."""
+        if not self.build:
+            return None
+        return posixpath.normpath(self.build.path) if self.build.path else ""
+
+    @property
+    def named_secrets(self) -> set[str]:
+        """Those that it asks for by name, in `secrets` or in `files`."""
+        listed = () if self.secrets == ALL else self.secrets
+        return {*listed, *(file.secret for file in self.files.values() if file.secret)}
+
+    @property
+    def most_pods(self) -> int:
+        """In a rollout, old pods still terminate while all new ones run."""
+        once = self.singleton or self.schedule or self.name != self.row
+        return self.replicas if once else 2 * self.replicas
+
+    @property
+    def gate(self) -> Service | None:
+        """The Job of its `preDeploy`: the same pod with another command, which serves nobody."""
+        if not self.pre_deploy:
+            return None
+        defaults = ("port", "hosts", "replicas", "schedule", "singleton", "primary", "pre_deploy")
+        return self.model_copy(
+            update={
+                **{field: Row.model_fields[field].default for field in defaults},
+                "name": self.name + PRE_DEPLOY,
+                "command": self.pre_deploy.command,
+                "environment": self.environment | self.pre_deploy.environment,
+            }
+        )
+
+
+Table = Mapping[str, Service]
+"""The rows by their names. The primary comes first, and the others in alphabetical order."""
+
+
+def gates(table: Table) -> list[Service]:
+    return [gate for service in table.values() if (gate := service.gate)]
+
+
+def with_gates(table: Table) -> list[Service]:
+    """Everything that has pods."""
+    return [*table.values(), *gates(table)]
+
+
+def built(table: Table) -> list[Service]:
+    """The rows that have an image built for them."""
+    return [row for row in table.values() if row.build and row.image_row == row.name]
+
+
+def foreign_images(table: Table) -> list[str]:
+    """Every image that the table names itself, also as another container in a `patch`."""
+    patches = json.dumps([service.patch for service in table.values()])
+    named = {service.image for service in table.values() if service.image}
+    return sorted(named.union(re.findall(f'"image": "({IMAGE})"', patches)))
+
+
+def routes(services: Iterable[Service]) -> list[Route]:
+    return [route for service in services for route in service.routes]
+
+
+def hosts(services: Iterable[Service]) -> list[str]:
+    return list(dict.fromkeys(route.host for route in routes(services)))
+
+
+def has_redis(table: Table) -> bool:
+    return any(REDIS in service.calls for service in table.values())
+
+
+def urls(table: Table) -> dict[str, list[str]]:
+    """Row → the public URLs of its health check. A route that leads only to another part of the
+    row, such as `@/ingest`, has none: nobody knows what it answers when it is well."""
+    longest_first = sorted(routes(table.values()), key=lambda route: -len(route.path))
+
+    def answered_by(host: str, path: str) -> str:
+        matching = (r.row for r in longest_first if r.host == host and path.startswith(r.path))
+        return next(matching, "")
+
+    return {
+        name: [
+            f"https://{host}{service.healthcheck}"
+            for host in hosts([service])
+            if answered_by(host, service.healthcheck) == name
+        ]
+        for name, service in table.items()
+        if service.hosts and service.replicas
+    }

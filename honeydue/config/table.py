@@ -1,0 +1,261 @@
+"""Reads `honeydue:services`, and checks its rows against each other."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from graphlib import CycleError, TopologicalSorter
+from typing import Any, Final
+
+from pydantic import ValidationError
+
+from honeydue.config import stacks
+from honeydue.config.base import REMOVE, Advice, Error, Place, errors_of
+from honeydue.config.services import IMAGE, PRE_DEPLOY, REDIS, ROW_NAME, Row, Service, Table
+
+BOOK: Final = "docs/book/06-services.md"
+TAKEN: Final = (
+    *(REDIS, "traefik", "database"),
+    *("database-backup", "database-verify", "database-restore"),
+)
+_SOURCES: Final = ("build", "image", "extends")
+_INHERITED: Final = (
+    *("build", "image", "secrets", "calls"),
+    *("user", "writable", "cpu", "memory", "disk"),
+)
+_NO_VOLUMES: Final = (
+    "asks for a volume. Nodes are rebuilt, and its data would be lost",
+    Advice("remove it. Keep data in a bucket or at a vendor; for temporary files, use writable"),
+)
+_NO_PORTS: Final = (
+    "opens a port. Only HTTP comes from outside, through Cloudflare",
+    Advice("remove it, and give the row a port and hosts"),
+)
+_NO_ROOT: Final = (
+    "gives the pod rights of root, which Pod Security refuses",
+    Advice("remove it. For an image that writes into its own folders: writable: [/]"),
+)
+_NOT_OFFERED: Final[Mapping[str, tuple[str, str]]] = {
+    **dict.fromkeys(("volume", "volumes"), _NO_VOLUMES),
+    "ports": _NO_PORTS,
+    **dict.fromkeys(
+        ("autoscale", "autoscaling"),
+        ("is not offered: the servers do not grow", Advice("remove it, and set replicas")),
+    ),
+}
+"""Fields of other tools → the cause and the way out."""
+_NOT_IN_A_PATCH: Final[Mapping[str, tuple[str, str]]] = {
+    **dict.fromkeys(("persistentVolumeClaim", "ephemeral", "hostPath", "nfs"), _NO_VOLUMES),
+    **dict.fromkeys(("hostPort", "hostNetwork"), _NO_PORTS),
+    **dict.fromkeys(("privileged", "allowPrivilegeEscalation", "hostPID", "hostIPC"), _NO_ROOT),
+}
+
+
+def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], list[Error]]:
+    """The table and all its errors, whose places begin with the row.
+
+    A wrong field counts as not set, so that the rest of its row is still checked. `zone` and
+    `suffix` complete the hosts (stacks.host).
+    """
+    if not isinstance(given, dict) or not given:
+        return {}, [((), "must have a row for each service", Advice(f"copy the table of {BOOK}"))]
+    errors: list[Error] = []
+    rows: dict[str, Row] = {}
+    for name, fields in given.items():
+        if not re.fullmatch(ROW_NAME, str(name)):
+            cause = "is no name of a row: up to 40 lower-case letters, digits and -"
+            errors.append(((str(name),), cause, Advice("rename the row")))
+        elif name in TAKEN or name.endswith(PRE_DEPLOY):
+            errors.append(((name,), "is a name that this program uses", Advice("rename the row")))
+        else:
+            rows[name], wrong = _row(fields)
+            errors += _at(name, wrong)
+    order = sorted(rows, key=lambda name: (not rows[name].primary, name))
+    table = {name: _complete(name, rows, zone, suffix) for name in order}
+    for name, service in table.items():
+        written = given[name] if isinstance(given[name], dict) else {}
+        written = {field: value for field, value in written.items() if value is not None}
+        checks = (
+            _source(service, written, rows),
+            _contradictions(rows[name], written),
+            _calls(rows[name], given),
+            _hosts(service, table, zone),
+            _files(service),
+            _variables(service),
+            _patch(service.patch, ("patch",)),
+            _patched_containers(service),
+        )
+        errors += _at(name, [error for check in checks for error in check])
+    primaries = [name for name in order if rows[name].primary]
+    for name in primaries[1:]:
+        errors.append(((name, "primary"), f"{primaries[0]} is the primary already", REMOVE))
+    return table, errors
+
+
+def _at(row: str, errors: list[Error]) -> list[Error]:
+    return [((row, *place), cause, right) for place, cause, right in errors]
+
+
+def _row(given: object) -> tuple[Row, list[Error]]:
+    """The row without its wrong fields, and their errors."""
+    fields = given if isinstance(given, dict) else {}
+    try:
+        return Row.model_validate(fields, by_alias=True, by_name=False), []
+    except ValidationError as failure:
+        errors = [_explained(*error) for error in errors_of(failure)]
+    wrong = {place[0] for place, _, _ in errors}
+    right = {key: value for key, value in fields.items() if key in _ALIASES and key not in wrong}
+    return Row.model_validate(right), errors
+
+
+_ALIASES: Final = {field.alias for field in Row.model_fields.values()}
+
+
+def _explained(place: Place, cause: str, right: str) -> Error:
+    if place[0] in _NOT_OFFERED:
+        return place, *_NOT_OFFERED[str(place[0])]
+    if place == ("image",):
+        right = Advice("add the digest that this prints: docker buildx imagetools inspect IMAGE")
+    return tuple(part for part in place if part != "[key]"), cause, right
+
+
+def _complete(name: str, rows: Mapping[str, Row], zone: str, suffix: str) -> Service:
+    row = rows[name]
+    fields = dict(row)
+    if base := rows.get(row.extends or ""):
+        fields |= {key: getattr(base, key) for key in _INHERITED if key not in row.model_fields_set}
+        fields["environment"] = base.environment | row.environment
+        fields["files"] = base.files | row.files
+    fields["hosts"] = tuple(stacks.host(entry, zone, suffix) for entry in row.hosts)
+    return Service.model_construct(**fields, name=name, row=name, image_row=row.extends or name)
+
+
+# The checks. `written`: the row's fields as the settings have them, right or wrong.
+
+
+def _source(
+    service: Service, written: Mapping[str, Any], rows: Mapping[str, Row]
+) -> Iterator[Error]:
+    sources = [field for field in _SOURCES if field in written]
+    if len(sources) != 1:
+        cause = f"has {' and '.join(sources) or 'no image'}"
+        yield (
+            (),
+            cause,
+            Advice("give it one of build, image and extends; `build: {}` builds the Dockerfile"),
+        )
+    elif service.extends and service.extends not in rows:
+        yield ("extends",), f"names no row: there are {', '.join(rows)}", ""
+    elif service.extends and (further := rows[service.extends].extends):
+        yield ("extends",), "names a row that extends another one", further
+    elif service.build and not service.extends:
+        if service.build.path and not service.build.commit:
+            release = Advice(f"python -m ops deploy --stack {{stack}} --service {service.name}")
+            yield ("build", "commit"), "is missing: another repository has its own", release
+        elif service.build.commit and not service.build.path:
+            yield ("build", "commit"), "needs build.path; else honeydue:release counts", REMOVE
+
+
+def _contradictions(row: Row, written: Mapping[str, Any]) -> Iterator[Error]:
+    if row.schedule:
+        for field in ("port", "hosts", "healthcheck", "primary", "replicas", "singleton"):
+            if field in written:
+                yield (field,), "has no meaning beside schedule: a job runs once, and ends", REMOVE
+    elif "port" not in written and (row.hosts or "healthcheck" in written):
+        yield ("port",), "is missing: hosts and healthcheck need it", ""
+    if row.singleton and row.replicas > 1:
+        yield ("singleton",), f"allows one pod, and replicas asks for {row.replicas}", REMOVE
+
+
+def _calls(row: Row, given: Mapping[str, Any]) -> Iterator[Error]:
+    for index, name in enumerate(row.calls):
+        if name == REDIS:
+            continue
+        if name not in given:
+            fix = Advice(f"add a row {name}, or take it out of calls")
+            yield ("calls", index), f"names {name}, and there is no such row", fix
+        elif isinstance(given[name], dict) and given[name].get("port") is None:
+            yield (
+                ("calls", index),
+                f"names {name}, which has no port",
+                Advice(f"give {name} a port"),
+            )
+
+
+def _hosts(service: Service, table: Table, zone: str) -> Iterator[Error]:
+    for index, route in enumerate(service.routes):
+        if cause := stacks.host_problem(route.host, zone):
+            yield ("hosts", index), cause, Advice("write a name without dots, such as app")
+            continue
+        first = next(
+            other
+            for other in table.values()
+            if any(route[:2] == claimed[:2] for claimed in other.routes)
+        )
+        if first is not service or route in service.routes[:index]:
+            cause = f"is {service.hosts[index]}, which {first.name} has already"
+            yield ("hosts", index), cause, Advice("remove one of them, or give one a path")
+
+
+def _files(service: Service) -> Iterator[Error]:
+    mounted = {"/", "/tmp", *service.writable}
+    for path, file in service.files.items():
+        around = [other for other in service.files if path.startswith(f"{other}/")]
+        if path in mounted:
+            yield ("files", path), "is a writable folder", Advice("take another path")
+        elif around and not (file.secret and service.files[around[0]].secrets):
+            cause = f"is inside of {around[0]}, where only a secret can be"
+            yield ("files", path), cause, Advice("take another path")
+        elif file.secrets and not (service.secrets or REDIS in service.calls):
+            yield ("secrets",), f"is missing, so the folder {path} would be empty", "all"
+
+
+def _variables(service: Service) -> Iterator[Error]:
+    try:
+        in_order((service.gate or service).environment)
+    except CycleError as error:
+        cause = f"has variables that name each other: {', '.join(error.args[1][1:])}"
+        yield ("environment",), cause, Advice("write one of their values out")
+
+
+def references(value: str) -> list[str]:
+    """The variables that Kubernetes fills into a value: `$(DB_HOST)`. `$$` is a plain `$`."""
+    return [name for name in re.findall(r"\$\$|\$\(([^)]+)\)", value) if name]
+
+
+def in_order(environment: Mapping[str, str]) -> list[str]:
+    """The names, each after those that its value names: Kubernetes knows only earlier ones."""
+    needs = {
+        name: [other for other in references(value) if other in environment and other != name]
+        for name, value in sorted(environment.items())
+    }
+    return list(TopologicalSorter(needs).static_order())
+
+
+def _patch(value: object, place: Place) -> Iterator[Error]:
+    """Kubernetes would take such a Deployment, and refuse only its pods."""
+    if isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _patch(item, (*place, index))
+    for key, item in value.items() if isinstance(value, dict) else ():
+        if key in _NOT_IN_A_PATCH and item not in (None, False):
+            yield (*place, key), *_NOT_IN_A_PATCH[key]
+        elif (key in ("runAsUser", "runAsNonRoot") and not item) or (
+            key == "add" and item not in (None, [], ["NET_BIND_SERVICE"])
+        ):
+            yield (*place, key), *_NO_ROOT
+        elif key == "image" and not re.fullmatch(IMAGE, str(item)):
+            yield (*place, key), "has no digest", _explained(("image",), "", "")[2]
+        else:
+            yield from _patch(item, (*place, key))
+
+
+def _patched_containers(service: Service) -> Iterator[Error]:
+    place, containers = ("patch", "containers"), service.patch.get("containers", [])
+    fix = Advice(f"write containers: [{{ name: {service.name}, … }}]")
+    if not isinstance(containers, list) or not all(isinstance(c, dict) for c in containers):
+        yield place, "must be a list of containers", fix
+        return
+    for index, container in enumerate(containers):
+        if container.get("name") != service.name and not {"name", "image"} <= container.keys():
+            yield (*place, index), "is neither the row's container, nor another with an image", fix

@@ -1,0 +1,73 @@
+"""Jobs in the cluster: whether one runs, how it ended, and when it may be deleted."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Collection, Sequence
+
+from honeydue.config.services import PRE_DEPLOY
+from honeydue.kubernetes.client import NAME, NAMESPACE, Kubernetes, Object, dig, is_true, name_of
+from honeydue.patience import Patience
+
+
+def has_ended(job: Object) -> bool:
+    return is_true(job, "Complete") or is_true(job, "Failed")
+
+
+def pods_of(cluster: Kubernetes, job: str) -> list[Object]:
+    return cluster.all("Pod", labelSelector=f"batch.kubernetes.io/job-name={job}")
+
+
+def is_running(pod: Object) -> bool:
+    return bool(dig(pod, "status", "phase") == "Running")
+
+
+def outcome(pods: Sequence[Object], mask: Callable[[str], str]) -> str:
+    """Says how the pods of a failed Job ended: `failed with exit code 1`."""
+    for pod in pods:
+        state = dig(pod, "status", "containerStatuses", 0, "state") or {}
+        if ended := state.get("terminated"):
+            reason = ended.get("message") or ended.get("reason")
+            why = f" ({mask(reason)})" if reason not in (None, "Error") else ""
+            return f"failed with exit code {ended['exitCode']}{why}"
+    return "did not run to its end"
+
+
+def gates(cluster: Kubernetes) -> list[Object]:
+    """The Jobs of every `preDeploy`."""
+    return [job for job in cluster.all("Job") if label_of(job).endswith(PRE_DEPLOY)]
+
+
+def label_of(workload: Object) -> str:
+    return str(dig(workload, "metadata", "labels", NAME) or "")
+
+
+def wait_for_gates(
+    cluster: Kubernetes, say: Callable[[str], None], *, besides: Collection[str] = ()
+) -> None:
+    """Returns when no `preDeploy` runs, apart from the Jobs that are named `besides`. There is no
+    timeout, because only the operator may end a migration. A Job whose command has not begun, for
+    example because its image is missing, is deleted: it must not begin later."""
+
+    def running() -> list[str]:
+        names = []
+        for job in gates(cluster):
+            if not has_ended(job) and (name := name_of(job)) not in besides:
+                phases = {dig(pod, "status", "phase") for pod in pods_of(cluster, name)}
+                if phases <= {"Pending"}:
+                    cluster.delete("Job", name, uid=job["metadata"]["uid"])
+                else:
+                    names.append(
+                        f"{name} runs (to kill it: kubectl -n {NAMESPACE} delete job {name})"
+                    )
+        return names
+
+    Patience(math.inf, say).until(running)
+
+
+def make_way(cluster: Kubernetes, gate: str, name: str, say: Callable[[str], None]) -> None:
+    """Before the Job `name` is created for the `preDeploy` whose pods are called `gate`."""
+    wait_for_gates(cluster, say, besides=[name])
+    for job in gates(cluster):
+        if label_of(job) == gate and (name_of(job) != name or is_true(job, "Failed")):
+            cluster.delete("Job", name_of(job), uid=job["metadata"]["uid"])

@@ -1,0 +1,57 @@
+"""What a rollback writes into the settings, so that neither it nor the next `pulumi up` does harm.
+
+It deletes no DNS record, and it runs no `preDeploy`: an old image does not know the newer schema.
+A deploy removes these notes when they are about nothing any more.
+"""
+
+from __future__ import annotations
+
+from honeydue.config import services
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import is_true
+from ops.pulumi.changes import RETAINED_HOSTS, SKIP_PRE_DEPLOY, Change, table_of, value
+from ops.pulumi.stack import Stack
+
+
+def of_a_rollback(draft: Stack, cluster: Cluster) -> Change:
+    """`draft`: with the settings that come back."""
+    zone = value(draft.config(), "honeydue:dns.zone")
+    with_records = [host for host in _hosts_with_records(draft) if host.endswith(str(zone))]
+    done = draft.outputs().get("preDeploy") or {}
+    skipped = [
+        fingerprint
+        for fingerprint in _fingerprints(draft)
+        if fingerprint not in done
+        or not is_true(cluster.find("Job", done[fingerprint]), "Complete")
+    ]
+    return _notes(draft, with_records, skipped)
+
+
+def of_a_deploy(draft: Stack) -> Change:
+    config = draft.config()
+    skipped = draft.config(secrets=True)[SKIP_PRE_DEPLOY] if config.get(SKIP_PRE_DEPLOY) else ""
+    still = [found for found in _fingerprints(draft) if found in skipped] if skipped else []
+    return _notes(draft, value(config, RETAINED_HOSTS) or [], still)
+
+
+def _notes(draft: Stack, hosts: list[str], skipped: list[str]) -> Change:
+    served = services.hosts(table_of(draft.config(), draft.name).values())
+    retained = [host for host in hosts if host not in served]
+    return {RETAINED_HOSTS: retained or None, SKIP_PRE_DEPLOY: " ".join(skipped) or None}
+
+
+def _fingerprints(draft: Stack) -> list[str]:
+    if not services.gates(table_of(draft.config())):
+        return []
+    settings = draft.settings()
+    return [settings.gate_fingerprint(gate) for gate in services.gates(settings.services)]
+
+
+def _hosts_with_records(stack: Stack) -> list[str]:
+    """By the names of the resources, `<host>-<node>-a`: during a move the records have others."""
+    hosts = set()
+    for entry in stack.export()["resources"]:
+        if entry["type"].endswith(":DnsRecord"):
+            node = entry["inputs"]["comment"].partition(",")[0]
+            hosts.add(entry["urn"].rpartition("::")[2].rpartition(f"-{node}-")[0])
+    return sorted(hosts)

@@ -1,0 +1,162 @@
+"""Production changes as its real operator changed it, by settings alone and while users ask."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any, Final
+
+import pytest
+
+from tests.production.operator import OPS, STACK_FILE, Operator
+from tests.production.user import User
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+SERVICES: Final = "honeydue:services"
+DEPLOY, ROLLBACK = (*OPS, "deploy", "--yes"), (*OPS, "rollback", "--yes")
+AGENT: Final = {
+    "image": f"victoriametrics/vmagent:v1.130.0@sha256:{'1f' * 32}",
+    "calls": ["api"],
+    "readsPods": True,
+    "files": {"/etc/vmagent/scrape.yaml": {"text": "scrape_configs: []\n"}},
+}
+CHANGES: Final[dict[str, dict[str, Any]]] = {
+    "web": {
+        "web": {"build": {"path": "../web"}, "port": 3000, "hosts": ["app"], "calls": ["api"]},
+    },
+    "agent": {"agent": AGENT},
+    "migration": {"api": {"preDeploy": ["migrate", "up"]}},
+    "files": {"api": {"files": {"/etc/honeydue/secrets": {"secrets": "all"}}}},
+    "wishes": {
+        "api": {"replicas": 4, "hosts": ["api", "@", "www"]},
+        "worker": {"environment": {"FEATURE_SMS_ENABLED": "true"}},
+        "cleanup": {"extends": "api", "command": ["cleanup"], "schedule": "0 3 * * *"},
+    },
+}
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have a production of their own, and each goes on from the one before."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    operator = Operator.in_folder(tmp_path_factory.mktemp("table"))
+    try:
+        answer = operator.rehearsal()
+        assert answer.code == 0, answer.text
+        operator.must("git", "init", "--quiet", "../web")
+        commit_web(operator, "first")
+        yield operator
+    finally:
+        operator.rehearsal("reset")
+
+
+def commit_web(operator: Operator, text: str) -> None:
+    (operator.checkout / "../web/Dockerfile").write_text(f"FROM scratch\n# {text}\n")
+    git = ("git", "-C", "../web", "-c", "user.name=test", "-c", "user.email=test@honeydue.test")
+    operator.must(*git, "add", "Dockerfile")
+    operator.must(*git, "commit", "--quiet", "--no-gpg-sign", "--message", text)
+
+
+def change(operator: Operator, rows: dict[str, Any]) -> None:
+    operator.edit(
+        SERVICES, lambda old: old | {name: old.get(name, {}) | rows[name] for name in rows}
+    )
+
+
+def objects(operator: Operator, kind: str) -> dict[str, Any]:
+    listed = json.loads(operator.must("kubectl", "-n", "honeydue", "get", kind, "--output=json"))
+    return {item["metadata"]["name"]: item for item in listed["items"]}
+
+
+def templates(operator: Operator) -> dict[str, Any]:
+    deployments = objects(operator, "deployments")
+    return {name: deployments[name]["spec"]["template"] for name in deployments}
+
+
+def migrations(operator: Operator) -> set[str]:
+    jobs = objects(operator, "jobs")
+    return {jobs[name]["metadata"]["uid"] for name in jobs if "pre-deploy" in name}
+
+
+def said(operator: Operator, *command: str, code: int = 0) -> str:
+    answer = operator.run(*command)
+    print(f"$ ops {' '.join(command[3:])}\n{answer.text}", flush=True)
+    assert answer.code == code
+    return answer.text
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
+    operator: Operator, name: str
+) -> None:
+    table, pods = operator.settings()[SERVICES], templates(operator)
+    only = ("--service", "web") if name == "web" else ()
+    with User(operator).asking_all_the_time() as answers:
+        change(operator, CHANGES[name])
+        said(operator, *DEPLOY, *only)
+        assert templates(operator) != pods or migrations(operator)
+        records = operator.stand_in("cloudflare")["records"].keys()
+        said(operator, *ROLLBACK, *only)
+    assert [answer for answer in answers if answer[1] != 200] == []
+    assert (operator.settings()[SERVICES], templates(operator)) == (table, pods)
+    assert operator.stand_in("cloudflare")["records"].keys() == records
+    assert operator.changes() == {}
+
+
+def test_production_with_all_changes_is_rebuilt_from_nothing(operator: Operator) -> None:
+    change(operator, CHANGES["web"])
+    said(operator, *DEPLOY)
+    for name in CHANGES.keys() - {"web"}:
+        change(operator, CHANGES[name])
+    operator.rehearsal("lose", "everything")
+    operator.run("pulumi", "stack", "init", "rehearsal")
+    assert "preDeploy" in said(operator, *OPS, "rebuild", "--yes", "--stack", "rehearsal")
+    status = said(operator, *OPS, "status")
+    for line in ("api +4 of 4", "agent +1 of 1", "cleanup +has not", "app.honeydue.test/ +200"):
+        assert re.search(line, status)
+    assert operator.changes() == {}
+
+
+def test_a_failed_migration_changes_no_deployment_and_is_tried_again(operator: Operator) -> None:
+    pods = templates(operator)
+    operator.rehearsal("behave", "api", "job-fails")
+    for _ in range(2):
+        assert '| ERROR: relation "reminders"' in said(operator, *DEPLOY, code=3)
+        assert templates(operator) == pods
+    assert operator.changes() == {}, "the next `up` does not migrate with the old image"
+
+
+def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
+    operator: Operator,
+) -> None:
+    good = operator.settings()["honeydue:release"]
+    operator.rehearsal("behave", "api", "slow", "20")
+    operator.kill_at("preDeploy of api runs", *DEPLOY, after=5)
+    operator.run("pulumi", "cancel", "--yes")
+    rolled_back = said(operator, *ROLLBACK, good)
+    assert re.search(r"waiting: api-pre-deploy-\w+ runs", rolled_back)
+    assert "preDeploy of api runs" not in rolled_back
+    assert operator.changes() == {}
+
+
+def test_each_repository_is_released_and_rolled_back_by_itself(operator: Operator) -> None:
+    first = templates(operator)
+    operator.rehearsal("behave", "api", "ok")
+    said(operator, *DEPLOY)
+    second, migrated = templates(operator), migrations(operator)
+    commit_web(operator, "second")
+    file = operator.checkout / STACK_FILE
+    change(operator, {"admin": {"memory": "400Mi"}})
+    assert "services.admin.memory" in said(operator, *DEPLOY, "--service", "web")
+    web = templates(operator)["web"]
+    assert web != second["web"]
+    assert (templates(operator), migrations(operator)) == (second | {"web": web}, migrated)
+    assert "400Mi" in file.read_text()
+    assert "rollback --service web" in said(operator, *ROLLBACK)
+    assert templates(operator) == first | {"web": web}
+    assert not migrations(operator)

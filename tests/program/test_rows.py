@@ -1,0 +1,113 @@
+"""What the program declares for a table that has grown."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pulumi
+import pulumi_kubernetes as k8s
+import pytest
+
+from honeydue.config import services
+from honeydue.kubernetes import provider
+from tests.settings import sample
+from tests.settings.sample import GROWN, config, env, row
+
+from .cluster_program import declared, pod, workloads
+from .recording import record
+
+
+def container(name: str, *changes: sample.Change) -> dict[str, Any]:
+    return dict(pod(workloads(*changes)[name])["containers"][0])
+
+
+def test_images_come_before_the_migration_and_that_before_every_service() -> None:
+    recording = declared(GROWN)
+    job = recording.one("batch/v1:Job")
+    assert recording.named("release-web").urn in recording.closure(job)
+    for name in ("api", "worker", "admin", "web", "agent", "cleanup"):
+        assert job.urn in recording.closure(recording.named(f"workloads-{name}"))
+    assert job.retain_on_delete, "Pulumi would kill a migration"
+    assert job.inputs["spec"].keys() == {"backoffLimit", "template"}
+    assert pod(job)["containers"][0]["args"] == ["migrate"]
+    assert recording.named("workloads-web").urn in recording.closure(recording.one("Ingress"))
+
+
+@pytest.mark.parametrize(
+    ("change", "runs_again"),
+    [
+        (row("api", replicas=4), False),
+        (env("POSTGRES_DB", "restored"), True),
+        (config("secrets.B2_KEY_ID", "another-key"), True),
+    ],
+)
+def test_the_migration_runs_again_only_with_new_values(
+    change: sample.Change, runs_again: bool
+) -> None:
+    before, after = (declared(*changes).one("Job") for changes in ([GROWN], [GROWN, change]))
+    assert (before.inputs != after.inputs) == runs_again
+
+
+def test_a_rollbacks_note_skips_the_migration() -> None:
+    settings = sample.settings(GROWN)
+    (gate,) = services.gates(settings.services)
+    assert not declared(GROWN, config("skipPreDeploy", settings.gate_fingerprint(gate))).all("Job")
+
+
+def test_another_repository_does_not_build_the_application_again() -> None:
+    before, after = (declared(*changes).named("release") for changes in ([], [GROWN]))
+    assert before.inputs["triggers"] == after.inputs["triggers"]
+    policy = declared(GROWN).one("ValidatingAdmissionPolicy")
+    assert sample.FOREIGN in str(policy.inputs)
+
+
+def test_a_row_with_a_list_is_not_restarted_by_another_secret() -> None:
+    more = config("secrets.STRIPE_KEY", "sample-stripe-key")
+    assert container("agent", GROWN) == container("agent", GROWN, more)
+    assert declared(GROWN).named("configuration-secrets-agent").inputs["data"].keys() == {
+        "B2_KEY_ID"
+    }
+
+
+def test_a_secret_that_is_a_file_is_no_variable() -> None:
+    files = sample.both(
+        row(
+            "api",
+            files={"/run/app": {"secrets": "all"}, "/run/app/k.p8": {"secret": "APNS_AUTH_KEY"}},
+        ),
+        row("worker", files={"/etc/key.p8": {"secret": "APNS_AUTH_KEY"}}),
+    )
+    api, worker = container("api", files), container("worker", files)
+    assert "secret" not in str([api["env"], api["envFrom"], worker["envFrom"]])
+    (folder,) = (v["secret"] for v in pod(workloads(files)["api"])["volumes"] if "secret" in v)
+    assert {"SECRET_KEY", "REDIS_URL", "k.p8"} <= {item["path"] for item in folder["items"]}
+    variables = {variable["name"] for variable in worker["env"]}
+    assert variables & {"SECRET_KEY", "APNS_AUTH_KEY"} == {"SECRET_KEY"}
+    assert worker["volumeMounts"][-1]["subPath"] == "APNS_AUTH_KEY"
+
+
+def test_variables_follow_those_that_they_name_and_a_patch_is_merged() -> None:
+    patch = {"name": "admin", "livenessProbe": None, "readinessProbe": {"periodSeconds": 1}}
+    change = row("admin", environment={"A": "$(B)", "B": "b"}, patch={"containers": [patch]})
+    admin = container("admin", change)
+    assert [variable["name"] for variable in admin["env"]] == ["PORT", "B", "A"]
+    assert "livenessProbe" not in admin
+    assert admin["readinessProbe"] == container("admin")["readinessProbe"] | {"periodSeconds": 1}
+
+
+def test_the_books_plain_resource_gets_the_programs_field_manager() -> None:
+    def program() -> None:
+        about = k8s.meta.v1.ObjectMetaArgs(name="limits", namespace=pulumi.Output.from_input("a"))
+        options = provider.inside(k8s.Provider("kubernetes"))
+        k8s.core.v1.ResourceQuota("limits", metadata=about, opts=options)
+
+    metadata = record(program).named("limits").inputs["metadata"]
+    assert (metadata["name"], metadata["namespace"]) == ("limits", "a")
+    assert provider.FIELD_OWNER in metadata["annotations"].values()
+
+
+def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
+    patch = {"name": "api", "args": ["serve"], "startupProbe": {"periodSeconds": 1}, "stdin": True}
+    job = declared(GROWN, row("api", patch={"containers": [patch]})).one("Job")
+    (own,) = pod(job)["containers"]
+    assert (own["args"], own["stdin"], "startupProbe" in own) == (["migrate"], True, False)

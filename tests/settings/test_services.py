@@ -1,0 +1,88 @@
+"""The table of services: what it refuses, and what it leaves to the operator."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import pytest
+
+from honeydue.config.messages import SettingsError
+from honeydue.config.services import urls
+from honeydue.config.settings import parse
+
+from .sample import CONFIG, FOREIGN, GONE, GROWN, both, config, env, problems, row, settings
+
+REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
+    ("volumes", "bucket", {"volumes": ["data:/data"]}),
+    ("user", "root", {"user": 0}),
+    ("image", "digest", {"image": "nginx:1.29"}),
+    ("replica", "write replicas instead", {"replica": 2}),
+    ("port", "services.new.port 8080", {"port": "x", "hosts": ["new"]}),
+    ("port", "hosts and healthcheck need it", {"hosts": ["new"]}),
+    ("hosts[0]", "admin has already", {"port": 80, "hosts": ["admin"]}),
+    ("hosts[0]", "not in the zone", {"port": 80, "hosts": ["vendor.net"]}),
+    ("calls[0]", "no such row", {"calls": ["nobody"]}),
+    ("calls[0]", "has no port", {"calls": ["worker"]}),
+    ("environment.VERSION", "quotes", {"environment": {"VERSION": 1.10}}),
+    ("environment", "each other", {"environment": {"A": "$(B)", "B": "$(A)"}}),
+    ("command", "list", {"command": "migrate up"}),
+    ("schedule", "cron line", {"schedule": "0 25 * * *"}),
+    ("memory", "memory 512Mi", {"memory": 512}),
+    ("singleton", "one pod", {"singleton": True, "replicas": 2}),
+    ('files["/etc/a.yaml"]', "{ text:", {"files": {"/etc/a.yaml": "text"}}),
+    ("patch.securityContext.runAsUser", "root", {"patch": {"securityContext": {"runAsUser": 0}}}),
+    ("patch.containers[0]", "neither", {"patch": {"containers": [{"name": "nwe"}]}}),
+    ("", "one of build, image and extends", {"extends": "api"}),
+)
+
+
+@pytest.mark.parametrize(("field", "words", "fields"), REFUSED)
+def test_a_wrong_field_is_named_with_its_row(field: str, words: str, fields: Any) -> None:
+    (problem,) = problems(row("new", **{"image": FOREIGN, **fields}))
+    assert problem.setting == f"honeydue:services.new.{field}".rstrip(".")
+    assert words in str(problem)
+
+
+def test_all_problems_of_a_row_are_reported_at_once() -> None:
+    wrong = row("new", image="nginx", user=0, calls=["nobody"], secrets=["TOKEN"])
+    assert [problem.setting.removeprefix("honeydue:") for problem in problems(wrong)] == [
+        *("secrets.TOKEN", "services.new.calls[0]", "services.new.image", "services.new.user")
+    ]
+
+
+def test_a_number_that_yaml_would_change_is_refused() -> None:
+    given = CONFIG | {"environment": CONFIG["environment"] | {"UMASK": 8}}
+    with pytest.raises(SettingsError, match=r"(?s)UMASK.*in quotes"):
+        parse("prod", given, spelled={"honeydue:environment": {"UMASK": "010"}})
+
+
+def test_unknown_variables_and_a_bucket_with_capitals_are_taken() -> None:
+    given = {"FEATURE_SMS_ENABLED": "true", "B2_BUCKET_NAME": "honeyDueProd", "MODE": "todo"}
+    taken = settings(*(env(name, value) for name, value in given.items()))
+    assert given.items() <= taken.environment.items()
+    assert list(taken.doubts()) == []
+
+
+def test_another_application_needs_and_gets_nothing_of_honeydues() -> None:
+    unneeded = ("environment", "secrets", "release", "app", "registry", "docker:registryAuth")
+    other = settings(
+        config("services", {"api": {"image": FOREIGN, "secrets": "all"}}),
+        *(config(name, GONE) for name in unneeded),
+    )
+    assert other.values_of(other.services["api"]) == {}
+    assert other.builds == {}
+
+
+def test_jobs_and_replicas_share_the_connections_and_a_pooler_lifts_the_limit() -> None:
+    assert settings(GROWN).environment["DB_MAX_OPEN_CONNS"] == str(97 // (6 + 1 + 1 + 1))
+    assert problems(GROWN, env("DB_MAX_OPEN_CONNS", 13))
+    pooled = both(GROWN, env("DB_MAX_OPEN_CONNS", 13), env("DB_HOST", "a-pooler.vendor.net"))
+    assert [place for place, _, _ in settings(pooled).doubts()] == [
+        ("environment", "DB_MAX_OPEN_CONNS")
+    ]
+
+
+def test_only_routes_that_lead_to_a_health_check_are_asked() -> None:
+    assert urls(settings(GROWN, config("cluster", {}), stack="staging").services)["web"] == [
+        "https://app-staging.myhoneydue.com/"
+    ]
