@@ -8,6 +8,8 @@ on:
     inputs:
       commit:
         description: Commit of the application. Empty for the one that the settings name
+      service:
+        description: A row of another repository, to release that commit of it
 
 jobs:
   deploy:
@@ -27,12 +29,23 @@ jobs:
       - env:
           APPLICATION: ${{ secrets.APPLICATION }}
           COMMIT: ${{ inputs.commit }}
+          SERVICE: ${{ inputs.service }}
         run: |
-          git clone --quiet "$APPLICATION" "$(pulumi config get --path honeydue:app.path)"
-          COMMIT=${COMMIT:-$(pulumi config get honeydue:release)}
+          own=$(pulumi config get --path honeydue:app.path 2>/dev/null || true)
+          if [ -n "$own" ]; then git clone --quiet "$APPLICATION" "$own"; fi
+          # Each other repository is beside the application's, and has the name of its folder.
+          pulumi config get honeydue:services | python -c '
+          import json, sys
+          paths = {(row.get("build") or {}).get("path") for row in json.load(sys.stdin).values()}
+          for path in filter(None, paths): print(path)' | while read -r path; do
+            git clone --quiet "${APPLICATION%/*}/$(basename "$path")" "$path"
+          done
+          setting=honeydue:release
+          if [ -n "$SERVICE" ]; then setting=honeydue:services.$SERVICE.build.commit; fi
+          COMMIT=${COMMIT:-$(pulumi config get --path "$setting" 2>/dev/null || true)}
           case "$GITHUB_EVENT_NAME" in
-            push) python -m ops deploy "$COMMIT" --dry-run ;;
-            *) python -m ops deploy "$COMMIT" --yes ;;
+            push) python -m ops deploy ${COMMIT:+"$COMMIT"} --dry-run ;;
+            *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
           esac
       - name: commit the settings
         # After a rollback, too: the next `pulumi up` reads from them what runs.
