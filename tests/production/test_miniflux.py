@@ -1,0 +1,107 @@
+"""A stranger's application runs by the table of the book alone, in real containers."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+import yaml
+
+from rehearsal import serve
+from rehearsal.home import Home
+from rehearsal.registry.buildkit import BuildKit
+from rehearsal.registry.service import why_not
+from rehearsal.tools import cache
+from rehearsal.tools.go import WRAPPERS, GoProgram
+from tests.production.operator import OPS, ROOT, Operator
+from tests.production.test_table import DEPLOY, SERVICES, change, said, templates
+from tests.production.user import User
+
+pytestmark = [pytest.mark.images, pytest.mark.long]
+
+MINIFLUX: Final = GoProgram("miniflux", WRAPPERS / "miniflux", "miniflux.app/v2")
+# As its makers' image: the program is the CMD, and there is no ENTRYPOINT.
+DOCKERFILE: Final = 'FROM scratch\nCOPY miniflux /usr/bin/miniflux\nCMD ["/usr/bin/miniflux"]\n'
+REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
+URL: Final = "postgres://honeydue:canary-password@db.honeydue.test/{}?sslmode=disable"
+
+
+def table_of_the_book(image: str) -> dict[str, Any]:
+    page = (ROOT / "docs/book/06-services.md").read_text()
+    (block,) = (
+        block for block in re.findall(r"(?s)```yaml\n(.*?)```", page) if "miniflux" in block
+    )
+    table: dict[str, Any] = yaml.safe_load(block)[SERVICES]
+    table["miniflux"]["image"] = image
+    return table
+
+
+def push(operator: Operator, folder: Path) -> str:
+    cache.make(MINIFLUX)
+    shutil.copy(MINIFLUX.path, folder)
+    (folder / "Dockerfile").write_text(DOCKERFILE)
+    builder, tag = BuildKit(Home(operator.home).registry), f"{REGISTRY}/admin/miniflux:2.3.5"
+    builder.build(["--provenance=false", "--push", f"--tag={tag}", str(folder)], REGISTRY)
+    return f"{tag}@{builder.digest(tag)}"
+
+
+def set_database(operator: Operator, name: str) -> None:
+    setting = ("--secret", "--path", "honeydue:secrets.DATABASE_URL")
+    operator.must("pulumi", "config", "set", *setting, typed=URL.format(name))
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """This test has a production of its own."""
+
+
+@pytest.fixture
+def operator(tmp_path: Path) -> Iterator[Operator]:
+    """A production without a pod, and without anything of honeyDue's."""
+    if reason := why_not():
+        pytest.skip(reason)
+    operator = Operator.in_folder(tmp_path)
+    for setting in ("environment", "secrets", "database", "registry", "app", "release"):
+        operator.edit(f"honeydue:{setting}", lambda _: {})
+    operator.edit(SERVICES, lambda _: {"none": {"image": f"none@sha256:{'0' * 64}", "replicas": 0}})
+    try:
+        answer = operator.rehearsal("--images")
+        assert answer.code == 0, answer.text
+        yield operator
+    finally:
+        operator.rehearsal("reset")
+
+
+def test_miniflux_starts_only_behind_its_migration(
+    operator: Operator, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    table = table_of_the_book(push(operator, tmp_path_factory.mktemp("miniflux")))
+    gate = table["miniflux"].pop("preDeploy")
+    operator.edit(SERVICES, lambda _: table)
+    set_database(operator, "honeydue")
+    assert "database schema is not up to date" in said(operator, *DEPLOY, code=3)
+
+    operator.edit(SERVICES, lambda _: table)
+    change(operator, {"miniflux": {"preDeploy": gate}})
+    set_database(operator, "missing")
+    failed = said(operator, *DEPLOY, code=3)
+    assert re.search(r'(?s)preDeploy of miniflux failed.*"missing" does not exist', failed)
+    assert "canary-password" not in failed
+    assert "miniflux" not in templates(operator)
+
+    set_database(operator, "honeydue")
+    said(operator, *DEPLOY)
+    assert "Sign In - Miniflux" in User(operator).ask("news.honeydue.test").text
+    assert templates(operator).keys() == {"miniflux"}, "no Redis"
+    (container,) = templates(operator)["miniflux"]["spec"]["containers"]
+    assert "Ref" not in json.dumps([container["env"], container.get("envFrom")]), "only the file"
+
+    kubectl = ("kubectl", "-n", "honeydue")
+    operator.must(*kubectl, "create", "job", "now", "--from=cronjob/cleanup")
+    operator.must(*kubectl, "wait", "job/now", "--for=condition=Complete", "--timeout=5m")
+    assert re.search("cleanup +succeeded", said(operator, *OPS, "status"))
