@@ -48,7 +48,10 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 |---|---|---|
 | a preview with nothing to change | a preview of an empty program | **{preview:.1f}** |
 | that preview with 5 managers and 10 workers | the one with 3 managers | **{nodes:.1f}** |
+| that preview with 30 services | the one with 3 | **{services:.1f}** |
 | `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | {deploy} |
+
+Each of the 27 other services has a port, and every third one a host.
 
 `ops deploy` also shows a preview, checks whether the other two services have changed, and asks
 the public URLs. Both sides build and push the image, and both wait for the pods.
@@ -84,6 +87,19 @@ def more_nodes_against_three(operator: Operator) -> float:
     return median(seconds(operator, *PREVIEW) for _ in range(ROUNDS)) / three
 
 
+def thirty_services_against_three(operator: Operator) -> float:
+    before = operator.settings()["honeydue:services"]
+    three = median(seconds(operator, *PREVIEW) for _ in range(ROUNDS))
+    row = {"image": f"service@sha256:{'0' * 64}", "port": 80, "cpu": "10m", "memory": "64Mi"}
+    rows = {f"service-{n}": row | {"hosts": [] if n % 3 else [f"service-{n}"]} for n in range(27)}
+    operator.edit("honeydue:services", lambda _: before | rows)
+    operator.up()
+    thirty = median(seconds(operator, *PREVIEW) for _ in range(ROUNDS))
+    operator.edit("honeydue:services", lambda _: before)
+    operator.up()
+    return thirty / three
+
+
 def deploy_against_by_hand(operator: Operator) -> float:
     app = images.app_folder(Home(operator.home))
 
@@ -111,6 +127,8 @@ def measure(operator: Operator, folder: Path) -> str:
     assert rehearsed.code == 0, rehearsed.text
     print("previews", flush=True)
     preview = preview_against_empty(operator, folder / "empty")
+    print("more services", flush=True)
+    services = thirty_services_against_three(operator)
     print("releases", flush=True)
     deploy = "needs root" if no_images else f"**{deploy_against_by_hand(operator):.1f}**"
     print("more nodes", flush=True)
@@ -120,6 +138,7 @@ def measure(operator: Operator, folder: Path) -> str:
         cores=os.cpu_count(),
         rounds=ROUNDS,
         preview=preview,
+        services=services,
         deploy=deploy,
         nodes=more_nodes_against_three(operator),
     )
