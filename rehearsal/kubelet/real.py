@@ -43,10 +43,12 @@ _HERE: Final = "127.0.0.1"
 # What kubelet would change on the whole machine, it finds changed.
 START: Final = """\
 mount -t tmpfs none /run && mount -t tmpfs none /var/log && mkdir /run/kernel || exit
+# The path of a socket is limited to 107 bytes, and the home's may be long.
+mkdir -p kubelet /run/kubelet && mount --bind kubelet /run/kubelet || exit
 {kernel}
 containerd --config containerd.toml &
 until ctr --namespace k8s.io images import {pause}; do sleep 0.2; done
-{kubelet} --config=kubelet.json --kubeconfig=kubeconfig --root-dir="$PWD/kubelet" \
+{kubelet} --config=kubelet.json --kubeconfig=kubeconfig --root-dir=/run/kubelet \
   --hostname-override={name} --cloud-provider=external
 exit # not by `exec`: the first process of its namespace has to clear away ended ones
 """
