@@ -122,7 +122,7 @@ class RealKubelet:
         root.mkdir(parents=True, exist_ok=True)
         addresses = [[{"subnet": cidr, "rangeEnd": last}]]
         bridge = {
-            "type": "bridge", "isGateway": True,
+            "type": "bridge", "isDefaultGateway": True,
             "ipam": {"type": "host-local", "ranges": addresses, "dataDir": "/run/cni"},
         }  # fmt: skip
         network = {"cniVersion": "0.4.0", "name": "pods", "plugins": [bridge]}
