@@ -195,7 +195,7 @@ class Attempt:
         return self._end(Outcome.DONE, f"{runs}.")
 
     def _roll_back(self, good: PastRelease, trouble: Trouble) -> Outcome:
-        old, tried = self._name(good.config, "the settings from before"), self._plan.config
+        old, tried = self._name(good.config, "the previous settings"), self._plan.config
         self._clock.say_once(f"going back to {old}")
         try:
             jobs.wait_for_gates(self._cluster, say)
