@@ -157,6 +157,7 @@ def test_each_repository_is_released_and_rolled_back_by_itself(operator: Operato
     assert web != second["web"]
     assert (templates(operator), migrations(operator)) == (second | {"web": web}, migrated)
     assert "400Mi" in file.read_text()
+    change(operator, {"admin": {"memory": "384Mi"}})
     assert "rollback --service web" in said(operator, *ROLLBACK)
     assert templates(operator) == first | {"web": web}
     assert not migrations(operator)
