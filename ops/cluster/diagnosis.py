@@ -176,7 +176,8 @@ class _Pod:
         if dig(status, "state", "running"):
             return self._running(status)
         if reason == "CrashLoopBackOff" or dig(status, "state", "terminated"):
-            return self._crashed(status)
+            is_job = dig(self.pod, "spec", "restartPolicy") == "Never"  # its Job says how it ended
+            return None if is_job else self._crashed(status)
         if "Error" in reason:
             return self._by(_START, reason, said, "its container cannot be started")
         for reason in ("FailedMount", "FailedCreatePodSandBox"):
