@@ -27,7 +27,7 @@ PROGRAMS: Final = ("docker", "trivy")
 PRETENDED: Final = """\
 #!/bin/sh
 # Nothing is built or scanned: `make rehearse IMAGES=1` does it for real.
-# docker buildx build <context> [--target <stage>] --file <Dockerfile> …
+# docker buildx build <context> [--target <stage>] [--file <Dockerfile>] …
 #   --output …name=<image>:<commit>,… --metadata-file <file>
 [ "$2" = build ] || exit 0
 case "$DOCKER_AUTH_CONFIG" in *assword*)
@@ -36,8 +36,9 @@ case "$DOCKER_AUTH_CONFIG" in *assword*)
 esac
 stage= own=. shared= arguments=$(echo "$*" | grep -o -e '--build-arg=[^ ]*')
 if [ "$4" = --target ]; then
-  stage=$5
-  grep -qiE "^FROM .* AS $stage[[:space:]]*$" "$7" || {{
+  stage=$5 dockerfile=$3/Dockerfile
+  [ "$6" = --file ] && dockerfile=$7
+  grep -qiE "^FROM .* AS $stage[[:space:]]*$" "$dockerfile" || {{
     echo "ERROR: failed to solve: target stage \\"$stage\\" could not be found" >&2
     exit 1
   }}
