@@ -30,7 +30,9 @@ def test_images_come_before_the_migration_and_that_before_every_service() -> Non
     assert job.retain_on_delete, "Pulumi would kill a migration"
     assert job.inputs["spec"].keys() == {"backoffLimit", "template"}
     assert pod(job)["containers"][0]["args"] == ["migrate"]
-    assert recording.named("workloads-web").urn in recording.closure(recording.one("Ingress"))
+    assert recording.named("workloads-web").urn in recording.closure(
+        recording.one("networking.k8s.io/v1:Ingress")
+    )
 
 
 @pytest.mark.parametrize(
