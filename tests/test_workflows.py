@@ -79,7 +79,7 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
 ) -> None:
     """The registry lists its tags page by page, to those who have fetched a token."""
     for name in (".ci/update.py", "honeydue/config/versions.py"):
-        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text((ROOT / name).read_text())
 
     def registry(request: httpx.Request) -> httpx.Response:

@@ -46,8 +46,8 @@ def test_while_pulumis_state_is_away_nobody_is_woken_as_long_as_users_get_answer
 ) -> None:
     monkeypatch.setenv("PULUMI_BACKEND_URL", f"file://{production.folder / 'away'}")
     look()
-    with production.stack.file.open("a") as settings:
-        settings.write("  honeydue:dns: { api: api.honeydue.test }\n")  # nobody answers there
+    production.stack.set("honeydue:dns", {"zone": "honeydue.test"})  # nobody answers there
+    production.stack.set("honeydue:services.api.hosts", ["api"])
     look()
     (unknown, text), (fail, _) = reported.reports
     assert (unknown, fail) == ("/log", "/fail")
