@@ -1,8 +1,7 @@
 """Kubernetes' objects, declared as in their manifests.
 
-The classes of `pulumi_kubernetes` hold the types of the whole API: to import and to resolve them is
-a quarter of what the program does in a preview (docs/decisions.md). What goes over the wire is the
-same, which a test holds against each other. The package stays in requirements.txt for its plugin.
+honeydue/application declares its objects with the classes of `pulumi_kubernetes`. This one serves
+the cluster's own objects. A test checks that both send the same request.
 """
 
 from __future__ import annotations
@@ -29,16 +28,3 @@ class KubernetesObject(pulumi.CustomResource):
         about = {"apiVersion": api_version, "kind": kind.removesuffix("Patch")}
         opts = pulumi.ResourceOptions.merge(pulumi.ResourceOptions(version=VERSION), opts)
         super().__init__(f"kubernetes:{type_}", name, {**about, **fields}, opts)
-
-
-class Secret(KubernetesObject):
-    """Its data is encrypted in the state."""
-
-    def __init__(
-        self, name: str, /, *, data: pulumi.Input[Any], opts: pulumi.ResourceOptions, **fields: Any
-    ) -> None:
-        hidden = pulumi.ResourceOptions(additional_secret_outputs=["data", "stringData"])
-        opts = pulumi.ResourceOptions.merge(opts, hidden)
-        super().__init__(
-            "core/v1:Secret", name, data=pulumi.Output.secret(data), opts=opts, **fields
-        )

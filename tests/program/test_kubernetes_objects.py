@@ -9,7 +9,7 @@ from typing import Any
 
 import pulumi
 
-from honeydue.kubernetes.objects import KubernetesObject, Secret
+from honeydue.kubernetes.objects import KubernetesObject
 
 from .cluster_program import declared
 from .recording import record
@@ -29,15 +29,13 @@ def test_pulumi_gets_of_each_kind_what_the_package_s_own_class_sends() -> None:
         for each in declared()
         if each.type.startswith("kubernetes:") and "/v1:" in each.type and "cattle" not in each.type
     }
+    del kinds["core/v1:Secret"]  # only the package's class declares one
     assert len(kinds) > 7
     options = pulumi.ResourceOptions(protect=True)
 
     def ours() -> None:
         for type_, fields in kinds.items():
-            if type_ == "core/v1:Secret":
-                Secret(type_, **fields, opts=options)
-            else:
-                KubernetesObject(type_, type_, **fields, opts=options)
+            KubernetesObject(type_, type_, **fields, opts=options)
 
     def theirs() -> None:
         for type_, fields in kinds.items():
