@@ -13,7 +13,12 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import chart_job
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject
-from honeydue.kubernetes.traefik_values import VALUES, traefik_values
+from honeydue.kubernetes.traefik_values import (
+    DYNAMIC,
+    VALUES,
+    dynamic_configuration,
+    traefik_values,
+)
 
 SYSTEM: Final = "kube-system"
 READS: Final = {
@@ -47,6 +52,21 @@ class Traefik(pulumi.ComponentResource):
         values = pulumi.Output.all(
             namespace=args.namespace.namespace, trusted_ips=args.cidrs
         ).apply(lambda inputs: traefik_values(**inputs))
+        dynamic = KubernetesObject(
+            "core/v1:ConfigMap",
+            name,
+            metadata={
+                "name": DYNAMIC,
+                "namespace": SYSTEM,
+                # In version 1.0 the chart made this object. Helm must not delete it, because
+                # Traefik's pods mount it.
+                "annotations": {"helm.sh/resource-policy": "keep"},
+            },
+            data=dynamic_configuration(),
+            opts=pulumi.ResourceOptions(parent=self),
+        )
+        # Traefik reads nothing for up to a minute when it starts without its rights.
+        before = [dynamic, *self._let_it_read(name, args)]
         config = KubernetesObject(
             "helm.cattle.io/v1:HelmChartConfig",
             name,
@@ -57,8 +77,7 @@ class Traefik(pulumi.ComponentResource):
                 # Without this, K3s uninstalls Traefik after a value that Kubernetes refuses.
                 "failurePolicy": "retry",
             },
-            # Traefik reads nothing for up to a minute when it starts without these rights.
-            opts=pulumi.ResourceOptions(parent=self, depends_on=self._let_it_read(name, args)),
+            opts=pulumi.ResourceOptions(parent=self, depends_on=before),
         )
         self.applied = config
         if not pulumi.runtime.is_dry_run():

@@ -1,7 +1,7 @@
 """The Helm values that turn K3s's packaged Traefik into the one that production has.
 
-Written for the chart in versions.TRAEFIK_CHART. K3s merges them over its own (image, tolerations,
-priority system-cluster-critical).
+They suit the charts 40 (K3s v1.36) and 41 (v1.37). K3s merges them over its own values (image,
+tolerations, priority system-cluster-critical).
 """
 
 from __future__ import annotations
@@ -22,6 +22,9 @@ from honeydue.config.timeouts import (
 
 VALUES: Final = "honeydue/values"
 """An annotation of Traefik's DaemonSet: the hash of the values that it was made with."""
+DYNAMIC: Final = "traefik-file-provider"
+"""The ConfigMap with Traefik's dynamic configuration."""
+_DYNAMIC_FOLDER: Final = "/etc/traefik/dynamic"
 
 
 def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, Any]:
@@ -58,8 +61,8 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
         # A Traefik that restarts refuses users, and then answers 404 for a second. So new values
         # reach a node's Traefik when `python -m ops nodes` has taken the node out of DNS.
         "updateStrategy": {"type": "OnDelete"},
-        # The chart has no value for the last two. The others are `logs` in chart 40 and `accessLog`
-        # in 41, and each refuses or ignores the other's. These arguments suit both.
+        # The access log is `logs` in chart 40 and `accessLog` in 41, and each refuses or ignores
+        # the other's. These arguments suit both.
         "additionalArguments": [
             "--accesslog=true",
             "--accesslog.format=json",
@@ -67,7 +70,10 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
             "--accesslog.fields.headers.defaultmode=drop",
             f"--serversTransport.forwardingTimeouts.idleConnTimeout={POD_IDLE_SECONDS}s",
             "--providers.kubernetesIngress.disableClusterScopeResources=true",
+            f"--providers.file.directory={_DYNAMIC_FOLDER}",
         ],
+        # `providers.file.content` is a string in chart 40 and an object in 41.
+        "volumes": [{"name": DYNAMIC, "type": "configMap", "mountPath": _DYNAMIC_FOLDER}],
         "hostNetwork": True,
         "ports": {
             "web": public(80),
@@ -84,7 +90,6 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
                 "publishedService": {"enabled": False},
             },
             "kubernetesCRD": {"enabled": False},
-            "file": {"enabled": True, "content": yaml.safe_dump(client_certificates())},
         },
         # The chart's role reads every Secret of the cluster. Traefik has one of ours (traefik.py).
         # It has no right to look up an IngressClass, and takes every Ingress that names none.
@@ -116,11 +121,11 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
     return values
 
 
-def client_certificates() -> dict[str, Any]:
-    """Traefik's dynamic configuration: on port 443 it answers only who shows Cloudflare's client
-    certificate."""
+def dynamic_configuration() -> dict[str, str]:
+    """File name → content. On port 443, Traefik requires Cloudflare's client certificate."""
     only_cloudflare = {
         "caFiles": [ORIGIN_PULL_CA],
         "clientAuthType": "RequireAndVerifyClientCert",
     }
-    return {"tls": {"options": {"default": {"clientAuth": only_cloudflare}}}}
+    options = {"tls": {"options": {"default": {"clientAuth": only_cloudflare}}}}
+    return {"config.yml": yaml.safe_dump(options)}

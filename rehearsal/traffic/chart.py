@@ -25,6 +25,8 @@ IMAGE: Final = "rancher/mirrored-library-traefik"
 TAG: Final = "3.7.15"
 NAMESPACE: Final = "kube-system"
 DAEMON_SET: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/traefik"
+FILE_PROVIDER: Final = f"/api/v1/namespaces/{NAMESPACE}/configmaps/traefik-file-provider"
+"""The chart makes it for `providers.file`, which no value of production enables any more."""
 PORTS: Final = {"metrics": 9100, "traefik": 8080, "web": 8000, "websecure": 8443}
 OF_A_PORT: Final = (
     "forwardedHeaders.trustedIPs",
@@ -37,7 +39,6 @@ NEEDED: Final = {
     "deployment.kind": "DaemonSet",
     "hostNetwork": True,
     "ingressClass.enabled": False,
-    "providers.file.enabled": True,
     "providers.kubernetesCRD.enabled": False,
     "providers.kubernetesIngress.publishedService.enabled": False,
     "rbac.enabled": False,
@@ -48,7 +49,6 @@ ARGUMENTS: Final = (
     *("--api.dashboard=true", "--ping=true", "--log.level=INFO"),
     *("--metrics.prometheus=true", "--metrics.prometheus.entrypoint=metrics"),
     *("--providers.kubernetesingress", "--providers.kubernetesingress.allowEmptyServices=true"),
-    *("--providers.file.directory=/etc/traefik/dynamic", "--providers.file.watch=true"),
     "--entryPoints.websecure.http.tls=true",
 )
 """What the chart's own values come to."""
@@ -91,14 +91,10 @@ def render(values: Mapping[str, Any]) -> dict[str, Object]:
         if (found := left.take(path)) != needed:
             raise WrongValue(f"{path} is {found}: a rehearsal's Traefik needs {needed}")
     core = f"/api/v1/namespaces/{NAMESPACE}"
-    configuration = {"config.yml": left.take("providers.file.content")}
     found = {
         f"{core}/serviceaccounts/traefik": {"apiVersion": "v1", "kind": "ServiceAccount"},
-        f"{core}/configmaps/traefik-file-provider": {
-            "apiVersion": "v1", "kind": "ConfigMap", "data": configuration,
-        },
         DAEMON_SET: _daemon_set(left),
-    }  # fmt: skip
+    }
     left.refuse_the_rest()
     for path, each in found.items():
         each.setdefault("metadata", {})["name"] = path.rpartition("/")[2]
@@ -123,7 +119,9 @@ def _arguments(left: _Values) -> Iterator[str]:
 
 def _daemon_set(left: _Values) -> Object:
     labels = {"app.kubernetes.io/name": "traefik", "app.kubernetes.io/instance": "traefik"}
-    configuration = "traefik-extra-config"
+    volumes = left.take("volumes", [])
+    if any(volume["type"] != "configMap" for volume in volumes):
+        raise WrongValue("a rehearsal's Traefik mounts only volumes of the type configMap")
     container = {
         "name": "traefik",
         "image": f"{IMAGE}:{TAG}",
@@ -134,7 +132,10 @@ def _daemon_set(left: _Values) -> Object:
         },
         "resources": left.take("resources", {}),
         "securityContext": left.take("securityContext", {}),
-        "volumeMounts": [{"name": configuration, "mountPath": "/etc/traefik/dynamic"}],
+        "volumeMounts": [
+            {"name": volume["name"], "mountPath": volume["mountPath"], "readOnly": True}
+            for volume in volumes
+        ],
     }
     spec = {
         "containers": [container],
@@ -145,7 +146,9 @@ def _daemon_set(left: _Values) -> Object:
         "serviceAccountName": "traefik",
         "terminationGracePeriodSeconds": left.take("deployment.terminationGracePeriodSeconds", 60),
         "tolerations": [{"key": "node-role.kubernetes.io/control-plane", "operator": "Exists"}],
-        "volumes": [{"name": configuration, "configMap": {"name": "traefik-file-provider"}}],
+        "volumes": [
+            {"name": volume["name"], "configMap": {"name": volume["name"]}} for volume in volumes
+        ],
     }
     return {
         "apiVersion": "apps/v1",
@@ -166,6 +169,10 @@ def main() -> int:
     try:
         for path, wanted in render(yaml.safe_load(os.environ["VALUES"])).items():
             api.apply(path, wanted)
+        # Helm deletes what an earlier release had, unless the object itself asks to be kept.
+        old = api.get(FILE_PROVIDER)
+        if old and old["metadata"].get("annotations", {}).get("helm.sh/resource-policy") != "keep":
+            api.delete(FILE_PROVIDER)
     except (WrongValue, Refused) as error:
         print(f"Error: UPGRADE FAILED: {error}")
         if os.environ["FAILURE_POLICY"] == "reinstall":

@@ -12,6 +12,7 @@ from cryptography import x509
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
 from honeydue.config.versions import TRAEFIK_CHART
 from honeydue.kubernetes import admission
+from honeydue.kubernetes.client import dig
 from honeydue.kubernetes.provider import FIELD_OWNER, never_empty
 from honeydue.kubernetes.traefik_values import traefik_values
 from rehearsal.traffic import chart
@@ -51,6 +52,22 @@ def test_traefiks_chart_reads_every_value_and_opens_two_ports() -> None:
     assert chart.render(values)
     closed = {name for name, port in values["ports"].items() if port.get("hostIP") == "127.0.0.1"}
     assert values["ports"].keys() - closed == {"web", "websecure"}
+
+
+@pytest.mark.parametrize(
+    "path",
+    [
+        *("logs", "log", "accessLog", "core.strictTLSOptions", "deployment.tmpVolume", "hub"),
+        *("persistence.emptyDir", "providers.file.content", "providers.kubernetesGateway"),
+        *("providers.kubernetesCRD.safeNaming", "providers.kubernetesCRD.crossProviderNamespaces"),
+        "providers.kubernetesCRD.defaultTLSResourcesNamespace",
+        "providers.kubernetesIngress.crossProviderNamespaces",
+    ],
+)
+def test_traefiks_values_avoid_what_differs_between_the_charts_40_and_41(path: str) -> None:
+    """By their values.schema.json, only one of both charts has these, or they differ in type."""
+    values = traefik_values(namespace="honeydue", trusted_ips=["173.245.48.0/20"])
+    assert dig(values, *path.split(".")) is None
 
 
 def test_cloudflares_authority_is_renewed_half_a_year_before_it_ends() -> None:

@@ -21,7 +21,7 @@ import pytest
 import yaml
 
 from honeydue.kubernetes import traefik_values as kubernetes_values
-from honeydue.kubernetes.traefik_values import traefik_values
+from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Address, Known, Kubelets
@@ -157,7 +157,7 @@ def running(folder: Path, pod: Pod, old: str = "", new: str = "") -> Iterator[Tr
     values = traefik_values(namespace="honeydue", trusted_ips=[CLOUDFLARE])
     dynamic = folder / "dynamic"
     dynamic.mkdir()
-    (dynamic / "config.yml").write_text(values["providers"]["file"]["content"])
+    (dynamic / "config.yml").write_text(dynamic_configuration()["config.yml"])
     write_routes(dynamic)
     template = render(values)[DAEMON_SET]["spec"]["template"]
     wanted = [
