@@ -130,7 +130,7 @@ def _about_the_vendors(stack: Stack) -> Iterator[Question]:
 def _about_the_rest(stack: Stack) -> Iterator[Question]:
     config = stack.config(secrets=True)
     if not stack.outputs():
-        yield Question(K3S, lambda: str(k3s.newest("stable")))
+        yield Question(K3S, lambda: str(k3s.newest_tried()))
     yield Question("honeydue:operator.apiCidrs[0]", own_address)
     yield Question("honeydue:operator.sshPublicKey", lambda: ssh_key(stack))
     table = table_of(config)

@@ -17,12 +17,12 @@ from ops.terminal import say
 
 
 def newest(channel: str, *known: K3s) -> K3s:
-    """`channel`: "stable", "v1.36", or a whole version. The result is not older than the releases
+    """`channel`: "v1.36", or a whole version. The result is not older than the releases
     of that channel that are `known` or that this program carries."""
     fitting = [
         each
         for each in (CARRIED, *known)
-        if channel in ("stable", each.version, each.version.rpartition(".")[0])
+        if channel in (each.version, each.version.rpartition(".")[0])
     ]
     try:
         fitting.insert(0, published(channel if "+" in channel else _version_of(channel)))
@@ -35,6 +35,11 @@ def newest(channel: str, *known: K3s) -> K3s:
     if f"v1.{minor(found.version)}" not in SUPPORTED_UNTIL:
         say(f"K3s {found.version} was not tried with this program: begin with a staging.", "yellow")
     return found
+
+
+def newest_tried() -> K3s:
+    """The newest patch of the newest minor version that this program was tried with."""
+    return newest(max(SUPPORTED_UNTIL, key=minor))
 
 
 def verify(k3s: K3s) -> None:

@@ -10,6 +10,7 @@ RELEASES: Final = {
     "v1.35.7+k3s1": "5fc25309c53031e0cf03f7ee85f6f60969381ff3649039ffda19e30f5c26947a",
     "v1.36.5+k3s1": "d73847bcd3c5fccef0115b372e2f9a91f3032dc84bbf71518a4617565294d313",
     "v1.36.6+k3s1": "66ceb8e67edfa547195135d74783bfadc2ecc04a91059e90ae5f70a3dbc98c15",
+    "v1.37.2+k3s1": "37" * 32,  # The channel `stable`. Its checksum is made up.
 }
 
 

@@ -4,6 +4,7 @@ is made in tests/production/test_stacks.py, one from an old cluster in test_movi
 from __future__ import annotations
 
 import io
+import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -87,6 +88,19 @@ def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
     for name in ("Pulumi.yaml", "Pulumi.prod.yaml"):
         shutil.copy(ROOT / name, tmp_path)
     return tmp_path
+
+
+@pytest.mark.usefixtures("hetzner")
+def test_a_new_stack_gets_the_newest_tried_k3s_although_stable_is_newer(
+    clone: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("HONEYDUE_K3S", os.environ["HCLOUD_ENDPOINT"].replace("/v1", "/_rehearsal"))
+    monkeypatch.setenv(passphrase.VALUE, "test")
+    stack = Stack("prod", clone)
+    stack.create()
+    question = next(init._about_the_rest(stack))
+    assert question.path == "honeydue:k3s"
+    assert question.answer().startswith("v1.36.6+k3s1@")
 
 
 @pytest.mark.usefixtures("hetzner", "cloudflare")

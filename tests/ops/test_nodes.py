@@ -153,13 +153,12 @@ def test_an_upgrade_rebuilds_for_k3s_and_ubuntu_and_reboots_for_a_kernel(
 
 
 def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
-    lab: Lab, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    lab: Lab, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setitem(RELEASES, "v1.37.2+k3s1", "ab" * 32)
     assert upgrade(lab.stack, yes=True)
     assert lab.events == []
     assert upgrade(lab.stack, "v1.37", yes=True)
-    assert lab.stack.config()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'ab' * 32}"
+    assert lab.stack.config()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'37' * 32}"
     assert lab.events == [event for name in NODES for event in one(name, "is new")]
     assert "not tried" in capsys.readouterr().out
 
@@ -168,6 +167,7 @@ def test_no_node_is_emptied_for_a_k3s_that_it_could_not_install(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(RELEASES, "v1.36.7+k3s1", "")
+    monkeypatch.delitem(RELEASES, "v1.37.2+k3s1")
     for version, said in (("v1.38", "too far"), ("v1.37", "no release"), ("", "no checksum")):
         with pytest.raises(OpsError, match=said):
             upgrade(lab.stack, version, yes=True)
