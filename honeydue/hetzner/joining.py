@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from ipaddress import IPv4Address
 from typing import Final
 
 import pulumi
@@ -29,8 +30,19 @@ def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
     that waits is better than a second cluster."""
     if project is None:
         return True
-    managers = {name for name, each in project.ours.items() if each["labels"]["role"] == "manager"}
-    return bool(managers - {cluster.founder.name})
+    return bool(project.managers.keys() - {cluster.founder.name})
+
+
+def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
+    """Name → private address of each manager that a new node may join. Those that leave in this
+    run count too: they may be the only ones that know the cluster."""
+    wanted = {node.name: cluster.private_ip(node) for node in cluster.managers}
+    running = {
+        name: IPv4Address(network["ip"])
+        for name, server in (project.managers if project else {}).items()
+        for network in server["private_net"]
+    }
+    return wanted | running
 
 
 def remove_lost_node(api: Cluster, name: str) -> None:

@@ -76,6 +76,7 @@ class Nodes(pulumi.ComponentResource):
             addresses=args.addresses,
             pki=args.pki,
             cluster_exists=project.apply(lambda found: joining.cluster_exists(cluster, found)),
+            managers=project.apply(lambda known: joining.managers(cluster, known)),
             registry=args.registry,
             ssh_public_key=args.operator.ssh_public_key,
             protect=args.protect,

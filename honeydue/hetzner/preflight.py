@@ -7,6 +7,7 @@ import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from itertools import count
 from typing import Any
 
 import pulumi
@@ -32,6 +33,11 @@ class Project:
         ours = {each["name"]: each for each in servers if labels.items() <= each["labels"].items()}
         return Project(frozenset(each["name"] for each in servers), ours)
 
+    @property
+    def managers(self) -> Mapping[str, Thing]:
+        ours = self.ours.items()
+        return {name: server for name, server in ours if server["labels"]["role"] == "manager"}
+
 
 def refuse_new_keys(project: Project, stack: str) -> None:
     """Refuses a plan that makes the cluster's keys, while the cluster has servers."""
@@ -47,7 +53,7 @@ def refuse_new_keys(project: Project, stack: str) -> None:
 def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
     """A server stays what it was made as: Hetzner would switch it off for another type, and its
     addresses are bound to their location."""
-    free, wrong = max(node.number for node in cluster.nodes) + 1, []
+    numbers, wrong = count(max(node.number for node in cluster.nodes) + 1), []
     for node in cluster.nodes:
         if server := project.ours.get(node.name):
             now = {
@@ -55,13 +61,15 @@ def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
                 "serverType": (server["server_type"]["name"], node.server_type),
                 "location": (server["location"]["name"], cluster.location_of(node)),
             }
-            wrong += [
-                f"the {setting} of {node.name} is {old}, and cannot become {new}\n"
-                f"  fix: call it {cluster.name}-{free} in the settings. This new server joins, "
-                f"and then {node.name} leaves"
+            if changes := [
+                f"the {setting} of {node.name} is {old}, and cannot become {new}"
                 for setting, (old, new) in now.items()
                 if old != new
-            ]
+            ]:
+                wrong.append(
+                    f"{'; '.join(changes)}\n  fix: call it {cluster.name}-{next(numbers)} in the "
+                    f"settings. This new server joins, and then {node.name} leaves"
+                )
     if wrong:
         raise NodeError("\n\n".join(wrong))
 

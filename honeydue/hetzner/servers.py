@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from ipaddress import IPv4Address
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -29,6 +30,8 @@ class ServersArgs:
     pki: Pki
     cluster_exists: pulumi.Input[bool]
     """Then nobody founds one: the first manager joins, as the others do."""
+    managers: pulumi.Input[Mapping[str, IPv4Address]]
+    """Name → private address of those that a new node may join."""
     registry: Login | None
     ssh_public_key: str
     protect: bool
@@ -142,6 +145,7 @@ def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> p
         "ipv4": address.ipv4,
         "ipv6": address.ipv6,
         "cluster_exists": args.cluster_exists,
+        "managers": args.managers,
     }
 
     def render(v: dict[str, object]) -> str:
@@ -160,6 +164,7 @@ def _boot(
     ipv4: str,
     ipv6: str,
     cluster_exists: bool,
+    managers: Mapping[str, IPv4Address],
 ) -> cloud_init.NodeBoot:
     cluster = args.cluster
     private = {other.name: cluster.private_ip(other) for other in cluster.managers}
@@ -170,7 +175,7 @@ def _boot(
         founder=node == cluster.founder and not cluster_exists,
         private_ip=cluster.private_ip(node),
         public_ipv4=ipv4,
-        peers=tuple(ip for name, ip in private.items() if name != node.name),
+        peers=tuple(ip for name, ip in managers.items() if name != node.name),
         # The operator reaches a node by its public addresses, other managers by a private one.
         tls_sans=(*private, ipv4, ipv6, *(str(ip) for ip in private.values())),
         tls_files=files,

@@ -252,9 +252,9 @@ class K3sNode:
             self._run_etcd(member, cluster)
 
     def _find_peer(self) -> K3sNode | None:
-        """A neighbour whose API server answers with this cluster's CA; None: found a cluster."""
+        """A peer whose API server answers with this cluster's CA; None: found a cluster."""
         while True:
-            neighbours = self._around.neighbours(self)
+            neighbours = self._peers()
             for neighbour in neighbours:
                 # Without a configuration it has not come that far: who answers on its address is
                 # a predecessor that is still ending.
@@ -269,6 +269,12 @@ class K3sNode:
             whom = ", ".join(resuming) or "the founder or another server"
             self.say(f"waiting for {whom} to answer")
             self._pause()
+
+    def _peers(self) -> list[K3sNode]:
+        """The neighbours that `node.sh` asks. It knows no others."""
+        addresses = boot.node_env(self.disk)["PEERS"].split()
+        neighbours = self._around.neighbours(self)
+        return [node for node in neighbours if node.machine.private_ipv4 in addresses]
 
     def _check_with(self, peer: K3sNode) -> None:
         """What K3s's supervisor on the peer would refuse."""

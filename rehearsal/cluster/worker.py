@@ -43,9 +43,11 @@ class Worker(K3sNode):
                 self._kubelet.turn_to(replace(self._kubelet.api, host=manager.address))
 
     def _find_manager(self) -> K3sNode:
-        """One that answers."""
+        """One that answers. After it has joined, K3s's agent knows all managers."""
         while True:
             for manager in self._managers():
+                if not self.pair("client-kubelet").crt.exists() and manager not in self._peers():
+                    continue
                 if manager.answers():
                     return manager
             self.say("waiting for a manager to answer")

@@ -46,6 +46,21 @@ def test_nodes_come_by_a_line_of_the_settings_and_go_without_it_although_up_is_k
     assert operator.changes() == {}
 
 
+def test_all_managers_get_new_numbers_in_one_up(operator: Operator, user: User) -> None:
+    def identity() -> str:
+        words = ("get", "namespace", "kube-system", "--output=jsonpath={.metadata.uid}")
+        return operator.kubectl(operator.output("adminKubeconfig"), *words).out
+
+    before = identity()
+    for names in (["honeydue-4", "honeydue-5", "honeydue-6"], NODES):
+        lines(operator, *names)
+        operator.must("pulumi", "up", "--yes")
+        assert operator.ready_nodes(names[0]) == names_in_dns(operator) == names
+        assert identity() == before != ""
+        user.soon(lambda: user.statuses() == {200})
+    assert operator.changes() == {}
+
+
 def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     before, servers = boots(operator), operator.servers()
     with user.asking_all_the_time() as answers:

@@ -74,6 +74,13 @@ def test_a_server_does_not_become_another_one(world: World) -> None:
             preflight.refuse_changed(changed, project())
 
 
+def test_each_server_that_cannot_change_is_given_a_number_of_its_own(world: World) -> None:
+    assert world
+    larger = sample.settings(nodes(1, 2, 3, serverType="cx43")).cluster
+    with pytest.raises(NodeError, match=r"(?s)honeydue-4 .*honeydue-5 .*honeydue-6 "):
+        preflight.refuse_changed(larger, project())
+
+
 def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -> None:
     gone = {"server_type": "cx33", "location": "nbg1", "sold_out": True}
     hetzner.operate("PUT", "/sold-out", gone)
