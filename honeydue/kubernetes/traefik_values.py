@@ -68,6 +68,9 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
             "--accesslog.format=json",
             "--accesslog.fields.defaultmode=keep",
             "--accesslog.fields.headers.defaultmode=drop",
+            # By these two, `status` tells an application's error from a broken-off upload.
+            "--accesslog.fields.headers.names.Content-Length=keep",
+            "--accesslog.fields.headers.names.Content-Type=keep",
             f"--serversTransport.forwardingTimeouts.idleConnTimeout={POD_IDLE_SECONDS}s",
             "--providers.kubernetesIngress.disableClusterScopeResources=true",
             f"--providers.file.directory={_DYNAMIC_FOLDER}",

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import Any
 
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import NAME, Object, dig, is_true, name_of
@@ -39,8 +40,22 @@ def read(log: str) -> Iterator[Request]:
                 at=datetime.fromisoformat(entry["StartUTC"]),
                 address=entry.get("ServiceAddr", "").rpartition(":")[0],
                 seconds=entry["Duration"] / 1e9,
-                failed=entry["DownstreamStatus"] >= 500,
+                failed=entry["DownstreamStatus"] >= 500 and not _is_caused_by_the_client(entry),
             )
+
+
+def _is_caused_by_the_client(entry: Mapping[str, Any]) -> bool:
+    """Traefik itself answers 502 when an upload breaks off, and 500 when a chunked one does or the
+    request is malformed. Anybody can send such requests, so they say nothing about a release."""
+    received, announced = entry.get("RequestContentSize", 0), entry.get("request_Content-Length")
+    is_upload = bool(received) or entry.get("RequestMethod") in ("POST", "PUT", "PATCH")
+    if entry["DownstreamStatus"] == 500:
+        # Traefik's own answer has no type. A Traefik with older settings does not log that.
+        content_type = entry.get("origin_Content-Type")
+        is_untyped = is_upload if content_type is None else not content_type
+        return is_untyped and entry.get("OriginContentSize") == len("Internal Server Error")
+    is_incomplete = announced != str(received) if announced else is_upload
+    return entry["DownstreamStatus"] in (502, 504) and is_incomplete
 
 
 def answered_by(pods: Iterable[Object], found: Iterable[Request]) -> list[Request]:

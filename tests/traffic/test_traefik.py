@@ -22,6 +22,7 @@ import yaml
 
 from honeydue.kubernetes import traefik_values as kubernetes_values
 from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
+from ops.cluster import traffic
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Address, Known, Kubelets
@@ -57,6 +58,16 @@ class _Answer(BaseHTTPRequestHandler):
 
     def do_GET(self) -> None:
         self._answer()
+
+    def do_PUT(self) -> None:
+        """Reads what it is sent. It crashes at /crash, and has an error at /error."""
+        self.close_connection = True
+        self.rfile.read(int(self.headers["Content-Length"] or 1 << 20))
+        if self.path == "/error":
+            self.send_response(500)
+            self.send_header("Content-Type", "text/plain")
+            self.end_headers()
+            self.wfile.write(b"Internal Server Error")
 
     def do_POST(self) -> None:
         self.rfile.read(1)
@@ -166,6 +177,7 @@ def running(folder: Path, pod: Pod, old: str = "", new: str = "") -> Iterator[Tr
         if not argument.startswith("--providers.kubernetes")
     ]
     assert not old or new in " ".join(wanted)
+    wanted.append(f"--accesslog.filepath={folder / 'access.log'}")
     arguments, ports = listening(wanted, address, edge)
     cache.make(TRAEFIK)
     program = TRAEFIK.folder / "bin/traefik"
@@ -216,6 +228,31 @@ def test_traefik_closes_an_idle_connection_before_the_pod_does(
     with running(tmp_path, pod, "idleConnTimeout=4s", kept) as traefik:
         assert pod.parted.wait(PATIENCE)
         assert traefik.ask("POST", content=b"12").status_code == status
+
+
+def test_only_errors_of_the_application_count_and_no_upload_that_its_sender_breaks_off(
+    tmp_path: Path,
+) -> None:
+    def logged() -> list[traffic.Request]:
+        lines = (tmp_path / "access.log").read_text().splitlines()
+        return [*traffic.read("\n".join(line for line in lines if '"PUT"' in line))]
+
+    broken = [
+        *("Content-Length: 100\r\n\r\n", "Content-Length: 100\r\n\r\n12345"),
+        *(f"Transfer-Encoding: chunked\r\n\r\n{body}" for body in ("", "2\r\n12\r\n", "zz\r\n")),
+    ] * 8
+    with running(tmp_path, Pod()) as traefik:
+        for rest in broken:
+            with socket.create_connection(traefik.web, PATIENCE) as upload:
+                upload.sendall(f"PUT / HTTP/1.1\r\nHost: {HOST}\r\n{rest}".encode())
+                time.sleep(0.02)
+        soon(lambda: len(logged()) == len(broken))
+        assert not any(request.failed for request in logged())
+        for path in ("/crash", "/error"):
+            url = "http://{}:{}".format(*traefik.web) + path
+            httpx.put(url, headers={"Host": HOST}, content=b"12", trust_env=False)
+        soon(lambda: len(logged()) == len(broken) + 2)
+        assert sum(request.failed for request in logged()) == 2
 
 
 def test_only_cloudflare_is_believed_about_the_client(tmp_path: Path) -> None:
