@@ -40,9 +40,12 @@ _ALSO: Final = {
     "pulumi": ".*",  # its backend, its plugins and the program read their own, as in the shell
     "trivy": _LOGIN,
 }
+_NEVER: Final = r"RESTIC_(PASSWORD|REPOSITORY|KEY_HINT)\w*|TRIVY_(USERNAME|PASSWORD|REGISTRY_TOKEN)"
+"""Credentials for something else. These programs would prefer them to those of the settings."""
 
 
 def environment(program: str, **more: str) -> dict[str, str]:
     """The environment for `program`: the variables that it needs, and `more`."""
-    names = re.compile(rf"{_EVERY}|{program.upper()}_\w+|{_ALSO.get(program, '')}")
+    own = rf"{program.upper()}_\w+"
+    names = re.compile(rf"{_EVERY}|(?!{_NEVER}){own}|{_ALSO.get(program, '')}")
     return {name: value for name, value in os.environ.items() if names.fullmatch(name)} | more

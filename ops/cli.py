@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 import tomllib
@@ -14,6 +15,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 import typer
 
+from honeydue.cloudflare.vendor import OTHER_CREDENTIALS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
@@ -64,6 +66,8 @@ def _run(verb: str, rest: list[str]) -> int:
     for number in (signal.SIGTERM, signal.SIGHUP):  # a closed terminal ends a verb in order, too
         signal.signal(number, signal.default_int_handler)
     passphrase.find()
+    for name in OTHER_CREDENTIALS:
+        os.environ.pop(name, None)
     try:
         found = command(verb)
         if hasattr(found, "commands") and not {*rest} & {*found.commands, "--help"}:

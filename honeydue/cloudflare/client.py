@@ -31,7 +31,14 @@ class Cloudflare:
         # Imported here, because it takes 0.3 seconds, and most previews ask nothing.
         import cloudflare  # noqa: PLC0415
 
-        self._client = cloudflare.Cloudflare(api_token=token, max_retries=retries, timeout=30)
+        # The client prefers a key that it finds in the environment to the token that it is given.
+        headers: Any = dict.fromkeys(("X-Auth-Email", "X-Auth-Key"), cloudflare.omit)
+        self._client = cloudflare.Cloudflare(
+            api_token=token,
+            default_headers={**headers, "Authorization": f"Bearer {token}"},
+            max_retries=retries,
+            timeout=30,
+        )
         self._errors = cloudflare.APIError
         self._zone_id = zone_id
 

@@ -7,6 +7,7 @@ which a test holds against each other. The package stays in requirements.txt for
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping
 from importlib.metadata import version
 from typing import Any, Final
@@ -14,8 +15,16 @@ from typing import Any, Final
 import pulumi
 from pydantic.alias_generators import to_camel
 
+from honeydue.errors import OpsError
+
 VERSION: Final = version("pulumi-cloudflare")
 """The engine chooses the plugin by this version, and by the first word of the type."""
+OTHER_CREDENTIALS: Final = (
+    "CLOUDFLARE_API_KEY",
+    "CLOUDFLARE_EMAIL",
+    "CLOUDFLARE_API_USER_SERVICE_KEY",
+)
+"""The plugin sends these variables of the shell beside our token. No input switches that off."""
 
 
 class Provider(pulumi.ProviderResource):
@@ -35,8 +44,17 @@ class CloudflareResource(pulumi.CustomResource):
         self, type_: str, name: str, /, *, opts: pulumi.ResourceOptions, **inputs: Any
     ) -> None:
         opts = pulumi.ResourceOptions.merge(pulumi.ResourceOptions(version=VERSION), opts)
+        if os.environ.keys() & OTHER_CREDENTIALS:
+            options = pulumi.ResourceHookOptions(on_dry_run=True)
+            hook = [pulumi.ResourceHook(f"{name}-credentials", _refuse_other_credentials, options)]
+            opts.hooks = pulumi.ResourceHookBinding(before_create=hook, before_update=hook)
         module = type_[0].lower() + type_[1:]
         super().__init__(f"cloudflare:index/{module}:{type_}", name, _camel(inputs), opts)
+
+
+def _refuse_other_credentials(_: pulumi.ResourceHookArgs) -> None:
+    names = " ".join(name for name in OTHER_CREDENTIALS if name in os.environ)
+    raise OpsError(f"Pulumi would send {names} of this shell to Cloudflare", f"unset {names}")
 
 
 def ip_ranges(provider: Provider) -> pulumi.Output[list[str]]:

@@ -27,6 +27,8 @@ class CloudflareApi:
         url = endpoint("CLOUDFLARE_BASE_URL")
         # A create whose answer is lost would be asked for again, also after Pulumi was killed.
         self._client = cloudflare.Cloudflare(api_token=token, base_url=url, max_retries=0)
+        # This process has the environment of the shell that started the rehearsal, not Pulumi's.
+        self._client.api_email = self._client.api_key = None
 
     def ask(self, method: str, path: str, body: Properties | None = None) -> Any:
         """The result of one request, in Pulumi's names."""

@@ -10,8 +10,9 @@ import httpx
 import pytest
 from werkzeug.wrappers import Request, Response
 
-from honeydue import registry
+from honeydue import programs, registry
 from honeydue.cloudflare.client import Cloudflare
+from honeydue.cloudflare.vendor import OTHER_CREDENTIALS
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.https import stopped_by_cloudflare
@@ -129,3 +130,20 @@ def test_cloudflares_own_refusal_is_not_the_applications_or_the_registrys(
 def test_a_login_of_cloudflares_is_not_taken_for_the_admin_panel() -> None:
     login = httpx.Request("GET", "https://me.cloudflareaccess.com/cdn-cgi/access/login/x")
     assert "apiCidrs" in stopped_by_cloudflare(httpx.Response(200, request=login))
+
+
+def test_credentials_of_the_shell_are_never_sent(monkeypatch: pytest.MonkeyPatch) -> None:
+    sent: list[str] = []
+
+    def answer(request: Request) -> Response:
+        sent.append(str(request.headers))
+        return Response('{"result": {}}', content_type="application/json")
+
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", Listener(Request.application(answer)).start().url)
+    for name in (*OTHER_CREDENTIALS, "RESTIC_PASSWORD_COMMAND", "TRIVY_PASSWORD"):
+        monkeypatch.setenv(name, "of-the-shell")
+    Cloudflare("our-token").call("GET", "zones")
+    (headers,) = sent
+    assert "Bearer our-token" in headers
+    for text in (headers, programs.environment("restic"), programs.environment("trivy")):
+        assert "of-the-shell" not in str(text)

@@ -58,6 +58,8 @@ SLIPS: Final = {
     "with 'cluster.nodes[0].serverType' cx43; pulumi up --yes": "cannot become cx43",
     "with kubeconfigs.colleague 1; pulumi preview | grep -q delete || echo all stay": "all stay",
     "with 'services.admin.hosts[0]' panel; ops deploy --yes": "--yes does not cover",
+    "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c pulumi up --yes": "unset CLOUDFLARE_EMAIL",
+    "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c ops deploy --dry-run": "1 Ruleset",
     # Verbs
     "ops deploy 1234567": "has no commit 1234567",
     "with app.path ../nowhere; ops deploy": "is no git checkout",
