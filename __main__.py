@@ -21,7 +21,7 @@ settings = load()
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect
 vendors = providers.connect(settings.hcloud_token, settings.cloudflare_token)
 options = pulumi.ResourceOptions(providers=vendors.all)
-cloudflare_cidrs = ranges(vendors.cloudflare)
+cloudflare_cidrs = ranges()
 
 # Images, keys and addresses. None of them needs a server.
 release = Release("release", settings, options)

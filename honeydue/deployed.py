@@ -19,3 +19,8 @@ async def resources() -> list[tuple[str, Mapping[str, Any]]]:
     function = "pulumi:pulumi:readStackResourceOutputs"
     answer = await pulumi.runtime.invoke_async(function, {"stackName": stack})
     return [(each["type"], each["outputs"]) for each in answer["outputs"].values()]
+
+
+async def of_type(name: str) -> list[Mapping[str, Any]]:
+    """The outputs of each resource whose type ends with this name, such as `server:Server`."""
+    return [values for kind, values in await resources() if kind.endswith(name)]

@@ -31,6 +31,7 @@ class Login:
     server: str  # gitea.treytartt.com
     username: str
     token: str = field(repr=False)
+    timeout: float = PATIENCE
 
     @staticmethod
     def read(docker_config: str) -> Login:
@@ -60,7 +61,7 @@ class Login:
         url = os.environ.get("HONEYDUE_REGISTRY", f"https://{self.server}") + path
         login = (self.username, self.token)
         try:
-            answer = httpx.request(method, url, auth=login, headers=HEADERS, timeout=PATIENCE)
+            answer = httpx.request(method, url, auth=login, headers=HEADERS, timeout=self.timeout)
         except httpx.HTTPError as error:
             raise RegistryError(str(error)) from None
         if answer.status_code == 401:  # Gitea's answer also to a token that lacks a right

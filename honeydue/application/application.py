@@ -21,6 +21,7 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
+from honeydue.mode import is_rollback
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -79,7 +80,7 @@ class Application(pulumi.ComponentResource):
             routes=services.routes(table.values()),
             services=workloads.services,
             origin=args.origin,
-            after=traefik.applied,
+            after=[] if is_rollback() else [traefik.applied],
         )
         self.answers = Ingress("ingress", ingress_args, child).answers
         self.namespace, self.gates = namespace.namespace, pulumi.Output.secret(workloads.gates)

@@ -40,7 +40,7 @@ class IngressArgs:
     routes: Sequence[Route]
     services: Mapping[str, pulumi.Resource]
     origin: Origin | None
-    after: pulumi.Input[pulumi.Resource]
+    after: Sequence[pulumi.Input[pulumi.Resource]]
 
 
 class Ingress(pulumi.ComponentResource):
@@ -65,7 +65,7 @@ class Ingress(pulumi.ComponentResource):
             deleted_with=args.namespace.resource,
         )
         # A host goes to a row only when that row runs.
-        first = [args.after, *(args.services[route.row] for route in args.routes)]
+        first = [*args.after, *(args.services[route.row] for route in args.routes)]
         tls, title = args.origin is not None, name_of(args.routes, tls=args.origin is not None)
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))

@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping
 from itertools import count
 from typing import Any, Final
 
+from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
 CONSOLE: Final = "https://dash.cloudflare.com"
@@ -27,7 +28,8 @@ Record = Mapping[str, Any]
 class Cloudflare:
     """All methods raise RefusedError or NoAnswerError. `{zone}` in a path becomes the zone's id."""
 
-    def __init__(self, token: str, zone_id: str = "", *, retries: int = 6) -> None:
+    def __init__(self, token: str, zone_id: str = "", *, optional: bool = False) -> None:
+        """`optional`: the caller can do without an answer, so it asks once and waits briefly."""
         # Imported here, because it takes 0.3 seconds, and most previews ask nothing.
         import cloudflare  # noqa: PLC0415
 
@@ -36,8 +38,8 @@ class Cloudflare:
         self._client = cloudflare.Cloudflare(
             api_token=token,
             default_headers={**headers, "Authorization": f"Bearer {token}"},
-            max_retries=retries,
-            timeout=30,
+            max_retries=0 if optional else 6,
+            timeout=OPTIONAL_SECONDS if optional else 30,
         )
         self._errors = cloudflare.APIError
         self._zone_id = zone_id

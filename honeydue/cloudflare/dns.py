@@ -10,6 +10,7 @@ import pulumi
 from honeydue.cloudflare.moving import MADE_BY
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.hetzner.addresses import NodeAddress
+from honeydue.mode import is_rollback
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -53,7 +54,12 @@ class Dns(pulumi.ComponentResource):
                         proxied=True,  # the nodes' firewall lets only Cloudflare in
                         ttl=1,  # "automatic", the only value that a proxied record may have
                         comment=f"{node.name}{MADE_BY}{args.stack}",
-                        opts=pulumi.ResourceOptions(parent=self, depends_on=after),
+                        opts=pulumi.ResourceOptions(
+                            parent=self,
+                            depends_on=after,
+                            # `ops nodes` and `ops move` rename records.
+                            ignore_changes=["name"] if is_rollback() else None,
+                        ),
                     )
                     self.records.append(record)
         self.urls = tuple(f"https://{host}" for host in args.hosts)

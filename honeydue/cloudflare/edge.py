@@ -10,6 +10,7 @@ from typing import Any, Literal
 import pulumi
 from pydantic import SecretStr
 
+from honeydue import deployed
 from honeydue.cloudflare import moving
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.dns import Dns, DnsArgs
@@ -17,7 +18,9 @@ from honeydue.cloudflare.guard import Guard, GuardArgs
 from honeydue.cloudflare.taken import Claim
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
 from honeydue.config.settings import DnsSettings, OperatorNetwork
+from honeydue.errors import NoAnswerError
 from honeydue.hetzner.addresses import NodeAddress
+from honeydue.mode import is_rollback
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -74,11 +77,11 @@ class Edge(pulumi.ComponentResource):
         hosts = {host: host for host in self._args.hosts}
         ssl = self._zone.set_ssl(after=after)
         ready: pulumi.Input[pulumi.Resource] = ssl
-        if users_at:
+        if users_at and not is_rollback():
             renamed: pulumi.Output[Any] = ssl.urn.apply(lambda _: self._rename(users_at))
             ready = renamed.apply(lambda _: ssl)
-            if users_at == "old":
-                hosts = {host: moving.parked("new", host, dns.zone) for host in hosts}
+        if users_at == "old":
+            hosts = {host: moving.parked("new", host, dns.zone) for host in hosts}
         names = Dns(
             self._name,
             DnsArgs(
@@ -91,7 +94,7 @@ class Edge(pulumi.ComponentResource):
             ),
             pulumi.ResourceOptions(parent=self),
         )
-        if pulumi.runtime.is_dry_run() and not users_at:
+        if pulumi.runtime.is_dry_run() and not users_at and not is_rollback():
             claim = Claim(dns, self._args.hosts, self._args.stack, self._args.cluster)
             claim.check(self._token, names.records)
 
@@ -100,7 +103,16 @@ class Edge(pulumi.ComponentResource):
         host without any."""
         dns = self._args.dns
         cloudflare = Cloudflare(self._token, dns.zone_id)
-        records = await asyncio.to_thread(cloudflare.records)
+        try:
+            records = await asyncio.to_thread(
+                Cloudflare(self._token, dns.zone_id, optional=True).records
+            )
+        except NoAnswerError as error:
+            known = {record["name"] for record in await deployed.of_type(":DnsRecord")}
+            if known and (to == "old") == known.isdisjoint(self._args.hosts):
+                pulumi.log.warn(f"could not check where users are: {error.what}")
+                return
+            records = await asyncio.to_thread(cloudflare.records)
         names = moving.renames(records, dns.zone, self._args.hosts, to)
         if names:
             pulumi.log.warn(f"users go to the {to} cluster, as honeydue:move.users says")

@@ -14,6 +14,7 @@ from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.errors import NoAnswerError, RefusedError
+from honeydue.mode import is_rollback
 
 LEFT: Final = (
     "exists at Cloudflare already, probably from an interrupted run\n  fix: python -m ops repair"
@@ -114,7 +115,7 @@ def _look_first(
         elif why:
             raise pulumi.RunError(f"honeydue:dns.{setting} {why}")
 
-    if pulumi.runtime.is_dry_run():
+    if pulumi.runtime.is_dry_run() and not is_rollback():
         resource.id.apply(ask, run_with_unknowns=True)
 
 
@@ -148,7 +149,7 @@ def hidden_hosts(args: GuardArgs, host: str) -> str:
 
 def _ask(args: GuardArgs, path: str) -> tuple[Any, str]:
     """Returns Cloudflare's answer or None, and the permission that the token lacks or ""."""
-    cloudflare = Cloudflare(args.token, args.dns.zone_id, retries=1)
+    cloudflare = Cloudflare(args.token, args.dns.zone_id, optional=True)
     try:
         return cloudflare.call("GET", f"zones/{{zone}}/{path}"), ""
     except RefusedError as error:

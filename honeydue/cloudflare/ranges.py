@@ -2,18 +2,27 @@
 that Traefik believes about a client's address.
 
 They are asked for at every run, because Cloudflare changes them, and are measured against a pinned
-copy, because an empty or mangled answer would either close production or open it.
+copy, because an empty or mangled answer would either close production or open it. Without a usable
+answer, the last known ones stay.
 """
 
 from __future__ import annotations
 
+import asyncio
+import os
 from collections.abc import Sequence
 from ipaddress import ip_network
 from typing import Final
 
+import httpx
 import pulumi
 
-from honeydue.cloudflare.vendor import Provider, ip_ranges
+from honeydue import deployed
+from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.https import HEADERS
+from honeydue.mode import is_rollback
+
+API: Final = "https://api.cloudflare.com/client/v4"
 
 # https://www.cloudflare.com/ips-v4 and /ips-v6, from a mirror of 2026-02-11.
 PINNED: Final = (
@@ -64,12 +73,12 @@ def checked(live: Sequence[str]) -> list[str]:
         except ValueError:
             raise UnusableRangesError(
                 f"Cloudflare's list of its ranges has {text!r}, which is not a network. "
-                "Try again; if it stays, compare with https://www.cloudflare.com/ips"
+                "Compare with https://www.cloudflare.com/ips"
             ) from None
         if network.prefixlen < SHORTEST[network.version] or not network.is_global:
             raise UnusableRangesError(
                 f"Cloudflare's list of its ranges has {text}, which no firewall should let in. "
-                "Nothing was changed; compare with https://www.cloudflare.com/ips"
+                "Compare with https://www.cloudflare.com/ips"
             )
         networks.add(str(network))
     kept = len(networks.intersection(PINNED))
@@ -82,13 +91,31 @@ def checked(live: Sequence[str]) -> list[str]:
     return sorted(networks, key=lambda text: (ip_network(text).version, int(ip_network(text)[0])))
 
 
-def ranges(provider: Provider) -> pulumi.Output[list[str]]:
-    """Today's ranges, both families. Stops the run (RunError) when they cannot be believed."""
+def ranges() -> pulumi.Output[list[str]]:
+    """Today's ranges of both families, or else the last known ones."""
+    return pulumi.Output.all().apply(lambda _: _current())
 
-    def believe(found: Sequence[str]) -> list[str]:
-        try:
-            return checked(found)
-        except UnusableRangesError as error:
-            raise pulumi.RunError(str(error)) from None
 
-    return ip_ranges(provider).apply(believe)
+async def _current() -> list[str]:
+    if is_rollback():  # It changes nothing that has them.
+        return checked(PINNED)
+    try:
+        return checked(await asyncio.to_thread(published))
+    except (httpx.HTTPError, ValueError, LookupError, TypeError) as error:
+        cause = error if isinstance(error, UnusableRangesError) else "Cloudflare does not answer"
+        pulumi.log.warn(f"{cause}. The firewall keeps Cloudflare's last known ranges.")
+    firewalls = await deployed.of_type("firewall:Firewall")
+    rules = [rule for firewall in firewalls for rule in firewall.get("rules") or ()]
+    last = next((rule["sourceIps"] for rule in rules if rule.get("port") == "443"), PINNED)
+    try:
+        return checked(last)
+    except UnusableRangesError:  # `pulumi refresh` has read what somebody set by hand.
+        return checked(PINNED)
+
+
+def published() -> list[str]:
+    """Needs no token. Importing Cloudflare's client for this would slow every preview."""
+    url = f"{os.environ.get('CLOUDFLARE_BASE_URL', API).rstrip('/')}/ips"
+    response = httpx.get(url, headers=HEADERS, timeout=OPTIONAL_SECONDS).raise_for_status()
+    result = response.json()["result"]
+    return [*result["ipv4_cidrs"], *result["ipv6_cidrs"]]

@@ -38,7 +38,7 @@ class Claim:
             if await ids.is_known():
                 return
             try:
-                cloudflare = Cloudflare(token, self.dns.zone_id, retries=1)
+                cloudflare = Cloudflare(token, self.dns.zone_id, optional=True)
                 found = await _not_in_the_state(await asyncio.to_thread(cloudflare.records))
             except Exception as error:  # the SDK raises no other
                 pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")

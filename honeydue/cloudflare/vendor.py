@@ -46,7 +46,9 @@ class CloudflareResource(pulumi.CustomResource):
         opts = pulumi.ResourceOptions.merge(pulumi.ResourceOptions(version=VERSION), opts)
         if os.environ.keys() & OTHER_CREDENTIALS:
             options = pulumi.ResourceHookOptions(on_dry_run=True)
-            hook = [pulumi.ResourceHook(f"{name}-credentials", _refuse_other_credentials, options)]
+            hook: Any = [
+                pulumi.ResourceHook(f"{name}-credentials", _refuse_other_credentials, options)
+            ]
             opts.hooks = pulumi.ResourceHookBinding(before_create=hook, before_update=hook)
         module = type_[0].lower() + type_[1:]
         super().__init__(f"cloudflare:index/{module}:{type_}", name, _camel(inputs), opts)
@@ -55,18 +57,6 @@ class CloudflareResource(pulumi.CustomResource):
 def _refuse_other_credentials(_: pulumi.ResourceHookArgs) -> None:
     names = " ".join(name for name in OTHER_CREDENTIALS if name in os.environ)
     raise OpsError(f"Pulumi would send {names} of this shell to Cloudflare", f"unset {names}")
-
-
-def ip_ranges(provider: Provider) -> pulumi.Output[list[str]]:
-    """Cloudflare's own networks today, as CIDRs of both families."""
-    answer = pulumi.runtime.invoke_output(
-        "cloudflare:index/getIpRanges:getIpRanges",
-        {},
-        pulumi.InvokeOutputOptions(provider=provider, version=VERSION),
-    )
-    return answer.apply(
-        lambda found: [*(found.get("ipv4Cidrs") or ()), *(found.get("ipv6Cidrs") or ())]
-    )
 
 
 def _camel(value: Any) -> Any:

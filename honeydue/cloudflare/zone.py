@@ -20,6 +20,7 @@ from honeydue.cloudflare.moving import other_hosts
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
+from honeydue.mode import is_rollback
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
 EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone
@@ -89,14 +90,14 @@ class Zone(pulumi.ComponentResource):
                 if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
                     return
         ours = self._args.hosts
-        cloudflare = Cloudflare(self._args.token, self._args.dns.zone_id, retries=1)
+        cloudflare = Cloudflare(self._args.token, self._args.dns.zone_id, optional=True)
         if warning := await asyncio.to_thread(side_effect, cloudflare, ours, setting, value):
             pulumi.log.warn(warning)
 
     def _setting(
         self, setting: str, value: str | int, *after: pulumi.Resource
     ) -> CloudflareResource:
-        if pulumi.runtime.is_dry_run():
+        if pulumi.runtime.is_dry_run() and not is_rollback():
             pulumi.Output.from_input(setting).apply(partial(self._warn_of_other_hosts, value=value))
         # Deleting a zone setting does nothing at Cloudflare: the last value stays.
         return CloudflareResource(

@@ -24,6 +24,9 @@ https://developers.cloudflare.com/fundamentals/reference/connection-limits/"""
 POD_IDLE_SECONDS: Final = 4
 """Traefik closes an idle connection to a pod after this time. Node.js closes after 5."""
 
+OPTIONAL_SECONDS: Final = 4
+"""How long a run waits for an answer that it can do without."""
+
 ROLLOUT_SECONDS: Final = 600
 """A rollout without progress for so long has failed."""
 WAIT_LONGER_SECONDS: Final = 120

@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 
 import hcloud
 
+from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
 URL: Final = "https://api.hetzner.cloud/v1"
@@ -41,9 +42,12 @@ Thing = Mapping[str, Any]
 class Hetzner:
     """All methods raise RefusedError or NoAnswerError."""
 
-    def __init__(self, token: str, *, tries: int = 6) -> None:
-        self._tries = tries
-        self._client = hcloud.Client(token, os.environ.get("HCLOUD_ENDPOINT") or URL, timeout=15)
+    def __init__(self, token: str, *, optional: bool = False) -> None:
+        """`optional`: the caller can do without an answer, so it asks once and waits briefly."""
+        self._tries, timeout = (1, OPTIONAL_SECONDS) if optional else (6, 15)
+        self._client = hcloud.Client(
+            token, os.environ.get("HCLOUD_ENDPOINT") or URL, timeout=timeout
+        )
         # It would also repeat an order whose answer is late, and a server would reboot twice.
         self._client._client._retry_max_retries = 0
 

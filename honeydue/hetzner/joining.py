@@ -10,6 +10,7 @@ from typing import Final
 
 import pulumi
 
+from honeydue import deployed
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
 from honeydue.hetzner.client import Hetzner, Thing
@@ -26,8 +27,8 @@ TRAEFIK_SECONDS: Final = 120
 
 
 def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
-    """True when a new first manager has a cluster to join. True also when Hetzner is silent: a node
-    that waits is better than a second cluster."""
+    """True when a new first manager has a cluster to join. True also when Hetzner is silent:
+    such a run creates no server."""
     if project is None:
         return True
     return bool(project.managers.keys() - {cluster.founder.name})
@@ -77,19 +78,37 @@ def refuse_to_drop(
             )
 
 
-async def wait(cluster: ClusterSettings, hetzner: Hetzner, api: Cluster, workers_key: str) -> None:
-    """Returns when each new server is a node that users can be sent to. An older one that is ill
-    stops no `up`."""
-    now = datetime.now(UTC)
-    ages = {
-        server["name"]: (now - datetime.fromisoformat(server["created"])).total_seconds()
-        for server in await asyncio.to_thread(hetzner.all, "servers")
-    }
-    names = [node.name for node in cluster.nodes]
-    new = {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}
-    if new:
+async def wait(
+    hetzner: Hetzner,
+    project: Project | None,
+    ids: Mapping[str, str],
+    api: Cluster,
+    workers_key: str,
+) -> Mapping[str, str]:
+    """Returns `ids` (node → its server's id) when each new server is a node that users can be sent
+    to. A node that has joined once, or is old, stops no `up`, even when it is unhealthy.
+
+    `project`: as it was when this run began.
+    """
+    if project is None:
+        return ids
+    if all(name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS for name in ids):
+        return ids
+    pools = await deployed.of_type("honeydue:hetzner:Nodes")
+    joined = {id_ for pool in pools for id_ in (pool.get("joined") or {}).values()}
+    if not (names := [name for name in ids if ids[name] not in joined]):
+        return ids
+    servers = await asyncio.to_thread(hetzner.all, "servers")
+    ages = {server["name"]: _age(server) for server in servers}
+    if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
         left = BOOT_SECONDS - min(new.values())
         await asyncio.to_thread(_wait, api, [*new], left, workers_key)
+    return ids
+
+
+def _age(server: Thing) -> float:
+    """In seconds."""
+    return (datetime.now(UTC) - datetime.fromisoformat(server["created"])).total_seconds()
 
 
 def _wait(api: Cluster, new: Sequence[str], seconds: float, workers_key: str) -> None:

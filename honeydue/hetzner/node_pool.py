@@ -11,6 +11,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 from pydantic import SecretStr
 
+from honeydue import deployed
 from honeydue.config.settings import ClusterSettings, Operator
 from honeydue.errors import OpsError
 from honeydue.hetzner import joining, preflight
@@ -24,6 +25,7 @@ from honeydue.hetzner.servers import Servers, ServersArgs
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.upgrade import K3s, check_step
+from honeydue.mode import is_rollback
 from honeydue.registry import Login
 
 
@@ -55,8 +57,8 @@ class Nodes(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:hetzner:Nodes", name, None, opts)
         cluster, child = args.cluster, pulumi.ResourceOptions(parent=self)
-        hetzner = Hetzner(args.token.get_secret_value(), tries=2)
-        project: pulumi.Output[Any] = pulumi.Output.from_input(_project(hetzner, args.labels))
+        hetzner = Hetzner(args.token.get_secret_value())
+        project: pulumi.Output[Any] = pulumi.Output.from_input(_project(args))
         network_args = NetworkArgs(cluster=cluster, labels=args.labels, protect=args.protect)
         network = Network(name, network_args, child)
         firewall_args = FirewallArgs(
@@ -88,26 +90,40 @@ class Nodes(pulumi.ComponentResource):
         )
         self.servers = Servers(name, servers_args, child).by_name
         servers = [*self.servers.values()]
+        if is_rollback():
+            self.ready = []  # A server that is lost must not stop it.
+            return  # Without new outputs, the state keeps `joined`.
+        ids: pulumi.Output[Any] = pulumi.Output.all(
+            **{name: server.id for name, server in self.servers.items()}
+        )
         if pulumi.runtime.is_dry_run():
-            self.ready = servers
+            self.ready, joined = servers, ids
             project.apply(lambda found: _preflight(args, hetzner, found))
         else:
-            ids = [server.id for server in servers]
-            created = pulumi.Output.all(args.api, args.pki.workers_key, *ids)
-            joined: pulumi.Output[Any] = created.apply(
-                lambda known: joining.wait(cluster, hetzner, *known[:2])
-            )
+            created = pulumi.Output.all(project, ids, args.api, args.pki.workers_key)
+            joined = created.apply(lambda known: joining.wait(hetzner, *known))
             self.ready = joined.apply(lambda _: servers)
-        self.register_outputs({})
+        self.register_outputs({"joined": joined})
 
 
-async def _project(hetzner: Hetzner, labels: Mapping[str, str]) -> Project | None:
-    """None when Hetzner does not answer."""
-    try:
-        return await asyncio.to_thread(Project.read, hetzner, labels)
-    except OpsError as error:
-        pulumi.log.warn(f"could not check the servers: {error}")
+async def _project(args: NodesArgs) -> Project | None:
+    """None when Hetzner does not answer and this run creates no server."""
+    if is_rollback():
         return None
+    token = args.token.get_secret_value()
+    try:
+        return await asyncio.to_thread(Project.read, Hetzner(token, optional=True), args.labels)
+    except OpsError as error:
+        if not await _new_servers(args.cluster):
+            pulumi.log.warn(f"could not check the servers: {error.what}")
+            return None
+    return await asyncio.to_thread(Project.read, Hetzner(token), args.labels)
+
+
+async def _new_servers(cluster: ClusterSettings) -> set[str]:
+    """The names of the servers that this run creates."""
+    known = {server["name"] for server in await deployed.of_type("server:Server")}
+    return {node.name for node in cluster.nodes} - known
 
 
 async def _preflight(args: NodesArgs, hetzner: Hetzner, project: Project | None) -> Any:
@@ -126,11 +142,15 @@ async def _prepare_cluster(args: NodesArgs, asked: pulumi.Output[Any]) -> list[p
         if not node.ready:
             why = "If the worker's pod is there, no new worker starts before that node is back"
             pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: python -m ops status")
+    if is_rollback():
+        return []
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(args.k3s).version)
     project, api = await asked.future(), await args.api.future()
     if project and project.ours and api:
         joining.refuse_to_drop(args.cluster, project.ours, nodes)
-        if not pulumi.runtime.is_dry_run():
-            for name in sorted(nodes.keys() - project.names):
-                await asyncio.to_thread(joining.remove_lost_node, api, name)
+        lost = set() if pulumi.runtime.is_dry_run() else nodes.keys() - project.names
+        if lost and not await _new_servers(args.cluster):  # It is only in the way of new nodes.
+            lost -= {node.name for node in args.cluster.nodes}
+        for name in sorted(lost):
+            await asyncio.to_thread(joining.remove_lost_node, api, name)
     return []

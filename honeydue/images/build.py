@@ -24,12 +24,14 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 from honeydue.config.base import INHERITED
+from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.mode import is_rollback
 from honeydue.programs import environment, install
 from honeydue.registry import Login, LoginError, RegistryError
 
@@ -131,13 +133,16 @@ class Failed(Exception):  # noqa: N818 - reads as what it says
         self.output = output
 
 
-def main(request: BuildRequest) -> dict[str, Any]:
+def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
     """Returns `images`: row → `<prefix>-<row>@sha256:…`, all of them ready to run. `pushed`: the
-    rows whose images were built now. `built`: when, in Unix time, or 0. Raises Failed."""
+    rows whose images were built now. `built`: when, in Unix time, or 0. Raises Failed.
+
+    `must_answer`: raises RegistryError when the registry does not answer.
+    """
     names = {image.row: f"{request.name(image)}@{image.digest}" for image in request.images}
-    missing = [
-        image for image in request.images if not (image.digest and in_registry(names[image.row]))
-    ]
+    known = [names[image.row] for image in request.images if image.digest]
+    available = in_registry(known, must_answer=must_answer)
+    missing = [image for image in request.images if names[image.row] not in available]
     if not missing:
         return {"images": names, "pushed": [], "built": 0}
     if request.commit == INHERITED:
@@ -198,19 +203,23 @@ def build_and_scan(request: BuildRequest, images: Sequence[Image]) -> dict[str, 
     return pushed
 
 
-def in_registry(image: str) -> bool:
+def in_registry(images: Sequence[str], *, must_answer: bool) -> Sequence[str]:
+    """Those that it has. Without an answer all count as there, because nodes may have them."""
     registry = Login.read(os.environ[READER])
+    if not must_answer:
+        registry = replace(registry, timeout=OPTIONAL_SECONDS)
     try:
-        return registry.has(image)
-    except LoginError:
-        raise Failed(
-            f"{registry.server} refuses the token with read:package",
-            "pulumi config set --secret --path 'docker:registryAuth[0].password'",
-        ) from None
+        return [image for image in images if registry.has(image)]
     except RegistryError as error:
-        # Nodes may have these images, and a rollback must not wait for the registry.
+        if isinstance(error, LoginError) and not is_rollback():
+            raise Failed(
+                f"{registry.server} refuses the token with read:package",
+                "pulumi config set --secret --path 'docker:registryAuth[0].password'",
+            ) from None
+        if must_answer:
+            raise
         print(f"warning: {registry.server} does not answer: {error}", file=sys.stderr)
-        return True
+        return images
 
 
 def choose_builder() -> None:

@@ -8,6 +8,7 @@ from typing import Final
 import pulumi
 
 from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import dig
 from honeydue.kubernetes.traefik_values import VALUES
 from honeydue.patience import Patience
 
@@ -27,8 +28,10 @@ async def wait(cluster: Cluster, values: str) -> None:
     def say(line: str) -> None:
         pulumi.log.info(line, ephemeral=True)
 
-    there = (await asyncio.to_thread(cluster.ask, "GET", TRAEFIK)).ok
-    patience = Patience(SECONDS if there else FIRST_SECONDS, say)
+    answer = await asyncio.to_thread(cluster.ask, "GET", TRAEFIK)
+    if answer.ok and dig(answer.json, "metadata", "annotations", VALUES) == values:
+        return  # This run does not change Traefik, so it does not depend on its health.
+    patience = Patience(SECONDS if answer.ok else FIRST_SECONDS, say)
     await asyncio.to_thread(wait_with, patience, cluster, values)
 
 

@@ -19,6 +19,7 @@ from honeydue.kubernetes.traefik_values import (
     dynamic_configuration,
     traefik_values,
 )
+from honeydue.mode import is_rollback
 
 SYSTEM: Final = "kube-system"
 READS: Final = {
@@ -80,7 +81,7 @@ class Traefik(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self, depends_on=before),
         )
         self.applied = config
-        if not pulumi.runtime.is_dry_run():
+        if not pulumi.runtime.is_dry_run() and not is_rollback():
             expected = values.apply(lambda v: str(v["deployment"]["annotations"][VALUES]))
             written = pulumi.Output.all(args.api, expected, config.id)
             applied: pulumi.Output[Any] = written.apply(lambda known: chart_job.wait(*known[:2]))

@@ -229,7 +229,7 @@ def _records(world: World, _: Cluster) -> Iterator[Line]:
         return
     config = world.stack.config(secrets=True)
     zone = Cloudflare(
-        config["honeydue:cloudflareToken"], config["honeydue:dns"]["zoneId"], retries=1
+        config["honeydue:cloudflareToken"], config["honeydue:dns"]["zoneId"], optional=True
     )
     try:
         names = {each["id"]: each["name"] for each in zone.records()}

@@ -28,7 +28,7 @@ class Losses:
     @staticmethod
     def of(stack: Stack) -> Losses:
         """Raises OpsError when Hetzner does not tell."""
-        hetzner = Hetzner(stack.config(secrets=True).get("honeydue:hcloudToken", ""), tries=2)
+        hetzner = Hetzner(stack.config(secrets=True).get("honeydue:hcloudToken", ""), optional=True)
         project = {each["name"]: each for each in hetzner.all("servers")}
         labels = {"cluster": stack.cluster, "stack": stack.name}.items()
         servers = sorted(name for name in project if labels <= project[name]["labels"].items())

@@ -5,7 +5,6 @@ one, deleting a setting changes nothing in the zone, and what was deleted elsewh
 deleted until `pulumi refresh`.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
@@ -119,8 +118,3 @@ class CloudflareProvider(Provider):
 
     def __init__(self, inputs: Properties) -> None:
         self.api = CloudflareApi(inputs["apiToken"])
-
-    def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
-        if token != "cloudflare:index/getIpRanges:getIpRanges":
-            return super().invoke(token, args)
-        return dict(self.api.ask("get", "/ips"))

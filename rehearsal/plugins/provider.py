@@ -156,7 +156,7 @@ class Provider:
         self._resource(step.type).delete(self.api, step)
 
     def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
-        """Answers a function (`cloudflare:index/getIpRanges:getIpRanges`)."""
+        """Answers a function (`docker:index/getRegistryImage:getRegistryImage`)."""
         raise ProviderError(f"{token} {_missing_in(token)}")
 
     def _resource(self, type_: str) -> Resource:

@@ -9,9 +9,9 @@ import pytest
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
 from tests.program.cluster_program import declared
-from tests.program.conftest import _nothing_runs
+from tests.program.conftest import _vendors, cloudflare, hetzner
 
-__all__ = ["_nothing_runs"]
+__all__ = ["_vendors", "cloudflare", "hetzner"]
 
 pytestmark = pytest.mark.cluster
 

@@ -20,9 +20,9 @@ from rehearsal.database import NAME, Postgres, as_postgres, path
 from rehearsal.tools import cache
 from rehearsal.tools.programs import POSTGRES, RESTIC
 from tests.program.cluster_program import declared
-from tests.program.conftest import _nothing_runs
+from tests.program.conftest import _vendors, cloudflare, hetzner
 
-__all__ = ["_nothing_runs"]
+__all__ = ["_vendors", "cloudflare", "hetzner"]
 
 SCRIPT: Final = Path(__file__).parents[2] / "honeydue/application/database.sh"
 BOOK: Final = Path(__file__).parents[2] / "docs/book/14-the-data.md"

@@ -6,14 +6,13 @@ from typing import Any
 
 import pytest
 
-from honeydue.cloudflare.zone import Zone
 from honeydue.errors import NoAnswerError
-from honeydue.hetzner import joining, node_pool, preflight
-from honeydue.hetzner.preflight import Project
 from honeydue.k3s import access
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes import chart_job
 from honeydue.kubernetes.client import Answer
+from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.http import Listener
 from tests.clouds.hetzner_cloud import Running, running
 from tests.settings import sample
 
@@ -33,19 +32,25 @@ async def nothing(*_: object, **__: object) -> dict[str, Any]:
     return {}
 
 
-async def no_servers(*_: object) -> Project:
-    return Project(frozenset(), {})
-
-
 @pytest.fixture(autouse=True)
-def _nothing_runs(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The program asks the cluster and Hetzner what runs. Here nobody is to be asked."""
+def _vendors(
+    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The program asks the vendors' stand-ins, which have nothing yet. No cluster answers."""
+    assert hetzner
+    assert cloudflare
     monkeypatch.setattr(access, "Cluster", lambda *_: Silent())
-    monkeypatch.setattr(node_pool, "_project", no_servers)
-    monkeypatch.setattr(preflight, "describe_new", nothing)
-    monkeypatch.setattr(joining, "wait", nothing)
     monkeypatch.setattr(chart_job, "wait", nothing)
-    monkeypatch.setattr(Zone, "_warn_of_other_hosts", nothing)
+
+
+@pytest.fixture
+def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[CloudflareStandIn]:
+    dns = sample.CONFIG["dns"]
+    cloud = CloudflareStandIn(tmp_path / "cloudflare.json", None, {dns["zoneId"]: dns["zone"]})
+    listener = Listener(cloud.wsgi_app).start()
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{listener.url}/client/v4")
+    yield cloud
+    listener.stop()
 
 
 @pytest.fixture

@@ -5,13 +5,12 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from honeydue.cloudflare.ranges import PINNED
 from honeydue.images.build import BuildRequest
 
-from .recording import Properties, Recorded
+from .recording import Call, Properties, Recorded
 
 
 def images(resource: Recorded) -> dict[str, str]:
@@ -49,11 +48,11 @@ def vendor(resource: Recorded) -> Mapping[str, Any]:
     return made.get(kind, {})
 
 
-def cloudflare_says(token: str, _: Properties) -> Mapping[str, Any]:
-    if token == "pulumi:pulumi:readStackResourceOutputs":  # the state is empty
-        return {"outputs": {}}
-    assert token == "cloudflare:index/getIpRanges:getIpRanges", token
-    return {
-        "ipv4Cidrs": [cidr for cidr in reversed(PINNED) if ":" not in cidr],
-        "ipv6Cidrs": [cidr for cidr in PINNED if ":" in cidr],
-    }
+def state_of(recording: Iterable[Recorded] = ()) -> Call:
+    """Answers for Pulumi, whose state has these resources."""
+
+    def answer(token: str, _: Properties) -> Mapping[str, Any]:
+        assert token == "pulumi:pulumi:readStackResourceOutputs", token
+        return {"outputs": {r.urn: {"type": r.type, "outputs": r.outputs} for r in recording}}
+
+    return answer

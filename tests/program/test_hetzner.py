@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from honeydue.cloudflare.ranges import PINNED
-from honeydue.hetzner import node_pool
 from honeydue.hetzner.firewall import rules
+from honeydue.hetzner.preflight import Project
 from tests.settings import sample
 
 from .recording import Recording
@@ -89,11 +89,17 @@ def test_only_the_first_node_of_a_new_cluster_founds(monkeypatch: pytest.MonkeyP
 
     assert founders(run(monkeypatch)) == ["honeydue-1"]
 
-    async def silent(*_: object) -> None:
-        """Hetzner does not answer."""
 
-    monkeypatch.setattr(node_pool, "_project", silent)
-    assert founders(run_anew(monkeypatch)) == []
+def test_a_new_manager_asks_those_that_leave_in_the_same_run(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    old = {"labels": {"role": "manager"}, "private_net": [{"ip": "10.10.1.11"}]}
+    project = Project(frozenset(["honeydue-1"]), {"honeydue-1": old})
+    monkeypatch.setattr(Project, "read", lambda *_: project)
+    renumbered = sample.config("cluster.nodes", [{"name": "honeydue-4"}])
+    (server,) = run_anew(monkeypatch, renumbered).all("Server")
+    assert "PEERS=10.10.1.11\n" in server.inputs["userData"]
+    assert "FOUNDER=false\n" in server.inputs["userData"]
 
 
 def test_a_worker_gets_no_key_of_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,10 +11,10 @@ from unittest import mock
 import pulumi
 import pytest
 
+from honeydue import deployed
 from honeydue.errors import NodeError
 from honeydue.hetzner import joining, preflight
 from honeydue.hetzner.client import Hetzner
-from honeydue.hetzner.joining import wait as wait_for_new_servers  # conftest.py replaces it
 from honeydue.hetzner.leaving import Leaving
 from honeydue.hetzner.node_pool import _preflight, _prepare_cluster
 from tests.clouds.hetzner_cloud import BASE, Running
@@ -31,11 +31,16 @@ def world(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> World:
         make(hetzner, name)
     monkeypatch.setattr(pulumi.log, "info", lambda *_, **__: None)
     world = World()
+    state_has(monkeypatch)
     monkeypatch.setattr(joining, "Patience", lambda seconds, _: world.patience(seconds))
     # Pulumi would want an engine.
     monkeypatch.setattr(pulumi, "ResourceHook", lambda _name, callback, _options: callback)
     monkeypatch.setattr(pulumi, "ResourceHookBinding", SimpleNamespace)
     return world
+
+
+def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
+    monkeypatch.setattr(deployed, "resources", lambda: asyncio.sleep(0, resources))
 
 
 def make(hetzner: Running, name: str, role: str = "manager") -> None:
@@ -46,7 +51,7 @@ def make(hetzner: Running, name: str, role: str = "manager") -> None:
 
 
 def client() -> Hetzner:
-    return Hetzner(sample.CONFIG["hcloudToken"], tries=1)
+    return Hetzner(sample.CONFIG["hcloudToken"], optional=True)
 
 
 def project() -> preflight.Project:
@@ -96,7 +101,9 @@ def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -
 
 def check(*, keys_known: bool) -> None:
     password = SimpleNamespace(is_known=lambda: asyncio.sleep(0, keys_known))
-    args = mock.Mock(cluster=sample.settings().cluster, labels={"stack": "prod"})
+    args = mock.Mock(
+        cluster=sample.settings().cluster, k3s=sample.settings().k3s, labels={"stack": "prod"}
+    )
     args.pki.password = password
     asyncio.run(_preflight(args, client(), project()))
 
@@ -135,9 +142,13 @@ def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Runni
 
 
 def test_a_lost_server_leaves_no_name_behind_that_its_successor_needs(
-    world: World, hetzner: Running
+    world: World, hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hetzner.operate("DELETE", "/servers/honeydue-2")
+    state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES))
+    begin(world)
+    assert world.clock == 0, "a run that creates no server does not wait for the lost one"
+    state_has(monkeypatch)
     begin(world)
     assert "honeydue-2" in world.nodes(), "Hetzner may be asked with the token of another project"
     world.health["honeydue-2"] = SILENT
@@ -166,7 +177,7 @@ def test_a_server_without_the_hook_is_not_dropped(world: World) -> None:
 
 
 def wait(world: World) -> None:
-    asyncio.run(wait_for_new_servers(sample.settings().cluster, client(), world, "abcdef.0123"))
+    asyncio.run(joining.wait(client(), project(), {name: name for name in NODES}, world, "a.0"))
 
 
 def test_up_waits_for_new_servers_and_for_no_others(
@@ -175,6 +186,9 @@ def test_up_waits_for_new_servers_and_for_no_others(
     world.health["honeydue-2"] = SILENT
     with pytest.raises(NodeError, match=r"honeydue-2: no answer(.|\n)*cloud-init-output"):
         wait(world)
+    state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
+    wait(world)
+    state_has(monkeypatch)
     monkeypatch.setattr(joining, "BOOT_SECONDS", 0)  # they are older
     wait(world)
 

@@ -6,7 +6,7 @@ import base64
 import json
 import re
 import runpy
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +17,7 @@ from honeydue.cloudflare import guard
 from honeydue.config import settings as honeydue_settings
 from honeydue.config.hashing import content_hash
 from tests.golden import agrees
-from tests.program.production import cloudflare_says, vendor
+from tests.program.production import state_of, vendor
 from tests.program.recording import SECRET, Outputs, Recorded, Recording, record
 from tests.settings import sample
 
@@ -55,13 +55,14 @@ def run_anew(
     *changes: sample.Change,
     preview: bool = False,
     outputs: Outputs = vendor,
+    state: Iterable[Recorded] = (),
 ) -> Recording:
     settings = sample.settings(*changes)
     monkeypatch.setattr(honeydue_settings, "load", lambda: settings)
     return record(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,
-        call=cloudflare_says,
+        call=state_of(state),
         preview=preview,
         stack="prod",
     )

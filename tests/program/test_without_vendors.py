@@ -1,0 +1,86 @@
+"""A run needs a vendor only when it changes something of that vendor's."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pulumi
+import pytest
+
+from honeydue.errors import OpsError
+from honeydue.mode import ROLLBACK
+from rehearsal.clouds.cloudflare import CloudflareStandIn, public
+from tests.clouds.hetzner_cloud import Running
+from tests.settings import sample
+
+from .recording import Recording
+from .test_dns import STANDBY
+from .test_whole_program import EVERYTHING, run_anew
+
+
+@pytest.fixture
+def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    said: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", said.append)
+    return said
+
+
+def take_away(hetzner: Running, cloudflare: CloudflareStandIn) -> None:
+    for app in (hetzner.cloud.app, cloudflare.app):
+        app.refuse("unavailable", times=5000)
+
+
+def inputs(recording: Recording) -> dict[str, Any]:
+    return {
+        resource.urn: {k: v for k, v in resource.inputs.items() if k not in resource.ignore_changes}
+        for resource in recording
+    }
+
+
+@pytest.mark.parametrize("preview", [True, False])
+def test_without_its_vendors_a_run_declares_the_same_and_warns_once_of_each(
+    hetzner: Running,
+    cloudflare: CloudflareStandIn,
+    monkeypatch: pytest.MonkeyPatch,
+    warnings: list[str],
+    preview: bool,
+) -> None:
+    monkeypatch.setattr(public, "IPV4_CIDRS", (*public.IPV4_CIDRS, "199.27.128.0/21"))
+    before = run_anew(monkeypatch, EVERYTHING)
+    assert "199.27.128.0/21" in str(before.one("hcloud:index/firewall:Firewall").inputs)
+    take_away(hetzner, cloudflare)
+    after = run_anew(monkeypatch, EVERYTHING, preview=preview, state=before)
+    assert inputs(after) == inputs(before)
+    assert sorted("Hetzner" in warning for warning in warnings) == [False, True]
+
+
+def test_during_a_move_a_run_that_moves_nobody_needs_no_cloudflare(
+    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = run_anew(monkeypatch, STANDBY)
+    take_away(hetzner, cloudflare)
+    assert inputs(run_anew(monkeypatch, STANDBY, state=before)) == inputs(before)
+
+
+def test_no_server_is_created_without_a_look_at_those_that_exist(
+    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    before = run_anew(monkeypatch)
+    take_away(hetzner, cloudflare)
+    monkeypatch.setattr("honeydue.hetzner.client.time.sleep", lambda _: None)
+    names = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
+    with pytest.raises(OpsError, match="Hetzner"):
+        run_anew(monkeypatch, sample.config("cluster.nodes", names), state=before)
+
+
+@pytest.mark.parametrize("preview", [True, False])
+def test_a_rollback_asks_no_vendor(
+    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch, preview: bool
+) -> None:
+    asked: list[object] = []
+    for app in (hetzner.cloud.app, cloudflare.app):
+        monkeypatch.setattr(app, "answer", asked.append)
+    monkeypatch.setenv(ROLLBACK, "1")
+    for change in (EVERYTHING, STANDBY):
+        run_anew(monkeypatch, change, preview=preview)
+    assert asked == []
