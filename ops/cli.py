@@ -6,6 +6,7 @@ import os
 import signal
 import sys
 import tomllib
+import traceback
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import wraps
@@ -17,6 +18,7 @@ import typer
 
 from honeydue.cloudflare.vendor import OTHER_CREDENTIALS
 from honeydue.errors import NoAnswerError, OpsError
+from honeydue.kubernetes.logs import harmless
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 
@@ -73,15 +75,19 @@ def _run(verb: str, rest: list[str]) -> int:
         if hasattr(found, "commands") and not {*rest} & {*found.commands, "--help"}:
             rest.insert(0, "list")
         found(args=rest, prog_name=f"python -m ops {verb}")
-    except OpsError as error:
-        print(f"error: {error}", file=sys.stderr)
+    except (OpsError, OSError) as error:
+        _report(error)
         return 1
-    except OSError as error:  # a full disk, for example
-        print(f"error: {error}\n  fix: correct that, then run the same again", file=sys.stderr)
-        return 4
     except SystemExit as end:
         return end.code if isinstance(end.code, int) else 1
     return 0
+
+
+def _report(error: Exception) -> None:
+    """Its text may quote a server, which must not draw on the terminal."""
+    if isinstance(error, OSError):  # a full disk, for example
+        error = OpsError(str(error), "correct that, then run the same again")
+    print("error:", "\n".join(map(harmless, str(error).split("\n"))), file=sys.stderr)
 
 
 def command(verb: str) -> Any:
@@ -141,7 +147,8 @@ class Commands(typer.Typer):
         self._first = first
 
     def add(self, verb: Verb) -> Verb:
-        """A verb returns its exit code, or False when the operator has said no."""
+        """A verb returns its exit code, or False when the operator has said no. From its first
+        change on (`Stack.changes`), a failure has the exit code 4."""
 
         @wraps(verb)
         def run(stack: Stack, **options: Any) -> None:
@@ -150,8 +157,18 @@ class Commands(typer.Typer):
             try:
                 result = verb(stack, **options)
             except OpsError as error:
-                raise OpsError(error.what, stack.addressed(error.fix)) from None
-            raise typer.Exit(int(not result) if isinstance(result, bool) else int(result or 0))
+                _report(OpsError(error.what, stack.addressed(error.fix)))
+                result = False
+            except OSError as error:
+                _report(error)
+                result = False
+            except Exception:
+                if not stack.changes:
+                    raise
+                traceback.print_exc()
+                result = False
+            code = int(not result) if isinstance(result, bool) else int(result or 0)
+            raise typer.Exit(4 if code == 1 and stack.changes else code)
 
         self.command(verb.__name__.rstrip("_"))(run)
         return verb

@@ -165,6 +165,7 @@ def _unreachable(names: Sequence[tuple[Record, str]], to: str) -> Iterator[str]:
 
 def _send_users(stack: Stack, cloudflare: Cloudflare, settings: Settings, to: str) -> None:
     stack.set(f"{MOVE}.users", to)
+    stack.changes.append("users")
     with phase(f"users go to the {to} cluster"):
         records = cloudflare.records()
         cloudflare.rename(renames(records, settings.dns.zone, settings.hosts, to))

@@ -246,6 +246,7 @@ class Maintenance:
                 self.cluster.must_do_without(name, patience, leaves=for_good)
             with phase("Cloudflare sends users to the others"):
                 self._send_users(name, there=False)
+                self._stack.changes.append(name)
             if node and node.ready:
                 with phase("its pods start elsewhere"):
                     self.cluster.empty(name, Patience(EMPTY_SECONDS))
@@ -259,6 +260,8 @@ class Maintenance:
             raise
 
     def _come_back(self, name: str, boot: str) -> None:
+        self._stack.changes.append(name)
+
         def problems() -> list[str]:
             try:
                 node = self.cluster.nodes().get(name)

@@ -142,6 +142,7 @@ def _agreed(stack: Stack, doomed: Sequence[str], *, yes: bool) -> bool:
 def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
     for server in hetzner.all("servers"):
         if server["name"] in names:
+            stack.changes.append(server["name"])
             hetzner.act("servers", server, "poweron")
     if names:
         print(f"Waiting for {', '.join(names)} to start …", flush=True)
@@ -162,6 +163,7 @@ def _give_up_cluster(
         if new_keys and each["type"] == "pulumi:pulumi:Stack":
             each["outputs"] = {}
     stack.replace_state(state)
+    stack.changes.append("the cluster")
     for server in hetzner.all("servers"):
         if server["name"] in servers:
             hetzner.delete("servers", server)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import typer
-
 from ops.cli import Commands, Here, check_this_machine
 from ops.cluster.health import read, screen
 
@@ -11,8 +9,8 @@ app = Commands(first=check_this_machine)
 
 
 @app.add
-def status(stack: Here) -> None:
+def status(stack: Here) -> bool:
     """Is production well? If not: the cause, and the line that fixes it. Exit code 1: not well."""
     found = read(stack)
     print(screen(found))
-    raise typer.Exit(0 if found.verdict == "well" else 1)
+    return found.verdict == "well"

@@ -93,6 +93,8 @@ class Stack:
         self.file = folder / f"Pulumi.{name}.yaml"
         self.warnings: list[str] = []
         """The warnings that quiet runs did not print."""
+        self.changes: list[str] = []
+        """What this command has changed in production. Its drafts share the list."""
         # Each costs a process of Pulumi that decrypts for a second, and the verbs ask these often.
         self._config: dict[str, Any] | None = None
         self._outputs: dict[str, Any] = {}
@@ -162,9 +164,15 @@ class Stack:
     ) -> None:
         """Applies the program, or only `urns` of it, without asking. `message` stays in the
         history."""
+
+        def note(event: events.EngineEvent) -> None:
+            self.changes += _change_in(event)
+            if on_event:
+                on_event(event)
+
         self._run(
             self._stack.up,
-            on_event,
+            note,
             quiet=quiet,
             message=message,
             target=urns,
@@ -431,6 +439,20 @@ class Stack:
         if done.returncode:
             raise explain(self.name, done.stderr)
         return done.stdout
+
+
+def _change_in(event: events.EngineEvent) -> list[str]:
+    """The name of the resource that this event says is changed. Pods change as soon as their step
+    begins. A configuration changes nothing until a pod names it."""
+    begun, done = event.resource_pre_event, event.res_outputs_event
+    if begun and begun.metadata.type.endswith((":Deployment", ":Job")):
+        step = begun.metadata
+    elif done and done.metadata.type.startswith(("hcloud:", "cloudflare:", "kubernetes:")):
+        step = done.metadata
+    else:
+        return []
+    is_unused = step.type.endswith((":ConfigMap", ":Secret")) and step.op.value != "update"
+    return [] if step.op.value == "same" or is_unused else [step.urn.rpartition("::")[2]]
 
 
 def _edit(file: Path, path: str, value: Any) -> None:

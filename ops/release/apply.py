@@ -149,6 +149,8 @@ class Attempt:
         if trouble.by_release and good:
             return self._roll_back(good, trouble)
         if not trouble.reached_services:
+            if changes := ", ".join(dict.fromkeys(self._stack.changes)):
+                return self._end(Outcome.FAILED, f"No service was changed, but these: {changes}.")
             return self._end(Outcome.UNCHANGED, "No service was changed.")
         self._save()
         return self._end(Outcome.FAILED, f"{self._name(self._plan.config)} was not rolled back.")

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from honeydue.errors import OpsError
 from ops import cli
 from tests.ops.production import Production
 
@@ -30,6 +31,22 @@ def test_wrong_usage_and_refusals_have_their_codes(capsys: pytest.CaptureFixture
     assert "fix: python -m ops releases" in capsys.readouterr().err
     assert cli.main(["deploy", "bbbbbbb"]) == 1  # nobody can be asked
     assert "--yes" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("error", [OpsError("Hetzner refuses"), OSError("disk"), KeyError("bug")])
+def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchanged(
+    production: Production, error: Exception
+) -> None:
+    app = cli.Commands(first=None)
+
+    @app.add
+    def fail(stack: cli.Here) -> None:
+        stack.changes.append("honeydue-1")
+        raise error
+
+    assert production
+    with pytest.raises(SystemExit, match="4"):
+        app([])
 
 
 def test_the_version_is_the_newest_in_the_changelog(capsys: pytest.CaptureFixture[str]) -> None:

@@ -49,6 +49,7 @@ class Lab:
         self.stack = cast(
             Stack,
             SimpleNamespace(
+                changes=[],
                 config=lambda **_: settings,
                 planned_outputs=lambda _: {
                     "userData": dict.fromkeys(NODES, settings["honeydue:k3s"])

@@ -86,7 +86,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_a_worker_after_a_failure_and_a_kill
         hetzner = serve.place(Home(operator.home)).hcloud
         serve.ask(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")
         failed = operator.run(*upgrade, "v1.35")
-        assert failed.code == 1, failed.text
+        assert failed.code == 4, failed.text
         assert "run the same again" in failed.text
         unfinished = operator.run(*OPS, "rebuild", "--yes")
         assert "python -m ops nodes upgrade" in unfinished.err
