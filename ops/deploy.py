@@ -83,7 +83,7 @@ def _commit(stack: Stack, scope: Scope, wanted: str | None) -> str:
 
 def _first_commits(stack: Stack, scope: Scope) -> Change:
     """A new row of another repository begins with the commit that is checked out there."""
-    rows = [] if scope.option else services.built(table_of(stack.config()))
+    rows = [] if scope.row else services.built(table_of(stack.config()))
     return {
         f"{SERVICES}.{row.name}.build.commit": Checkout(stack, row).short("HEAD")
         for row in rows

@@ -115,7 +115,7 @@ def _usual_scope(recorded: Sequence[PastRelease], *, commit_is_named: bool) -> S
 def _target(history: Sequence[PastRelease], now: Config, commit: str) -> PastRelease:
     """`now`: the operator's settings, with the `commit` that runs."""
     failed = [release for release in history[:1] if release.result != "succeeded"]
-    is_its_own = failed and _row_of(failed[0]) == failed[0].scope.option.rpartition(" ")[2]
+    is_its_own = failed and _row_of(failed[0]) == failed[0].scope.row
     if is_its_own and failed[0].message.startswith((UNDO, ROLL_BACK)):
         return failed[0]  # the same rollback again
     if failed and failed[0].commit == commit:

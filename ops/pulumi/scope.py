@@ -36,8 +36,12 @@ def source_of(service: Service) -> str:
 class Scope:
     has: Callable[[str], bool]
     """Takes a source."""
-    option: str = ""
-    """` --service web`, when the operator has named a row."""
+    row: str = ""
+    """The one that the operator has named with --service."""
+
+    @property
+    def option(self) -> str:
+        return f" --service {self.row}" if self.row else ""
 
     @staticmethod
     def of_the_application(also: Collection[str] = ()) -> Scope:
@@ -50,7 +54,7 @@ class Scope:
         tables = [table_of(config) for config in configs]
         for table in tables:
             if name in table:
-                return Scope(source_of(table[name]).__eq__, f" --service {name}")
+                return Scope(source_of(table[name]).__eq__, name)
         raise OpsError(f"{SERVICES} has no row {name}", f"take one of {', '.join(tables[0])}")
 
     def rows(self, config: Config) -> list[Service]:

@@ -223,8 +223,9 @@ class Attempt:
 
     def _name(self, config: Config, without_commit: str = "these settings") -> str:
         """`237c6b8`, or `9f3c2ab of web`."""
-        commit, row = self._order.scope.commit(config), self._order.scope.option.split()[-1:]
-        return " of ".join([commit, *row]) if commit else without_commit
+        scope = self._order.scope
+        commit = scope.commit(config)
+        return " of ".join(filter(None, (commit, scope.row))) if commit else without_commit
 
     def _save(self) -> bool:
         """Writes the release into the operator's own settings."""
