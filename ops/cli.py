@@ -134,6 +134,9 @@ ServiceOption = Annotated[
     typer.Option("--service", metavar="ROW", help="Only the rows of this row's repository."),
 ]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+BreakLock = Annotated[
+    bool, typer.Option("--break-lock", help="The command that holds the lock was killed.")
+]
 Verb = TypeVar("Verb", bound=Callable[..., Any])
 
 

@@ -24,9 +24,9 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import is_true, name_of
 from honeydue.patience import Patience
-from ops.cli import Commands, Here, Yes
+from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster import urls
-from ops.cluster.operation import alone_if_possible, unlock
+from ops.cluster.operation import alone_if_possible, break_locks
 from ops.moving.queue import Queue
 from ops.moving.running import Process, old_cluster, pods_of, routes
 from ops.pulumi.changes import MOVE, table_of
@@ -46,6 +46,7 @@ def move(
     *,
     back: Annotated[bool, typer.Option("--back", help="Go back to the old cluster.")] = False,
     yes: Yes = False,
+    break_lock: BreakLock = False,
 ) -> Outcome:
     """Bring users and the worker here from the old cluster. They notice nothing."""
     settings = stack.settings()
@@ -61,10 +62,9 @@ def move(
             what, "name a copy of its /etc/rancher/k3s/k3s.yaml: python -m ops move FILE"
         )
     source, target = (new, old) if back else (old, new)
-    if not _agreed(source, target, cloudflare.records(), settings, yes=yes) or not unlock(
-        stack, yes=yes
-    ):
+    if not _agreed(source, target, cloudflare.records(), settings, yes=yes):
         return Outcome.UNCHANGED
+    break_locks(stack, force=break_lock)
     with alone_if_possible(stack, "move"):
         _send_users(stack, cloudflare, settings, target.name)
         _hand_over(stack, source, target)

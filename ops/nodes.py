@@ -29,10 +29,10 @@ from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, check_step, minor, numbe
 from honeydue.kubernetes.client import dig
 from honeydue.patience import Patience
 from ops import rebuild
-from ops.cli import Commands, Here, Yes
+from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
-from ops.cluster.operation import alone, end_killed
+from ops.cluster.operation import alone, break_cluster_lock
 from ops.pulumi.changes import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed, paint, phase, table
@@ -84,6 +84,7 @@ def upgrade(
     ] = "",
     *,
     yes: Yes = False,
+    break_lock: BreakLock = False,
 ) -> bool:
     """Bring K3s, Ubuntu and Traefik up to date, one node after the other."""
     if version and not re.fullmatch(rf"v1\.\d+|{VERSION}", version):
@@ -97,27 +98,35 @@ def upgrade(
         print(f"K3s {min(running, key=numbers)} runs. The newest of {channel}: {at.k3s.version}")
         return {name: work for name, (work, _) in at.behind(nodes).items()}
 
-    return run(stack, "upgrade", choose, yes=yes)
+    return run(stack, "upgrade", choose, yes=yes, break_lock=break_lock)
 
 
 @app.add
-def restart(stack: Here, name: Annotated[str, typer.Argument()] = "", *, yes: Yes = False) -> bool:
+def restart(
+    stack: Here,
+    name: Annotated[str, typer.Argument()] = "",
+    *,
+    yes: Yes = False,
+    break_lock: BreakLock = False,
+) -> bool:
     """Reboot all nodes, or one: a new kernel, and renewed certificates."""
 
     def choose(_: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
         return dict.fromkeys([_named(nodes, name)] if name else nodes, "reboot")
 
-    return run(stack, f"restart {name}" if name else "restart", choose, yes=yes)
+    return run(
+        stack, f"restart {name}" if name else "restart", choose, yes=yes, break_lock=break_lock
+    )
 
 
 @app.add
-def replace(stack: Here, name: str, *, yes: Yes = False) -> bool:
+def replace(stack: Here, name: str, *, yes: Yes = False, break_lock: BreakLock = False) -> bool:
     """Set a node up anew, on the same server with the same addresses."""
 
     def choose(_: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
         return {_named(nodes, name): "rebuild"}
 
-    return run(stack, f"replace {name}", choose, yes=yes)
+    return run(stack, f"replace {name}", choose, yes=yes, break_lock=break_lock)
 
 
 def _named(nodes: Mapping[str, Node], name: str) -> str:
@@ -135,12 +144,12 @@ def run(
     choose: Callable[[Maintenance, Mapping[str, Node]], Mapping[str, str]],
     *,
     yes: bool,
+    break_lock: bool,
 ) -> bool:
     """`choose` says what is done to which node."""
     if (losses := Losses.of(stack)).lost:
         raise OpsError(str(losses), "python -m ops status")
-    if not end_killed(stack):
-        return False
+    break_cluster_lock(stack, force=break_lock)
     with alone(stack, f"nodes {verb}"):
         at = Maintenance(stack)
         plan = unfinished(at.cluster)
@@ -162,7 +171,7 @@ def run(
             stack.set(K3S, str(at.k3s))
         if len(at.cluster.servers) == 1 and rebuilt & at.cluster.servers.keys():
             print("The only manager has all of the cluster's data, so the cluster is made anew.")
-            return rebuild.run(stack, anew=True, yes=yes)
+            return rebuild.run(stack, anew=True, yes=yes, break_lock=break_lock)
         _carry_out(at, plan or begin(at.cluster, verb, steps, str(at.k3s)), order)
     return True
 

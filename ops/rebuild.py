@@ -22,11 +22,11 @@ from honeydue.hetzner.preflight import sold_out
 from honeydue.images import build, release
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
-from ops.cli import Commands, Here, Yes
+from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.cluster.operation import alone_if_possible, end_killed, unlock
+from ops.cluster.operation import alone_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
@@ -62,12 +62,15 @@ def rebuild(
         ),
     ] = False,
     yes: Yes = False,
+    break_lock: BreakLock = False,
 ) -> bool:
     """Bring production back after a disaster: keep what lives, create the rest."""
-    return run(stack, new_keys=new_keys, yes=yes)
+    return run(stack, new_keys=new_keys, yes=yes, break_lock=break_lock)
 
 
-def run(stack: Stack, *, anew: bool = False, new_keys: bool = False, yes: bool) -> bool:
+def run(
+    stack: Stack, *, anew: bool = False, new_keys: bool = False, yes: bool, break_lock: bool = False
+) -> bool:
     """`anew`: replaces the cluster even when it is well."""
     settings, losses = stack.settings(), Losses.of(stack)
     hetzner = Hetzner(settings.hcloud_token.get_secret_value())
@@ -81,14 +84,15 @@ def run(stack: Stack, *, anew: bool = False, new_keys: bool = False, yes: bool) 
     elif not (losses.lost or losses.off):
         refuse_during_maintenance(stack)
     _show(stack, settings, losses, doomed)
-    if not _agreed(stack, doomed, yes=yes) or not unlock(stack, yes=yes):
+    if not _agreed(stack, doomed, yes=yes):
         return False
-    if not anew and not end_killed(stack, yes=yes):
-        return False
+    if not (anew and break_lock):  # A thief could hold it, and take it again at once.
+        break_cluster_lock(stack, force=break_lock)
+    break_pulumi_lock(stack, force=break_lock)
     stack.forget()
     if Losses.of(stack) != losses:
         raise OpsError("the servers have changed since the question", "run the same again")
-    if anew:  # No lock: a thief could hold it, and the cluster that stores it is deleted.
+    if anew:  # Without the lock: the cluster that stores it is deleted.
         _give_up_cluster(stack, hetzner, doomed, new_keys=new_keys)
         _bring_back(stack)
         return True

@@ -8,10 +8,10 @@ from __future__ import annotations
 from contextlib import suppress
 
 from honeydue.errors import OpsError
-from ops.cli import Commands, Here, Yes
+from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.cluster.operation import alone_if_possible, end_killed, unlock
+from ops.cluster.operation import alone_if_possible, break_locks
 from ops.pulumi.changes import unfinished_move
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state, refresh_services
@@ -21,13 +21,12 @@ app = Commands()
 
 
 @app.add
-def repair(stack: Here, *, yes: Yes = False) -> bool:
+def repair(stack: Here, *, yes: Yes = False, break_lock: BreakLock = False) -> bool:
     """Complete what a killed or failed command has left: its lock, Pulumi's state, the rest."""
     refuse_during_maintenance(stack)
     if (losses := Losses.of(stack)).cluster_lost:
         raise OpsError(f"this is more than a killed command: {losses}", "python -m ops status")
-    if not unlock(stack, yes=yes) or not end_killed(stack, yes=yes):
-        return False
+    break_locks(stack, force=break_lock)
     with alone_if_possible(stack, "repair"):
         return _complete(stack, yes=yes)
 

@@ -3,8 +3,10 @@
 Pulumi's own lock protects a single `pulumi up`. A deploy is several steps, and a second one in
 between would undo the first.
 
-Somebody may take a new lock while a question waits. So before we remove a lock, we check that it
+Somebody may take a new lock while a question waits. So before we break a lock, we check that it
 is still the same one.
+
+The lock of a command that was killed stays until the next one begins. It says what was left undone.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ import json
 import os
 import re
 import socket
+import sys
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
@@ -24,7 +27,9 @@ from typing import Final
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import NAMESPACE, Object, path
+from honeydue.kubernetes.logs import harmless
 from ops.processes import run
+from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed
 
@@ -33,12 +38,17 @@ NAME: Final = "operation"
 
 @dataclass(frozen=True)
 class Operation:
-    title: str
+    """Anybody who may write to the cluster can write these texts."""
+
+    title: str  # the command, as it is typed
     user: str
     machine: str
     process: int
     since: datetime
     uid: str  # of its ConfigMap
+    has_stopped: bool = False  # it has said so itself, or the operator has
+    way_back: str = ""
+    """Of a release: the time of the update that `rollback` returns to, if this one is killed."""
 
     @staticmethod
     def of(stack: Stack) -> Operation | None:
@@ -51,11 +61,13 @@ class Operation:
         return f"{self.title}, by {self.user} on {self.machine}, begun {ago(self.since)}"
 
     @property
+    def is_here(self) -> bool:
+        return self.machine == socket.gethostname()
+
+    @property
     def killed(self) -> bool:
         """True when its process has ended. A process on another machine counts as alive."""
-        if self.machine != socket.gethostname():
-            return False
-        return not _is_alive(str(self.process))
+        return self.has_stopped or (self.is_here and not _is_alive(str(self.process)))
 
 
 def current(cluster: Cluster) -> Operation | None:
@@ -64,87 +76,128 @@ def current(cluster: Cluster) -> Operation | None:
 
 
 def _read(config_map: Object) -> Operation:
-    about = config_map["metadata"]
+    about, data = config_map["metadata"], config_map.get("data") or {}
+    try:
+        by = json.loads(data["by"])
+        title, user, machine = (_printable(by[key]) for key in ("title", "user", "machine"))
+        process = abs(int(by["process"]))
+    except (LookupError, TypeError, ValueError):
+        title, user, machine, process = "an unknown command", "somebody", "some machine", 0
     since = datetime.fromisoformat(about["creationTimestamp"])
-    return Operation(**json.loads(config_map["data"]["by"]), since=since, uid=about["uid"])
+    notes = {"has_stopped": "stopped" in data, "way_back": data.get("wayBack", "")}
+    return Operation(title, user, machine, process, since, about["uid"], **notes)
+
+
+def _printable(text: str) -> str:
+    """Replaces a text that has more than words: nobody should paste it."""
+    return text if re.fullmatch(r"[\w .@+-]{1,200}", text) else "(unreadable)"
+
+
+def _holder(title: str) -> str:
+    machine, process = socket.gethostname(), os.getpid()
+    return json.dumps(
+        {"title": title, "user": getpass.getuser(), "machine": machine, "process": process}
+    )
+
+
+@dataclass
+class Lock:
+    cluster: Cluster
+    operation: Operation
+    stays: bool = False
+    """Leaves it as the note of an unfinished command. It then stops nobody."""
+
+    def rename(self, title: str) -> None:
+        with suppress(OpsError):
+            _note(self.cluster, self.operation, by=_holder(title))
 
 
 @contextmanager
-def alone(stack: Stack, title: str) -> Iterator[None]:
+def alone(stack: Stack, title: str, way_back: str = "") -> Iterator[Lock]:
     """Refuses while another command changes production."""
     cluster = stack.connect()
-    mine = _begin(cluster, title)
+    lock = Lock(cluster, _begin(cluster, {"by": _holder(title), "wayBack": way_back}))
     try:
-        yield
+        yield lock
     finally:
         with suppress(OpsError):
-            _end(cluster, mine)
+            if lock.stays:
+                _note(cluster, lock.operation, stopped="true")
+            else:
+                cluster.delete("ConfigMap", NAME, uid=lock.operation.uid)
 
 
-def alone_if_possible(stack: Stack, title: str) -> AbstractContextManager[None]:
+def alone_if_possible(stack: Stack, title: str) -> AbstractContextManager[object]:
     """Takes the lock if its namespace exists. `repair`, `rebuild` and `move` also work when no
     cluster answers, and when the cluster is still empty."""
     possible = stack.outputs() and stack.connect().ask("GET", path("Namespace", NAMESPACE)).ok
     return alone(stack, title) if possible else nullcontext()
 
 
-def _begin(cluster: Cluster, title: str) -> Operation:
+def _begin(cluster: Cluster, data: dict[str, str]) -> Operation:
     if (other := current(cluster)) and other.killed:
-        _end(cluster, other)
-    by = {
-        "title": title,
-        "user": getpass.getuser(),
-        "machine": socket.gethostname(),
-        "process": os.getpid(),
-    }
+        cluster.delete("ConfigMap", NAME, uid=other.uid)
     try:
-        return _read(cluster.create("ConfigMap", NAME, data={"by": json.dumps(by)}))
+        return _read(cluster.create("ConfigMap", NAME, data=data))
     except OpsError:
         if other := current(cluster):
-            raise OpsError(
-                f"another command changes production: {other}",
-                "wait until it ends; if it was killed: python -m ops repair",
-            ) from None
+            raise _held_by(other) from None
         raise
 
 
-def end_killed(stack: Stack, *, yes: bool = False) -> bool:
-    """Ends a killed operation. Returns False when it still runs."""
+def _held_by(other: Operation) -> OpsError:
+    return OpsError(f"another command changes production: {other}", IF_KILLED)
+
+
+def _note(cluster: Cluster, operation: Operation, **data: str) -> None:
+    """Does nothing when another command has the lock by now."""
+    body = {"metadata": {"uid": operation.uid}, "data": data}
+    cluster.must("PATCH", path("ConfigMap", NAME), body, also_ok=(404, 409, 422))
+
+
+def break_locks(stack: Stack, *, force: bool) -> None:
+    """Makes way for a command. Raises OpsError while another one may run. `force`: --break-lock."""
+    break_cluster_lock(stack, force=force)
+    break_pulumi_lock(stack, force=force)
+
+
+def break_cluster_lock(stack: Stack, *, force: bool) -> Operation | None:
+    """Returns the killed command, if there is one."""
     other = Operation.of(stack)
-    if other is None:
-        return True
-    if not other.killed:
-        print(f"Another command changes production: {other}")
-        runs_here = other.machine == socket.gethostname()
-        if runs_here or not confirmed("Was it killed, or is its machine gone?", yes=yes):
-            return False
-    _end(stack.connect(), other)
-    return True
+    if other is None or other.killed:
+        return other
+    if other.is_here and other.process == os.getpid():  # one command calls another
+        return None
+    if not force and (other.is_here or not _was_killed(_held_by(other))):
+        raise _held_by(other)
+    _note(stack.connect(), other, stopped="true")
+    return Operation.of(stack)
 
 
-def _end(cluster: Cluster, operation: Operation) -> None:
-    cluster.delete("ConfigMap", NAME, uid=operation.uid)
-
-
-def unlock(stack: Stack, *, yes: bool) -> bool:
-    """Removes the lock of a killed `pulumi`. Returns False when the operator says that it runs."""
+def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
+    """Waits for a run of Pulumi on this machine."""
     dead = None
     while locked := stack.locked():
         # Pulumi Cloud names only the user, so the time tells two of their runs apart.
         holder = (locked.holders, [update.start_time for update in stack.history(1)])
         if holder == dead:
             stack.unlock()
-            break
-        print(locked.what)
-        processes = [_process_here(each) for each in locked.holders]
+            return
+        processes = [_process_here(name) for name in locked.holders]
         if processes and all(processes):
-            print("Waiting until it has ended …", flush=True)
+            if any(map(_is_alive, processes)):
+                print(f"{harmless(locked.what)}\nWaiting until it has ended …", flush=True)
             while any(map(_is_alive, processes)):
                 time.sleep(1)
-        elif not confirmed("Was it killed, or is its machine gone?", yes=yes):
-            return False
+        elif not (force and dead is None) and not _was_killed(locked):
+            raise locked
         dead = holder
-    return True
+
+
+def _was_killed(held: OpsError) -> bool:
+    """Only a person at a terminal answers this. --yes does not."""
+    question = f"{harmless(held.what)}\nWas it killed, or is its machine gone?"
+    return sys.stdin.isatty() and confirmed(question[0].upper() + question[1:], yes=False)
 
 
 def _process_here(holder: str) -> str:

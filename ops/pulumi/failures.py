@@ -16,6 +16,7 @@ from ops.pulumi import passphrase
 
 # Older ones do not know `replacement_trigger`, or could replace a server by mistake.
 OLDEST_CLI: Final = VersionInfo(3, 226, 0)
+IF_KILLED: Final = "wait until it ends; if it was killed, run the same with --break-lock"
 
 
 class PassphraseError(OpsError):
@@ -32,7 +33,7 @@ class LockedError(OpsError):
         who = ", ".join(f"{holder} since {since}" for holder, since in holders)
         super().__init__(
             f"another run of Pulumi holds the stack {stack}{who and f': {who}'}",
-            "wait until it ends; if it was killed: python -m ops repair",
+            IF_KILLED,
         )
         self.holders = [holder for holder, _ in holders]
 

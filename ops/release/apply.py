@@ -18,7 +18,7 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import jobs
 from honeydue.kubernetes.logs import harmless
 from ops.cluster import traffic, urls
-from ops.cluster.operation import alone, unlock
+from ops.cluster.operation import alone, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, RECORDED, RETAINED_HOSTS, Change, Config, take_back, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.history import UNDO, PastRelease, way_back
@@ -100,8 +100,7 @@ def _complete_a_killed_run(stack: Stack, cluster: Cluster, order: Order) -> None
     if not (killed or gave_up) and all(map(jobs.has_ended, jobs.gates(cluster))):
         return
     with alone(stack, order.title):
-        if not unlock(stack, yes=False):
-            raise OpsError("another run of Pulumi changes production", "wait until it ends")
+        break_pulumi_lock(stack, force=False)
         jobs.wait_for_gates(cluster, say)
         refresh_services(stack)  # first, because `complete_state` clears the signs of the kill
         if killed:

@@ -80,7 +80,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
         monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))
         monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
         monkeypatch.setattr(nodes, "alone", lambda *_: nullcontext())
-        monkeypatch.setattr(nodes, "end_killed", lambda _: True)
+        monkeypatch.setattr(nodes, "break_cluster_lock", lambda *_, **__: None)
         monkeypatch.setattr(nodes, "Patience", found.world.patience)
         monkeypatch.setattr(Maintenance, "_send_users", send_users)
         yield found

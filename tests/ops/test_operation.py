@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any
 from unittest import mock
@@ -11,10 +12,12 @@ from unittest import mock
 import pytest
 
 from honeydue.errors import OpsError
+from ops import cli
 from ops.cluster import operation
 from ops.cluster.operation import NAME, alone, current
 from ops.deploy import deploy
 from ops.pulumi.failures import LockedError
+from ops.pulumi.stack import Stack
 from tests.ops.production import Production
 
 
@@ -32,7 +35,7 @@ def test_beside_another_operation_nothing_changes(production: Production) -> Non
     begun(production)
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna on laptop") as refused:
         deploy(production.stack, "bbbbbbb", yes=True)
-    assert "python -m ops repair" in refused.value.fix
+    assert "--break-lock" in refused.value.fix
     assert production.running == production.release == "aaaaaaa"
 
 
@@ -67,8 +70,8 @@ def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
         return True
 
     begun(production)
-    monkeypatch.setattr(operation, "confirmed", yes_but_late)
-    operation.end_killed(production.stack)
+    monkeypatch.setattr(operation, "_was_killed", yes_but_late)
+    operation.break_cluster_lock(production.stack, force=False)
     with pytest.raises(OpsError, match="by ben"), alone(production.stack, "repair"):
         pass
 
@@ -77,8 +80,9 @@ def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
     stack, names = mock.Mock(), ("anna", "ben")
     stack.history.return_value = []
     stack.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
-    monkeypatch.setattr(operation, "confirmed", mock.Mock(side_effect=[True, False]))
-    assert not operation.unlock(stack, yes=False)
+    monkeypatch.setattr(operation, "_was_killed", mock.Mock(side_effect=[True, False]))
+    with pytest.raises(LockedError, match="ben"):
+        operation.break_pulumi_lock(stack, force=False)
     stack.unlock.assert_not_called()
 
 
@@ -89,6 +93,42 @@ def test_pulumi_cloud_names_only_the_user_and_a_relative_time(
     stack, said = mock.Mock(), ("10 seconds ago", "25 seconds ago")
     stack.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
     stack.locked = (LockedError("prod", [("anna", since)]) for since in said).__next__
-    monkeypatch.setattr(operation, "confirmed", mock.Mock(side_effect=[True, False]))
-    operation.unlock(stack, yes=False)
+    monkeypatch.setattr(operation, "_was_killed", mock.Mock(side_effect=[True, False]))
+    with suppress(LockedError):
+        operation.break_pulumi_lock(stack, force=False)
     assert stack.unlock.call_count == removed
+
+
+@pytest.mark.parametrize("command", ["repair", "rebuild", "nodes restart"])
+def test_yes_breaks_no_lock_of_another_machine(
+    production: Production,
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
+    command: str,
+) -> None:
+    monkeypatch.setattr(Stack, "settings", lambda _: mock.Mock())
+    monkeypatch.setattr("ops.rebuild._show", mock.Mock())
+    begun(production)
+    assert cli.main([*command.split(), "--yes"]) == 1
+    assert "by anna on laptop" in capsys.readouterr().err
+    holder = current(production.cluster)
+    assert holder
+    assert not holder.killed
+
+
+def test_the_flag_breaks_the_locks_that_are_there(production: Production) -> None:
+    begun(production)
+    holder = {
+        "pid": 1,
+        "username": "anna",
+        "hostname": "laptop",
+        "timestamp": "2026-12-01T03:00:00Z",
+    }
+    lock = production.folder / "state/.pulumi/locks/organization/honeydue/test/1.json"
+    lock.parent.mkdir(parents=True, exist_ok=True)
+    lock.write_text(json.dumps(holder))
+    with pytest.raises(LockedError, match="anna@laptop"):
+        operation.break_pulumi_lock(production.stack, force=False)
+    operation.break_locks(production.stack, force=True)
+    with alone(production.stack, "repair"):
+        assert not lock.exists()

@@ -42,10 +42,10 @@ def test_users_are_not_sent_to_a_node_that_is_just_replaced(production: Producti
 
 
 def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
-    production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Stack, "settings", lambda _: mock.Mock())
     monkeypatch.setattr(rebuild, "_show", mock.Mock())
-    begun(production, machine=socket.gethostname(), process=os.getpid())
-    assert not rebuild.rebuild(production.stack, yes=True)
-    assert "deploy 237c6b8, by anna" in capsys.readouterr().out
+    begun(production, machine=socket.gethostname(), process=os.getppid())
+    with pytest.raises(OpsError, match="deploy 237c6b8, by anna"):
+        rebuild.rebuild(production.stack, yes=True)

@@ -108,7 +108,7 @@ class World(Cluster):
             there = self.others.setdefault(f"{name}/{body['metadata']['name']}", body)
             return _ok(**body) if there is body else Answer(409, '{"message": "already exists"}')
         uid = dig(self.others, f"{kind}/{name}", "metadata", "uid")
-        if dig(body, "preconditions", "uid") not in (None, uid):
+        if (dig(body, "preconditions", "uid") or dig(body, "metadata", "uid")) not in (None, uid):
             return Answer(409, '{"message": "Precondition failed"}')
         found = (self.others.pop if method == "DELETE" else self.others.get)(f"{kind}/{name}", None)
         if found is None:
