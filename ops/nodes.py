@@ -36,7 +36,7 @@ from ops.cluster.operation import alone, break_cluster_lock
 from ops.pulumi.changes import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed, paint, phase, table
-from ops.vendors import k3s
+from ops.vendors import images, k3s
 from ops.vendors.inventory import Vendors
 
 WORK: Final = {
@@ -164,7 +164,7 @@ def run(
         order = sorted(steps, key=lambda name: (name not in at.cluster.servers, name))
         rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
         if rebuilt:
-            k3s.verify(at.k3s)
+            _check_new_nodes_would_work(stack, at)
         if not _agreed(order, steps, yes=yes):
             return False
         if verb == "upgrade":
@@ -174,6 +174,14 @@ def run(
             return rebuild.run(stack, anew=True, yes=yes, break_lock=break_lock)
         _carry_out(at, plan or begin(at.cluster, verb, steps, str(at.k3s)), order)
     return True
+
+
+def _check_new_nodes_would_work(stack: Stack, at: Maintenance) -> None:
+    """A rebuild deletes the node's K3s, and its copies of the images."""
+    with rebuild.before_a_deletion():
+        k3s.verify(at.k3s)
+        if gone := images.missing(stack, at.cluster):
+            raise OpsError(f"a new node could not pull {gone[0]}", "python -m ops status")
 
 
 def _agreed(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:

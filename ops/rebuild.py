@@ -8,7 +8,8 @@ Nothing is written before the operator has agreed. Killed at any step, the same 
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Annotated, Final
 
 import typer
@@ -16,12 +17,13 @@ from pulumi.automation.events import EngineEvent
 
 from honeydue.config import digests, services
 from honeydue.config.settings import Settings
-from honeydue.errors import OpsError
+from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.client import Hetzner
 from honeydue.hetzner.preflight import sold_out
 from honeydue.images import build, release
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
+from honeydue.registry import RegistryError
 from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
@@ -33,6 +35,7 @@ from ops.pulumi.stack import Exported, Stack, variables
 from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, drop_dead_links
 from ops.terminal import Clock, aligned, confirmed, paint
 from ops.vendors import k3s
+from ops.vendors.inventory import CLOUDFLARE, require_vendors
 
 SERVER: Final = "hcloud:index/server:Server"
 OBJECTS: Final = "kubernetes:"
@@ -80,7 +83,9 @@ def run(
     doomed = losses.servers if anew else []
     if doomed:
         _check_stock(settings, hetzner)
-        k3s.verify(K3s.read(settings.k3s))
+        with before_a_deletion():
+            k3s.verify(K3s.read(settings.k3s))
+            require_vendors(stack.config(secrets=True), [CLOUDFLARE])
     elif not (losses.lost or losses.off):
         refuse_during_maintenance(stack)
     _show(stack, settings, losses, doomed)
@@ -104,6 +109,19 @@ def run(
 
 
 # Before the question
+
+
+@contextmanager
+def before_a_deletion() -> Iterator[None]:
+    """For the checks of what a new server needs. Silence counts as a no."""
+    try:
+        yield
+    except NoAnswerError as error:
+        raise OpsError(
+            f"no server is deleted, because a new one may not work: {error.what}",
+            "try again later. If you cannot wait, delete the servers in Hetzner's console, then: "
+            "python -m ops rebuild",
+        ) from None
 
 
 def _check_stock(settings: Settings, hetzner: Hetzner) -> None:
@@ -157,7 +175,8 @@ def _give_up_cluster(
     stack: Stack, hetzner: Hetzner, servers: Sequence[str], *, new_keys: bool
 ) -> None:
     """Deletes the servers. Addresses, network and DNS records stay."""
-    _find_images(stack)
+    with before_a_deletion():
+        _find_images(stack, must_answer=bool(servers))
     with variables(HONEYDUE_NEW_KEYS="1"):
         complete_state(stack)
     # First the state: whatever ends this run, nothing uses the old keys again.
@@ -186,16 +205,19 @@ def forget(state: Exported, *types: str) -> None:
     drop_dead_links(state)
 
 
-def _find_images(stack: Stack) -> None:
+def _find_images(stack: Stack, *, must_answer: bool) -> None:
     """A lost state does not know the images that run. When the registry has none of them, they are
-    built now, and not while users wait."""
+    built now, and not while users wait. `must_answer`: servers that have them are deleted next."""
     settings = stack.settings()
     known = digests.of_outputs(stack.outputs()) | settings.images
     needed: digests.Digests = {}
     for builds in release.by_command(settings).values():
         try:
             with variables(**release.credentials(settings)):
-                images = build.main(release.request(settings, builds, known))["images"]
+                request = release.request(settings, builds, known)
+                images = build.main(request, must_answer=must_answer)["images"]
+        except RegistryError as error:
+            raise NoAnswerError(f"the registry does not answer ({error})") from None
         except build.Failed as error:
             raise OpsError(str(error), "correct that; nothing was deleted") from None
         needed |= {digests.key(row, builds[row]): images[row].partition("@")[2] for row in builds}

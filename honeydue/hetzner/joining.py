@@ -66,10 +66,12 @@ def _say(line: str) -> None:
 def refuse_to_drop(
     cluster: ClusterSettings, servers: Mapping[str, Thing], nodes: Mapping[str, Node]
 ) -> None:
-    """Only a server that was protected has the hook by which its node leaves the cluster."""
+    """Only a server that was protected has the hook by which its node leaves the cluster.
+    `nodes` is empty when the cluster does not answer. Then every server counts as a node."""
     stay = [node.name for node in cluster.nodes]
     for name, server in servers.items():
-        if name not in stay and name in nodes and not server["protection"]["delete"]:
+        is_node = name in nodes or not nodes
+        if name not in stay and is_node and not server["protection"]["delete"]:
             raise NodeError(
                 f"{name} has no line any more, and would be deleted before it has left the "
                 "cluster, because honeydue:protect is false\n"

@@ -150,6 +150,8 @@ class Cluster(Kubernetes):
 
         def why_not() -> list[str]:
             why = quorum_problem(self.nodes(), name, leaves=leaves)
+            if not why and not self.ask("GET", "/db/info").status:  # A member may have no Node.
+                why = "etcd does not say who its members are"
             return [why] if why else []
 
         _wait(patience, f"{name} is needed", why_not)

@@ -241,9 +241,9 @@ def _records(world: World, _: Cluster) -> Iterator[Line]:
         yield Finding("DNS", "changed", "", cause, REFRESH)
 
 
-def _missing_images(_: World, cluster: Cluster) -> Iterator[Line]:
+def _missing_images(world: World, cluster: Cluster) -> Iterator[Line]:
     try:
-        gone = images.missing(cluster)
+        gone = images.missing(world.stack, cluster)
     except OpsError as error:
         yield no_answer("the registry", error, grave=False)
         return

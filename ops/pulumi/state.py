@@ -16,7 +16,8 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.client import Object, dig, name_of
 from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Exported, Stack
-from ops.vendors.inventory import Found, Vendors
+from ops.terminal import say
+from ops.vendors.inventory import VENDORS, Found, Vendors
 
 Resource = dict[str, Any]
 """An entry of the state."""
@@ -25,8 +26,6 @@ Resources = dict[str, Resource]
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
 JOB: Final = "kubernetes:batch/v1:Job"
 CRON_JOB: Final = "kubernetes:batch/v1:CronJob"
-VENDORS: Final = ("hcloud:", "cloudflare:")
-"""The prefixes of the vendors' resource types."""
 TOKENS: Final = {
     "pulumi:providers:hcloud": ("token", "honeydue:hcloudToken"),
     "pulumi:providers:cloudflare": ("apiToken", "honeydue:cloudflareToken"),
@@ -36,12 +35,18 @@ TOKENS: Final = {
 
 def complete_state(stack: Stack) -> None:
     """Makes the state what the vendors have, and changes nothing there. It can be killed at any
-    moment and run again."""
+    moment and run again. A vendor is needed only for what is created or was interrupted there."""
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
     vendors = Vendors(stack.config(secrets=True))
     state = stack.export()
     interrupted = _interrupted(state)
-    _refresh(stack, state)
+    unavailable = vendors.unavailable()
+    for prefix, error in unavailable.items():
+        if any(type_.startswith(prefix) for type_ in pending_types(state)):
+            raise error
+        say(f"{error.what}. Its part of the state stays as it is.", "yellow")
+    asked = tuple(prefix for prefix in VENDORS if prefix not in unavailable)
+    _refresh(stack, state, asked)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
         planned, state = {each["urn"]: each for each in stack.planned()}, stack.export()
@@ -52,7 +57,12 @@ def complete_state(stack: Stack) -> None:
         for resource in (*_parents(planned), *lost):
             put(state, resource)
         drop_dead_links(state)
-        _refresh(stack, state)
+        _refresh(stack, state, asked)
+
+
+def pending_types(state: Mapping[str, Any] | None) -> list[str]:
+    """The types of the resources that a run of Pulumi changes now, or changed when it was killed."""
+    return [pending["resource"]["type"] for pending in dig(state, "pending_operations") or ()]
 
 
 def refresh_services(stack: Stack) -> None:
@@ -162,7 +172,7 @@ def drop_dead_links(state: Exported) -> None:
         before.add(each["urn"])
 
 
-def _refresh(stack: Stack, state: Exported) -> None:
+def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
     """Makes `state` the stack's, and reads into it what the vendors have. What is in the cluster is
     left out, because the cluster may not answer.
 
@@ -177,7 +187,7 @@ def _refresh(stack: Stack, state: Exported) -> None:
                 values[name] = _secret(settings[setting])
     if state["resources"]:
         stack.replace_state(state)
-    at_vendors = [each["urn"] for each in state["resources"] if each["type"].startswith(VENDORS)]
+    at_vendors = [each["urn"] for each in state["resources"] if each["type"].startswith(vendors)]
     if at_vendors:
         stack.refresh(urns=at_vendors, quiet=True)
 

@@ -2,37 +2,36 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from collections.abc import Iterable
 from typing import Final
 
 from honeydue.config.services import built
-from honeydue.errors import OpsError
+from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import PULL_SECRET, dig
 from honeydue.registry import Login, RegistryError
 from ops.pulumi.changes import RELEASE, Config, table_of
 from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
 
 KEPT: Final = 30  # releases
-_IMAGE: Final = re.compile(r'"([^"]+@sha256:[0-9a-f]{64})"')
+_IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
 
 
-def missing(cluster: Cluster) -> list[str]:
-    """Images of the running release that a new node could not pull. Asks with the pods' login."""
-    secret = dig(cluster.find("Secret", PULL_SECRET), "data", ".dockerconfigjson") or ""
-    if not secret:  # nothing was ever deployed
+def missing(stack: Stack, cluster: Cluster) -> list[str]:
+    """Images of the running release that a new node could not pull. Asks with the nodes' token."""
+    if not (places := stack.config(secrets=True).get("docker:registryAuth")):
         return []
-    login = Login.read(base64.b64decode(secret).decode())
-    deployments = json.dumps(cluster.get("Deployment", "CronJob"))
-    ours = {image for image in _IMAGE.findall(deployments) if image.startswith(f"{login.server}/")}
+    address, username, token = (places[0].get(key) for key in ("address", "username", "password"))
+    login = Login(address, username, token, timeout=OPTIONAL_SECONDS)
+    workloads = json.dumps(cluster.get("Deployment", "CronJob"))
+    ours = {image for image in _IMAGE.findall(workloads) if image.startswith(f"{login.server}/")}
     try:
         return [image for image in sorted(ours) if not login.has(image)]
     except RegistryError as error:
-        raise OpsError(
+        raise NoAnswerError(
             f"{login.server} does not say whether it has the images that run: {error}",
             "what runs keeps running; docs/book/08-registry-and-images.md",
         ) from None

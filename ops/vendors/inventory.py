@@ -6,16 +6,18 @@ that exist already; a zone's settings always exist; keys, passwords and commands
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
 from cryptography import x509
 
 from honeydue.cloudflare.client import Cloudflare
-from honeydue.errors import RefusedError
+from honeydue.errors import OpsError, RefusedError
 from honeydue.hetzner.client import Hetzner
 
+HETZNER, CLOUDFLARE = VENDORS = ("hcloud:", "cloudflare:")
+"""The prefixes of the vendors' resource types."""
 KINDS: Final = {
     "firewalls": "hcloud:index/firewall:Firewall",
     "networks": "hcloud:index/network:Network",
@@ -43,8 +45,28 @@ class Vendors:
 
     def __init__(self, settings: Mapping[str, Any]) -> None:
         self._zone = settings["honeydue:dns"]["zoneId"]
-        self._hetzner = Hetzner(settings["honeydue:hcloudToken"])
-        self.cloudflare = Cloudflare(settings["honeydue:cloudflareToken"], self._zone)
+        self._tokens = settings["honeydue:hcloudToken"], settings["honeydue:cloudflareToken"]
+        self._hetzner = Hetzner(self._tokens[0])
+        self.cloudflare = Cloudflare(self._tokens[1], self._zone)
+
+    def unavailable(self, types: Iterable[str] = VENDORS) -> dict[str, OpsError]:
+        """Asks the vendors of these resource types, briefly. Returns the prefix of each one that
+        is silent or refuses the token, and its error."""
+        questions: dict[str, Callable[[], object]] = {
+            HETZNER: lambda: Hetzner(self._tokens[0], optional=True).call(
+                "GET", "/servers?per_page=1"
+            ),
+            CLOUDFLARE: lambda: Cloudflare(self._tokens[1], self._zone, optional=True).setting(
+                "ssl"
+            ),
+        }
+        errors = {}
+        for prefix in sorted({f"{type_.partition(':')[0]}:" for type_ in types} & questions.keys()):
+            try:
+                questions[prefix]()
+            except OpsError as error:
+                errors[prefix] = error
+        return errors
 
     def find(self, resource: Mapping[str, Any]) -> Found | None:
         """`resource`: an entry of Pulumi's state. None: there is nothing by that name, or nothing
@@ -109,3 +131,10 @@ class Vendors:
             if key == ours and not each.get("revoked_at"):
                 return Found(id=each["id"])
         return None
+
+
+def require_vendors(settings: Mapping[str, Any], types: Iterable[str]) -> None:
+    """Before the first change: raises the error of a vendor that these resource types need."""
+    if needed := [type_ for type_ in types if type_.startswith(VENDORS)]:
+        for error in Vendors(settings).unavailable(needed).values():
+            raise error

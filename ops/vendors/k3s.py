@@ -43,8 +43,9 @@ def newest_tried() -> K3s:
 
 
 def verify(k3s: K3s) -> None:
-    """A node with another checksum would refuse its binary for ever."""
-    if k3s != CARRIED and k3s != (right := published(k3s.version)):
+    """Before a node is deleted. A new one must be able to download K3s, and with another checksum
+    it would refuse its binary for ever."""
+    if k3s != (right := published(k3s.version)):
         what = f"honeydue:k3s does not have the checksum that K3s publishes for {k3s.version}"
         raise OpsError(what, f"pulumi config set --plaintext honeydue:k3s {right}")
 

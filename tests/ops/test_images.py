@@ -10,7 +10,6 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.application.manifests import encoded
 from honeydue.errors import OpsError
 from honeydue.registry import Login
 from ops.vendors import images
@@ -45,14 +44,13 @@ def cluster(*commits: str) -> Any:
     running = [f"{LOGIN.server}/admin/honeydue-api@{digest(each)}" for each in commits]
     return SimpleNamespace(
         get=lambda *_: {"Deployment": [{"image": each} for each in running]},
-        find=lambda *_: {"data": {".dockerconfigjson": encoded(LOGIN.docker_config)}},
     )
 
 
 def stack(*commits: str) -> Any:
     """That has had these releases, the newest first."""
     config = {
-        "docker:registryAuth": [{"address": LOGIN.server, "username": "a"}],
+        "docker:registryAuth": [{"address": LOGIN.server, "username": "a", "password": "c"}],
         "honeydue:services": {row: {"build": {}} for row in ("api", "worker", "admin")},
         "honeydue:registry": {"namespace": "admin", "token": "b"},
     }
@@ -75,12 +73,12 @@ def test_an_image_that_runs_and_is_gone_is_named(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     push(folder, "0000001")
-    assert images.missing(cluster("0000001")) == []
-    (gone,) = images.missing(cluster("0000001", "0000002"))
+    assert images.missing(stack(), cluster("0000001")) == []
+    (gone,) = images.missing(stack(), cluster("0000001", "0000002"))
     assert gone.endswith(f"/honeydue-api@{digest('0000002')}")
     monkeypatch.setenv("HONEYDUE_REGISTRY", "http://127.0.0.1:9")
     with pytest.raises(OpsError, match="does not say"):
-        images.missing(cluster("0000001"))
+        images.missing(stack(), cluster("0000001"))
 
 
 def test_stays_what_runs_is_among_the_newest_releases_or_was_tagged_by_hand(folder: Path) -> None:

@@ -178,6 +178,18 @@ def test_no_node_is_emptied_for_a_k3s_that_it_could_not_install(
     assert lab.events == []
 
 
+@pytest.mark.parametrize("away", ["HONEYDUE_K3S", "HONEYDUE_REGISTRY"])
+def test_no_node_is_rebuilt_while_what_it_downloads_is_away(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, away: str
+) -> None:
+    lab.stack.set("docker:registryAuth", [{"address": "gitea", "username": "a", "password": "b"}])
+    lab.world.others["deployments/api"] = {"image": f"gitea/a/honeydue-api@sha256:{'0' * 64}"}
+    monkeypatch.setenv(away, "http://127.0.0.1:1")
+    with pytest.raises(OpsError, match="no server is deleted"):
+        replace(lab.stack, "honeydue-1", yes=True)
+    assert lab.events == []
+
+
 def test_a_plan_leaves_out_a_node_whose_line_was_deleted_meanwhile(lab: Lab) -> None:
     begin(lab.world, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
     lab.hetzner.ask("POST", "/servers", {"name": "honeydue-4", **BASE})

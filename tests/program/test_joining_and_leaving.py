@@ -171,6 +171,8 @@ def test_a_server_without_the_hook_is_not_dropped(world: World) -> None:
     begin(world)
     with pytest.raises(NodeError, match="honeydue-2 has no line any more"):
         begin(world, nodes(1))
+    with pytest.raises(NodeError, match="honeydue-2 has no line any more"):
+        joining.refuse_to_drop(sample.settings(nodes(1)).cluster, project().ours, nodes={})
     for name in NODES[1:]:
         del world.listed[name]
     begin(world, nodes(1))  # they have left, and `up` was killed
