@@ -7,6 +7,7 @@ when the command is killed, and the same command then waits for it.
 
 from __future__ import annotations
 
+import shlex
 import time
 from typing import Annotated, Final
 
@@ -16,7 +17,9 @@ from honeydue.application.database_jobs import logins
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import Object, is_true, name_of
+from honeydue.kubernetes.logs import harmless
 from ops.cli import Commands, Here, Yes
+from ops.pulumi.changes import ENVIRONMENT
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, ago, confirmed, table
 from ops.vendors.backups import BACKUP, BOOK, snapshots
@@ -80,7 +83,13 @@ def restore(
     )
     if not confirmed(f"Restore {chosen.id}, taken {ago(chosen.at)}, as {name}?", yes=yes):
         return False
-    print(stack.addressed(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server)))
+    print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server))
+    print("Nothing uses it yet. To move the application over:")
+    host, _, port = server.partition(":")
+    for variable, new in (("DB_HOST", host), ("DB_PORT", port), ("POSTGRES_DB", name)):
+        if new:
+            line = f"  pulumi config set --path {ENVIRONMENT}.{variable} {shlex.quote(new)}"
+            print(stack.addressed(line))
     print(stack.addressed("  pulumi up"))
     return True
 
@@ -129,11 +138,16 @@ def _follow(cluster: Cluster, started: Object) -> str:
             began = time.monotonic()
             clock.say_once("waiting until another backup or test has ended")
         if is_true(job, "Complete"):
-            return "".join(cluster.log(name_of(pods[0]), container=step) for step in steps).strip()
+            return _quoted("".join(cluster.log(name_of(pods[0]), container=step) for step in steps))
         if not steps and (is_true(job, "Failed") or time.monotonic() - began > 120):
             raise OpsError("its pod does not start", "python -m ops status")
         if is_true(job, "Failed"):
             log = "".join(cluster.log(name_of(p), container=steps[-1], tailLines=5) for p in pods)
             fix = next((fix for said, fix in FIXES if said in log), "correct that, and try again")
-            raise OpsError(f"the step {steps[-1]} failed\n    " + log.replace("\n", "\n    "), fix)
+            raise OpsError(f"the step {steps[-1]} failed\n{_quoted(log)}", fix)
         time.sleep(1)
+
+
+def _quoted(log: str) -> str:
+    """Marks each line as a pod's, so that nobody takes it for advice of this program."""
+    return "\n".join(f"  | {harmless(line)}" for line in log.strip().splitlines())

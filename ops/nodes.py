@@ -158,6 +158,7 @@ def run(
         if plan:
             print(f"This goes on with what was begun {ago(plan.began)}.")
             steps, at.k3s = plan.steps, K3s.read(plan.k3s or str(at.k3s))
+            check_step([node.k3s for node in nodes.values() if node.k3s], at.k3s.version)
         else:
             steps = {name: f"{work} {nodes[name].boot}" for name, work in choose(at, nodes).items()}
         # Kubernetes supports no worker that is newer than a manager.

@@ -119,9 +119,5 @@ case $1 in
     fill "$INTO"
     trap - EXIT
     echo "$INTO on $PGHOST has all rows. Each ERROR above, if any, is something else that it lacks."
-    echo "Nothing uses it yet. To move the application over:"
-    setting="  pulumi config set --path honeydue:environment"
-    [ -z "${SERVER-}" ] || printf '%s\n' "$setting.DB_HOST $PGHOST" "$setting.DB_PORT $PGPORT"
-    echo "$setting.POSTGRES_DB $INTO"
     ;;
 esac

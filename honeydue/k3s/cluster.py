@@ -96,8 +96,8 @@ class Cluster(Kubernetes):
                 ready=is_true(node, "Ready"),
                 cordoned=bool(node.get("spec", {}).get("unschedulable")),
                 problem=_problem(node, health[name].result() if name in health else None),
-                k3s=system.get("kubeletVersion", ""),
-                kernel=system.get("kernelVersion", ""),
+                k3s=_if_like(r"v1\.\d+\.[\w.+-]+", system.get("kubeletVersion", "")),
+                kernel=_if_like(r"[\w.+~-]+", system.get("kernelVersion", "")),
                 boot=system.get("bootID", ""),
             )
             for name, node in listed.items()
@@ -202,7 +202,8 @@ class Cluster(Kubernetes):
         """etcd's, by the names of their nodes. K3s calls them <node>-<8 hex digits>."""
         answer = self.ask("GET", "/db/info")
         members = answer.json["members"] if answer.ok else []
-        return {each["name"].rpartition("-")[0]: each for each in members if each.get("name")}
+        named = [member for member in members if _if_like(r"[a-z0-9.-]+", member.get("name", ""))]
+        return {member["name"].rpartition("-")[0]: member for member in named}
 
     def _pods(self, node: str, **selectors: str) -> list[Any]:
         return self.all("Pod", "", fieldSelector=f"spec.nodeName={node}", **selectors)
@@ -213,6 +214,11 @@ class Cluster(Kubernetes):
             if each["type"] == "ExternalIP":
                 return self.ask_one(f"https://{each['address']}:6443", "GET", "/readyz?verbose")
         return Answer(0, "it has no address yet")
+
+
+def _if_like(pattern: str, text: str) -> str:
+    """A node may report any text, and these become a part of commands."""
+    return text if re.fullmatch(pattern, text) else ""
 
 
 def _wait(patience: Patience, what: str, left: Callable[[], Sequence[str]]) -> None:

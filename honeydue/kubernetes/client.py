@@ -116,6 +116,9 @@ class Kubernetes:
         if not answer.status:
             raise NoAnswerError(f"no API server answers ({answer.text})", "python -m ops status")
         said = answer.json["message"] if answer.text.startswith("{") else answer.status
+        said = " ".join(
+            str(said).split()
+        )  # A webhook writes it, and it must not add a `fix:` line.
         raise OpsError(f"the cluster refuses {method} {where}: {said}", "python -m ops status")
 
     def ask(self, method: str, where: str, body: Any = None) -> Answer:

@@ -148,6 +148,8 @@ def _is_the_release_new(world: World, scope: Scope) -> bool:
 
 def _nodes(world: World, _: Cluster) -> Iterator[Line]:
     plan, losses = world.maintenance, world.losses
+    if error := world.forged:
+        yield Finding("ConfigMap node-maintenance", "invalid", "", error.what, error.fix, False)
     if plan and not at_work(world):
         cause = f"it began {ago(plan.began)}, and has not ended"
         yield Finding(

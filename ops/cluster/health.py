@@ -124,4 +124,6 @@ def explain(finding: Finding) -> str:
     lines = [("said", finding.said), *(("log", f"| {line}") for line in finding.log)]
     lines += [("cause", finding.cause), ("fix", finding.fix)]
     indented = [f"    {name:<6} {harmless(text)}" for name, text in lines if text]
-    return "\n".join([paint(finding.title, "red" if finding.grave else "yellow"), *indented])
+    return "\n".join(
+        [paint(harmless(finding.title), "red" if finding.grave else "yellow"), *indented]
+    )

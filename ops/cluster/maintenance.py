@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -10,10 +11,17 @@ from typing import Final
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
+from honeydue.k3s.upgrade import VERSION
 from ops.pulumi.stack import Stack
 from ops.terminal import ago
 
 PLAN: Final = ("ConfigMap", "node-maintenance", "kube-system")
+_NODE: Final = r"[a-z][a-z0-9-]*-[0-9]+"
+_WORK: Final = {
+    "upgrade": ("rebuild", "reboot", "traefik"),
+    "restart": ("reboot",),
+    "replace": ("rebuild",),
+}
 
 
 @dataclass(frozen=True)
@@ -26,13 +34,33 @@ class MaintenancePlan:
     k3s: str = ""  # of an upgrade: honeydue:k3s, so that another machine goes on with the same one
 
 
+class ForgedPlanError(OpsError):
+    def __init__(self) -> None:
+        super().__init__(
+            "no `ops nodes` has written this plan, so somebody else writes to the cluster",
+            f"kubectl -n {PLAN[2]} delete configmap {PLAN[1]}; if it was not you: "
+            "docs/stolen-laptop.md",
+        )
+
+
 def unfinished(cluster: Cluster) -> MaintenancePlan | None:
+    """Raises ForgedPlanError: its words become a line to paste, settings and orders to Hetzner."""
     found = cluster.find(*PLAN)
     if found is None:
         return None
-    steps = dict(found["data"])
+    steps = dict(found.get("data") or {})
+    verb, k3s = steps.pop("verb", ""), steps.pop("k3s", "")
+    command, _, node = verb.partition(" ")
+    is_valid = (
+        re.fullmatch(rf"upgrade|restart|(restart|replace) {_NODE}", verb)
+        and re.fullmatch(rf"({VERSION}@sha256:[0-9a-f]{{64}})?", k3s)
+        and all(re.fullmatch(re.escape(node) or _NODE, name) for name in steps)
+        and all(step.partition(" ")[0] in _WORK[command] for step in steps.values())
+    )
+    if not is_valid:
+        raise ForgedPlanError
     began = datetime.fromisoformat(found["metadata"]["creationTimestamp"])
-    return MaintenancePlan(steps.pop("verb"), began, steps, k3s=steps.pop("k3s", ""))
+    return MaintenancePlan(verb, began, steps, k3s)
 
 
 def refuse_second(plan: MaintenancePlan | None, verb: str = "") -> None:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from cronsim import CronSim
+from cronsim import CronSim, CronSimError
 
 from honeydue.config.services import Table
 from honeydue.k3s.cluster import Cluster
@@ -46,7 +46,17 @@ def check(table: Table, objects: Objects, cluster: Cluster) -> Iterator[Finding]
 
 def _cron_jobs(table: Table, objects: Objects) -> dict[str, Object]:
     own = filter(is_ours, objects["CronJob"])
-    return {name_of(cron_job): cron_job for cron_job in own if name_of(cron_job) in table}
+    rows = {name_of(cron_job): cron_job for cron_job in own if name_of(cron_job) in table}
+    return {name: rows[name] for name in rows if _has_a_next_run(rows[name])}
+
+
+def _has_a_next_run(cron_job: Object) -> bool:
+    """Another schedule was set by hand, and the check for changes by hand reports it."""
+    try:
+        _due(cron_job, datetime.now(UTC))
+    except (CronSimError, StopIteration):
+        return False
+    return True
 
 
 def _due(cron_job: Object, after: datetime) -> datetime:

@@ -17,7 +17,7 @@ from honeydue.kubernetes.client import Object
 from ops.cluster import urls
 from ops.cluster.diagnosis import KINDS
 from ops.cluster.losses import Losses
-from ops.cluster.maintenance import MaintenancePlan, unfinished
+from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
 from ops.cluster.operation import Operation, current
 from ops.pulumi.changes import table_of
 from ops.pulumi.history import PastRelease, timeline, updates
@@ -39,6 +39,7 @@ class World:
     nodes: Sequence[Node] = ()
     operation: Operation | None = None
     maintenance: MaintenancePlan | None = None
+    forged: ForgedPlanError | None = None
 
     @cached_property
     def history(self) -> list[PastRelease]:
@@ -83,5 +84,9 @@ def _look_into(world: World, cluster: Cluster) -> None:
     }
     world.nodes = [*(missing | cluster.nodes()).values()]
     world.objects = cluster.get(*KINDS, "DaemonSet", "CronJob", "Job", namespace="")
-    world.operation, world.maintenance = current(cluster), unfinished(cluster)
+    world.operation = current(cluster)
+    try:
+        world.maintenance = unfinished(cluster)
+    except ForgedPlanError as error:
+        world.forged = error
     world.cluster = cluster

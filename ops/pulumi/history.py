@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -13,6 +14,7 @@ from honeydue.config import digests
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import TAG_ANNOTATION, Object, dig
+from honeydue.kubernetes.logs import harmless
 from ops.pulumi.changes import IMAGES, RELEASE, SERVICES, Change, Config, applied, table_of
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack
@@ -48,7 +50,10 @@ def updates(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Pas
     for update in stack.history(limit, secrets=secrets):
         config = {key: _value(setting.value) for key, setting in update.config.items()}
         if update.kind == "update" and config.keys() & {RELEASE, SERVICES}:
-            at, message = update.start_time.replace(tzinfo=UTC), update.message.partition("\n")[0]
+            at, message = (
+                update.start_time.replace(tzinfo=UTC),
+                harmless(update.message.partition("\n")[0]),
+            )
             recorded.append(PastRelease("", at, update.result, message, config))
     return recorded
 
@@ -132,5 +137,5 @@ def running(cluster: Cluster, scope: Scope, config: Config) -> str | None:
 
 def commit_of(deployment: Object) -> str | None:
     """None for a Deployment that is missing, or that belongs to no release."""
-    commit: str | None = dig(deployment, "metadata", "annotations", TAG_ANNOTATION)
-    return commit
+    commit = dig(deployment, "metadata", "annotations", TAG_ANNOTATION) or ""
+    return commit if re.fullmatch(r"\w{1,40}", commit) else None

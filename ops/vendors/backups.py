@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from honeydue.config.settings import DatabaseBackups
 from honeydue.errors import OpsError
+from honeydue.kubernetes.logs import harmless
 from honeydue.programs import environment, install
 from ops.cluster.diagnosis import Finding
 from ops.pulumi.stack import Stack
@@ -56,7 +57,9 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
     found: dict[str, list[Snapshot]] = {BACKUP: [], TEST: []}
     for each in reversed(json.loads(done.stdout or "[]")):
         at, note = datetime.fromisoformat(each["time"]), ", ".join(each.get("tags") or ())
-        found.setdefault(each["paths"][0], []).append(Snapshot(each["short_id"], at, note))
+        found.setdefault(each["paths"][0], []).append(
+            Snapshot(each["short_id"], at, harmless(note))
+        )
     return found
 
 

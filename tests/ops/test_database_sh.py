@@ -114,7 +114,7 @@ def test_every_row_comes_back_whatever_it_says_and_the_bucket_can_read_none(
     stored = b"".join(each.read_bytes() for each in pods.bucket.rglob("*") if each.is_file())
     assert b"PGDMP" not in stored
     server.ask("DELETE FROM tasks")
-    assert "POSTGRES_DB restored" in pods.job("fetch", "restore", INTO="restored")
+    assert "has all rows" in pods.job("fetch", "restore", INTO="restored")
     assert server.ask("SELECT * FROM tasks", database="restored").split("\n") == rows
     assert server.ask("SELECT count(*) FROM tasks") == "0", "the living database is as it was"
     again = pods.step("restore", INTO="restored")
