@@ -7,6 +7,7 @@ says what happens after a failure.
 
 from __future__ import annotations
 
+import sys
 from functools import partial
 from typing import Annotated
 
@@ -47,6 +48,9 @@ def deploy(
     yes: Yes = False,
 ) -> Outcome:
     """Release a commit, with your settings. If it fails, the last good release comes back."""
+    if canary and not dry_run and not sys.stdin.isatty():
+        what = "--canary asks you whether to go on, and there is no terminal to ask on"
+        raise OpsError(what, "run it in a terminal, or without --canary")
     config = stack.config()
     scope = Scope.of_row(service, [config]) if service else EVERYTHING
     new = _commit(stack, scope, commit)

@@ -16,7 +16,7 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import NAME, dig, is_true
 from ops.cluster import traffic
-from ops.terminal import table
+from ops.terminal import say, table
 
 _HASH: Final = ("metadata", "labels", "pod-template-hash")
 _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to the old release > "
@@ -25,7 +25,9 @@ _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to th
 def accepted(cluster: Cluster, name: str, old: Collection[str], over: Event) -> bool:
     """Waits for the first new pod, and asks. `old`: each `pod-template-hash` before the rollout.
     `over`: set when the rollout has ended without an answer."""
-    before = cluster.find("Deployment", name)["spec"]["template"]
+    before = dig(cluster.find("Deployment", name), "spec", "template")
+    if not before:  # It is new, and has no old pods to compare with.
+        return True
     while not _new_pods(cluster, name, old):
         if over.wait(0.5):
             return True
@@ -35,8 +37,11 @@ def accepted(cluster: Cluster, name: str, old: Collection[str], over: Event) -> 
             break
     answer = ""
     while answer not in ("y", "n") and not over.is_set():
-        print(f"\n{compare(cluster, name, old)}")
-        answer = input(_QUESTION).strip().lower()
+        say(f"\n{compare(cluster, name, old)}")
+        try:
+            answer = input(_QUESTION).strip().lower()
+        except (EOFError, OSError):  # The terminal is gone, so nobody will accept it.
+            answer = "n"
     if answer != "y":
         cluster.patch("Deployment", name, spec={"template": before})
     end_pause(cluster, name)

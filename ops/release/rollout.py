@@ -100,9 +100,12 @@ class Rollout:
                 say(f"        | {line}")
 
     def _ask(self, name: str) -> None:
-        with suppress(OpsError):
+        try:
             if not canary.accepted(self._cluster, name, self._old.values(), self._over):
                 self._end("you rejected the canary")
+        except OpsError as error:  # Else it would stay paused, or go on unasked.
+            if not self._over.is_set():
+                self._end(f"the canary could not be watched: {error.what}")
 
     def _end(self, why: str) -> None:
         if not self.failed:  # at a second interrupt, Pulumi would not write down its state

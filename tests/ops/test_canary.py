@@ -4,8 +4,13 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
+from honeydue.errors import OpsError
 from ops.cluster import traffic
+from ops.deploy import deploy
 from ops.release import canary
+from tests.ops.production import Production
 
 
 def test_a_pod_has_only_its_own_errors_and_times() -> None:
@@ -17,3 +22,9 @@ def test_a_pod_has_only_its_own_errors_and_times() -> None:
     pod = {"metadata": {"creationTimestamp": "2026-12-01T03:01:00Z"}, "status": {"podIP": "new"}}
     found = traffic.answered_by([pod], traffic.read("\n".join(log)))
     assert canary._row("new", found) == ("new", "1", "100.0%", "1 ms", "1 ms")
+
+
+def test_without_a_terminal_no_canary_begins(production: Production) -> None:
+    with pytest.raises(OpsError, match="no terminal"):
+        deploy(production.stack, "bbbbbbb", canary=True, yes=True)
+    assert production.running == "aaaaaaa"
