@@ -7,7 +7,9 @@ notices when the reports stop. Nothing is printed when the report arrives, so cr
 
 from __future__ import annotations
 
+import hashlib
 import os
+import sys
 import time
 from dataclasses import replace
 from typing import Annotated, Final
@@ -19,7 +21,8 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.logs import plain
 from ops.cli import Commands
 from ops.cluster.health import read, screen
-from ops.pulumi.stack import Stack
+from ops.pulumi.stack import Stack, local_folder
+from ops.terminal import confirmed
 
 PING_URL: Final = "HEALTHCHECKS_PING_URL"
 AGAIN: Final = 60.0  # seconds until a second look: most hiccups are over then
@@ -27,7 +30,7 @@ SIGNALS: Final = {
     "well": "",
     "not well": "/fail",  # it sends a message at once
     # Users get answers, so nobody is woken now. It changes nothing at Healthchecks, whose message
-    # comes when no other report has come for the check's grace time.
+    # comes when no other report has come for the check's grace time. A new check has no grace time.
     "unknown": "/log",
 }
 
@@ -48,20 +51,54 @@ def watch(
             default_factory=lambda: "prod",
         ),
     ],
+    *,
+    test: Annotated[
+        bool, typer.Option("--test", help="Send yourself an alarm, to see that it arrives.")
+    ] = False,
 ) -> None:
     """Report to Healthchecks whether production is well. For cron, every five minutes."""
     address = os.environ.get(PING_URL)
     if not address:
         fix = "copy the ping URL of your check: docs/book/10-what-can-go-wrong.md#who-wakes-you"
         raise OpsError(f"{PING_URL} is not set, so nobody can be told", fix)
-    status = read(stack)
-    if status.verdict != "well":
+    verdict, text = _look(stack)
+    if test:
+        _send_a_test(address, verdict, text)
+    elif verdict != "well":
         time.sleep(AGAIN)
         stack.forget()
+        verdict, text = _look(stack)
+    armed = local_folder() / f"watch-{hashlib.sha256(address.encode()).hexdigest()[:16]}"
+    if verdict == "unknown" and not armed.exists():
+        _report(address, SIGNALS["not well"], f"This machine has never seen production.\n\n{text}")
+    else:
+        _report(address, SIGNALS[verdict], text)
+        armed.touch()
+    if test:
+        print(f"The alarm is armed, and production is {verdict}.")
+
+
+def _look(stack: Stack) -> tuple[str, str]:
+    """The verdict, and the text of `status`."""
+    try:
         status = read(stack)
+    except OpsError as error:
+        return "unknown", f"error: {error}"
     # Log lines can name users, and leave production nowhere else.
     findings = [replace(each, log=()) for each in status.findings]
-    _report(address, SIGNALS[status.verdict], plain(screen(replace(status, findings=findings))))
+    return status.verdict, plain(screen(replace(status, findings=findings)))
+
+
+def _send_a_test(address: str, verdict: str, text: str) -> None:
+    if verdict == "unknown":
+        print(text)
+        raise OpsError("this machine cannot see production", "correct that, then run this again")
+    _report(address, SIGNALS["not well"], "This is a test of the alarm, by `ops watch --test`.")
+    print('Healthchecks now sends you a message that the check is "down".')
+    if sys.stdin.isatty() and not confirmed("Has it arrived?", yes=False):
+        fix = "switch an integration on for this check at Healthchecks, then run this again"
+        _report(address, SIGNALS[verdict], text)  # Only a change to "down" sends a message.
+        raise OpsError("no alarm reaches you", fix)
 
 
 def _report(address: str, signal: str, text: str) -> None:
@@ -75,8 +112,10 @@ def _report(address: str, signal: str, text: str) -> None:
             f"Healthchecks does not answer: {type(error).__name__}",
             f"check {PING_URL}, and this machine's network",
         ) from None
-    if answer.is_error:
+    # healthchecks.io also answers 200 to a report that it drops: `OK (not found)`.
+    if not answer.is_success or answer.text.strip() != "OK":
         raise OpsError(
-            f"Healthchecks refuses the report: HTTP {answer.status_code}",
+            f"Healthchecks refuses the report: HTTP {answer.status_code}"
+            + " (not found)" * ("not found" in answer.text),
             f"copy the ping URL of your check into {PING_URL}",
         )

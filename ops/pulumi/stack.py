@@ -499,11 +499,16 @@ def variables(**values: str) -> Iterator[None]:
                 os.environ[name] = value
 
 
+def local_folder() -> Path:
+    """For this machine's own files, outside of the repository."""
+    folder = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "honeydue"
+    folder.mkdir(parents=True, exist_ok=True)
+    return folder
+
+
 def keep(name: str, text: str) -> Path:
-    """Writes a file that the operator may need later, outside of the repository."""
-    state = os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state"
-    file = Path(state) / "honeydue" / f"{datetime.now():%Y-%m-%dT%H-%M-%S}-{name}"
-    file.parent.mkdir(parents=True, exist_ok=True)
+    """Writes a file that the operator may need later."""
+    file = local_folder() / f"{datetime.now():%Y-%m-%dT%H-%M-%S}-{name}"
     file.touch(mode=0o600)
     file.write_text(text)
     return file

@@ -1,7 +1,7 @@
 """Healthchecks as far as `ops watch` uses it (its hc/api/urls.py and views.py).
 
 A report without a path says that all is well, `/fail` sends a message at once, and `/log` changes
-nothing. Any other address is refused.
+nothing. A new check raises no alarm by silence. Any other address is refused.
 """
 
 from __future__ import annotations
@@ -22,6 +22,10 @@ class Healthchecks:
         self.url = ""
         self.reports: list[tuple[str, str]] = []
         """Signal and text of each report."""
+
+    @property
+    def is_new(self) -> bool:
+        return all(signal == "/log" for signal, _ in self.reports)
 
     def __call__(self, environ: Any, start: Any) -> Any:
         request = Request(environ)

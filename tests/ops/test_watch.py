@@ -10,6 +10,7 @@ from ops import cli, watch
 from tests.ops.healthchecks import Healthchecks, healthchecks
 from tests.ops.production import Production
 from tests.ops.test_status import api, node
+from tests.program.world import SILENT
 
 
 @pytest.fixture
@@ -44,14 +45,32 @@ def test_somebody_is_woken_only_when_production_is_not_well(
 def test_while_pulumis_state_is_away_nobody_is_woken_as_long_as_users_get_answers(
     production: Production, reported: Healthchecks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    look()
     monkeypatch.setenv("PULUMI_BACKEND_URL", f"file://{production.folder / 'away'}")
     look()
     production.stack.set("honeydue:dns", {"zone": "honeydue.test"})  # nobody answers there
     production.stack.set("honeydue:services.api.hosts", ["api"])
     look()
-    (unknown, text), (fail, _) = reported.reports
+    _, (unknown, text), (fail, _) = reported.reports
     assert (unknown, fail) == ("/log", "/fail")
     assert "Pulumi's state: no answer" in text
+
+
+def test_a_machine_that_has_never_seen_production_raises_the_alarm(
+    production: Production, reported: Healthchecks, capsys: pytest.CaptureFixture[str]
+) -> None:
+    production.cluster.health["honeydue-1"] = SILENT
+    assert cli.main(["watch", "--test"]) == 1
+    assert "cannot see production" in capsys.readouterr().err
+    assert reported.is_new
+    look()
+    assert not reported.is_new
+    assert "never seen production" in reported.reports[0][1]
+
+
+def test_a_test_sends_one_alarm_and_leaves_the_check_armed(reported: Healthchecks) -> None:
+    assert cli.main(["watch", "--test"]) == 0
+    assert [signal for signal, _ in reported.reports] == ["/fail", ""]
 
 
 def test_a_report_that_does_not_arrive_is_an_error_without_the_address(
