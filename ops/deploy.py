@@ -18,7 +18,7 @@ from honeydue.errors import OpsError
 from honeydue.images import build
 from ops import database
 from ops.cli import Commands, DryRun, Here, ServiceOption, Yes
-from ops.pulumi.changes import SERVICES, Change, Config, table_of, value
+from ops.pulumi.changes import SERVICES, Change, Config, is_login, is_variable, table_of, value
 from ops.pulumi.history import edits_outside, updates
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack
@@ -122,9 +122,13 @@ def save_database(plan: Plan, *, yes: bool) -> None:
 
 
 def _may_migrate(plan: Plan) -> bool:
-    """True when a `preDeploy` runs. Without one, the application may migrate when it starts, and
-    the names of the changed files decide."""
-    if not plan.good or any(step.type == JOB and step.op.value != "delete" for step in plan.steps):
+    """True when a `preDeploy` runs, unless only variables change that do not lead to another
+    database. Without one, the application may migrate when it starts, and the names of the changed
+    files decide."""
+    if not plan.good:
         return True
+    if any(step.type == JOB and step.op.value != "delete" for step in plan.steps):
+        paths = EVERYTHING.difference(plan.good.config, plan.config)
+        return not paths or any(is_login(path) or not is_variable(path) for path in paths)
     commit = EVERYTHING.commit(plan.config)
     return bool(commit) and Checkout(plan.draft).may_migrate(plan.good.commit, commit)

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.config import messages, settings
-from honeydue.errors import OpsError
+from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.client import NAME, dig, name_of
@@ -98,7 +98,13 @@ def _secrets(world: World) -> Iterator[Line]:
 
 
 def _database(world: World) -> Iterator[Line]:
-    saved, findings = backups.check(world.stack, dig(world.state, "resources") or ())
+    try:
+        saved, findings = backups.check(world.stack, dig(world.state, "resources") or ())
+    except NoAnswerError as error:
+        jobs = [job for job in world.objects["CronJob"] if name_of(job) == "database-backup"]
+        is_recent = any(map(backups.is_recent, filter(is_ours, jobs)))
+        yield no_answer("the database's backups", error, grave=not is_recent)
+        return
     if saved:
         yield Fact("database", saved)
     yield from findings

@@ -108,6 +108,11 @@ def with_dependencies(change: Change, now: Config, other: Config) -> Change:
         change = {**change, **missing}
 
 
+def is_variable(path: str) -> bool:
+    """True for a shared variable, and for the variables of a row."""
+    return bool(re.fullmatch(rf"{ENVIRONMENT}\..+|{SERVICES}\.[^.]+\.environment", path))
+
+
 def is_login(path: str) -> bool:
     """True for secrets and the database's address. Their old values may not work any more."""
     return path.startswith(SECRETS) or path.removeprefix(f"{ENVIRONMENT}.") in _DATABASE

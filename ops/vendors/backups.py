@@ -11,8 +11,12 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+import httpx
+
 from honeydue.config.settings import DatabaseBackups
-from honeydue.errors import OpsError
+from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.kubernetes.client import Object, dig
 from honeydue.kubernetes.logs import harmless
 from honeydue.programs import environment, install
 from ops.cluster.diagnosis import Finding
@@ -22,6 +26,8 @@ from ops.terminal import ago
 BOOK: Final = "docs/book/14-the-data.md"
 PATIENCE: Final = 20  # seconds until the bucket answers
 BACKUP, TEST = "/database", "/rows"  # what restic calls them (database.sh)
+# The limits expire at noon UTC, so that no alert comes at night.
+BACKUP_LIMIT, TEST_LIMIT = timedelta(hours=34), timedelta(hours=200)
 
 
 @dataclass(frozen=True)
@@ -42,6 +48,7 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
     if s3 := os.environ.get("HONEYDUE_S3"):  # another address of the vendor
         login["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, login["RESTIC_REPOSITORY"])
     fix = "check honeydue:database.backups"
+    _must_answer(login["RESTIC_REPOSITORY"].removeprefix("s3:"))
     try:
         done = subprocess.run(
             ["restic", "snapshots", "--json", "--no-lock"],
@@ -51,7 +58,7 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
     except FileNotFoundError:
         raise OpsError("the program `restic` is not on the PATH", install("restic")) from None
     except subprocess.TimeoutExpired:
-        raise OpsError("the bucket of the database's backups does not answer", fix) from None
+        raise _silence() from None
     if done.returncode not in (0, 10):  # 10: nothing has been saved yet
         raise OpsError(f"restic: {done.stderr.strip()}", fix)
     found: dict[str, list[Snapshot]] = {BACKUP: [], TEST: []}
@@ -63,6 +70,29 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
     return found
 
 
+def _must_answer(url: str) -> None:
+    """restic would try again for minutes. Without credentials, a bucket answers 403."""
+    try:
+        is_down = httpx.head(url, timeout=OPTIONAL_SECONDS).is_server_error
+    except httpx.HTTPError:
+        is_down = True
+    if is_down:
+        raise _silence()
+
+
+def _silence() -> NoAnswerError:
+    what = "the bucket of the database's backups does not answer"
+    return NoAnswerError(what, "look at its vendor's status page, and at honeydue:database.backups")
+
+
+def is_recent(cron_job: Object) -> bool:
+    """True when the cluster says that the last backup has succeeded, or none was due yet."""
+    last = dig(cron_job, "status", "lastSuccessfulTime") or dig(
+        cron_job, "metadata", "creationTimestamp"
+    )
+    return bool(last) and datetime.now(UTC) - datetime.fromisoformat(last) < BACKUP_LIMIT
+
+
 def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
     """Returns the backups' line of `status`, and findings. It asks the bucket: whoever has
     taken over the cluster has its key, and may have deleted there."""
@@ -72,11 +102,10 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
     now, since = datetime.now(UTC), datetime.fromisoformat(jobs[0]["created"])
     found = snapshots(stack)
     findings, line = [], []
-    # Both run at night, and are late at noon: nobody should wake up for them.
-    for kind, verb, limit in ((BACKUP, "backup", 34), (TEST, "verify", 200)):
+    for kind, verb, limit in ((BACKUP, "backup", BACKUP_LIMIT), (TEST, "verify", TEST_LIMIT)):
         last = found[kind][0].at if found[kind] else None
         line.append(f"{verb} {ago(last)}" if last else f"no {verb} yet")
-        if now - (last or since) > timedelta(hours=limit):
+        if now - (last or since) > limit:
             fix = f"python -m ops database {verb}"
             findings.append(Finding(f"the database's {verb}", "late", "", line[-1], fix))
     oldest = found[BACKUP][-1].at if found[BACKUP] else now
