@@ -57,7 +57,7 @@ ifdef IMAGES
 	@$(PYTEST) -m images
 endif
 
-bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (ten minutes)
+bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (twenty minutes)
 	@$(BIN)/python -m rehearsal.tools
 	@$(BIN)/python -m tests.bench
 

@@ -17,13 +17,13 @@ from honeydue.config import services
 from honeydue.errors import OpsError
 from honeydue.images import build
 from ops import database
-from ops.cli import Commands, DryRun, Here, ServiceOption, Yes
+from ops.cli import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
 from ops.pulumi.changes import SERVICES, Change, Config, is_login, is_variable, table_of, value
 from ops.pulumi.history import edits_outside, updates
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import JOB
-from ops.release.apply import Order, Outcome, apply
+from ops.release.apply import Order, Outcome, apply, begin
 from ops.release.commits import Checkout
 from ops.release.plan import Plan
 from ops.terminal import confirmed, paint
@@ -46,6 +46,7 @@ def deploy(
     ] = False,
     dry_run: DryRun = False,
     yes: Yes = False,
+    break_lock: BreakLock = False,
 ) -> Outcome:
     """Release a commit, with your settings. If it fails, the last good release comes back."""
     if canary and not dry_run and not sys.stdin.isatty():
@@ -54,18 +55,22 @@ def deploy(
     config = stack.config()
     scope = Scope.of_row(service, [config]) if service else EVERYTHING
     new = _commit(stack, scope, commit)
+    begin(stack, dry_run=dry_run, break_lock=break_lock)
+    recorded = updates(stack, secrets=True)
+    options = scope.option + " --no-rollback" * no_rollback + " --canary" * canary
     order = Order(
         f"deploy {new or 'the settings'}{scope.option}",
+        f"deploy {new}".strip() + options,
         {**_first_commits(stack, scope), **scope.releasing(new, config)},
         scope=scope,
-        postponed=_outside_of(scope, stack) if service else {},
+        postponed=edits_outside(scope, stack.config(secrets=True), recorded) if service else {},
         yes=yes,
         dry_run=dry_run,
         roll_back=not no_rollback,
         canary=_primary(scope, config) if canary else "",
         first=partial(save_database, yes=yes),
     )
-    return apply(stack, order)
+    return apply(stack, order, recorded)
 
 
 def _commit(stack: Stack, scope: Scope, wanted: str | None) -> str:
@@ -93,10 +98,6 @@ def _first_commits(stack: Stack, scope: Scope) -> Change:
         for row in rows
         if row.repository and not value(stack.config(), f"{SERVICES}.{row.name}.build.commit")
     }
-
-
-def _outside_of(scope: Scope, stack: Stack) -> Change:
-    return edits_outside(scope, stack.config(secrets=True), updates(stack, secrets=True))
 
 
 def _primary(scope: Scope, config: Config) -> str:
@@ -127,7 +128,7 @@ def _may_migrate(plan: Plan) -> bool:
     files decide."""
     if not plan.good:
         return True
-    if any(step.type == JOB and step.op.value != "delete" for step in plan.steps):
+    if any(step.type == JOB and step.op.value != "delete" for step in plan.steps or ()):
         paths = EVERYTHING.difference(plan.good.config, plan.config)
         return not paths or any(is_login(path) or not is_variable(path) for path in paths)
     commit = EVERYTHING.commit(plan.config)

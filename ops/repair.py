@@ -1,6 +1,7 @@
 """`python -m ops repair`: completes a run that was killed, or that lost a vendor's answer.
 
-It ends the killed run, completes Pulumi's state (ops/pulumi/state.py), and applies what is missing.
+It goes on with a killed `deploy` or `rollback`. After any other run, it completes Pulumi's state
+(ops/pulumi/state.py), and applies what is missing.
 """
 
 from __future__ import annotations
@@ -9,37 +10,78 @@ from contextlib import suppress
 
 from honeydue.errors import OpsError
 from ops.cli import BreakLock, Commands, Here, Yes
+from ops.cluster import drift
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.cluster.operation import alone_if_possible, break_locks
+from ops.cluster.operation import Operation, alone_if_possible, break_locks
+from ops.deploy import deploy
 from ops.pulumi.changes import unfinished_move
+from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import complete_state, refresh_services
-from ops.terminal import confirmed
+from ops.pulumi.state import complete_state, refresh_jobs
+from ops.release.rollout import Rollout
+from ops.release.unfinished import Command, unfinished_release
+from ops.rollback import rollback
+from ops.terminal import Clock, confirmed, say
 
 app = Commands()
 
 
 @app.add
-def repair(stack: Here, *, yes: Yes = False, break_lock: BreakLock = False) -> bool:
+def repair(stack: Here, *, yes: Yes = False, break_lock: BreakLock = False) -> int:
     """Complete what a killed or failed command has left: its lock, Pulumi's state, the rest."""
     refuse_during_maintenance(stack)
-    if (losses := Losses.of(stack)).cluster_lost:
+    drifts = _drifts(stack)
+    if drifts is None and (losses := Losses.of(stack)).cluster_lost:
         raise OpsError(f"this is more than a killed command: {losses}", "python -m ops status")
     break_locks(stack, force=break_lock)
+    stack.forget()
+    killed = Operation.of(stack)
+    if command := killed and unfinished_release(
+        killed, updates(stack), stack.state(), drifts or ()
+    ):
+        return _go_on(stack, command, yes=yes)
     with alone_if_possible(stack, "repair"):
         return _complete(stack, yes=yes)
+
+
+def _drifts(stack: Stack) -> list[drift.Drift] | None:
+    """None when no cluster answers."""
+    try:
+        return drift.compare(stack, stack.connect())
+    except OpsError:
+        return None
+
+
+def _go_on(stack: Stack, command: Command, *, yes: bool) -> int:
+    """The settings still name the release before it, so `pulumi up` would take it back."""
+    say(f"`{command.line}` has not ended, and goes on now.")
+    if command.name == "rollback":
+        return rollback(stack, service=command.service, yes=yes)
+    say(stack.addressed(f"To take it back instead: python -m ops {command.rollback}\n"))
+    options = {
+        name: f"--{name.replace('_', '-')}" in command.line for name in ("no_rollback", "canary")
+    }
+    return deploy(stack, command.commit, service=command.service, yes=yes, **options)
 
 
 def _complete(stack: Stack, *, yes: bool) -> bool:
     complete_state(stack)
     with suppress(OpsError):  # the cluster may not answer yet
-        refresh_services(stack)
-    # A person has to see the rest, because it may take a killed release back.
+        refresh_jobs(stack)
     changes = any(step.op.value != "same" for step in stack.preview())
-    if changes and not confirmed("Do the rest?", yes=yes):
+    drifts = _drifts(stack) or []
+    for one in drifts:
+        say(f"{'To restore' if one.manifest else 'To delete'}: {one.name}: {one}")
+    if (changes or drifts) and not confirmed("Do the rest?", yes=yes):
         return False
+    if drifts:
+        rollout = Rollout(stack, stack.connect(), Clock(), end_early=False)
+        rollout.prepare(drifts)
     stack.up(message="repair", quiet=not changes)
+    if drifts:
+        with rollout.watched():
+            rollout.make_live()
     if fix := unfinished_move(stack):
         raise OpsError("Pulumi's part is repaired, but the worker has not followed the users", fix)
     return True

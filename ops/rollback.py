@@ -7,14 +7,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated
 
 import typer
 
 from honeydue.errors import OpsError
-from ops.cli import Commands, DryRun, Here, ServiceOption, Yes
+from ops.cli import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
+from ops.cluster import drift
 from ops.pulumi.changes import Config, applied, difference, is_login, table_of, with_dependencies
 from ops.pulumi.history import (
+    ERRORS,
     ROLL_BACK,
     UNDO,
     PastRelease,
@@ -29,7 +32,9 @@ from ops.pulumi.history import (
 )
 from ops.pulumi.scope import Scope, source_of
 from ops.pulumi.stack import keep
-from ops.release.apply import Order, Outcome, apply
+from ops.release.apply import Order, Outcome, apply, begin
+from ops.release.exclusions import waiting_edits
+from ops.release.unfinished import unfinished_release, way_back_of
 from ops.terminal import say
 
 app = Commands()
@@ -46,10 +51,20 @@ def rollback(
     service: ServiceOption = "",
     dry_run: DryRun = False,
     yes: Yes = False,
+    break_lock: BreakLock = False,
 ) -> Outcome:
     """Go back to the last good release, whether the commit or a setting has changed since."""
-    recorded, mine = updates(stack, 100, secrets=True), stack.config(secrets=True)
-    if not service and not to and recorded and recorded[0].result != "succeeded":
+    with ThreadPoolExecutor() as pool:  # Each of these reads starts Pulumi.
+        reading = pool.submit(updates, stack, 100, secrets=True)
+        killed = begin(stack, dry_run=dry_run, break_lock=break_lock)
+        recorded, mine = reading.result(), stack.config(secrets=True)
+    if killed:  # Its Pulumi may have ended only now.
+        recorded = updates(stack, 100, secrets=True)
+    drifts = drift.compare(stack, stack.connect()) if killed else []
+    unfinished = unfinished_release(killed, recorded, stack.state(), drifts)
+    if not service and not to and unfinished:
+        service = unfinished.service
+    elif not service and not to and recorded and recorded[0].result != "succeeded":
         service = _row_of(recorded[0])  # that release is what has to go back
     if service:
         scope = Scope.of_row(service, [mine, *(update.config for update in recorded)])
@@ -57,8 +72,10 @@ def rollback(
         scope = _usual_scope(recorded, commit_is_named=bool(to))
     history = timeline(recorded, scope)
     commit = running(stack.connect(), scope, mine) or scope.commit(mine)
+    is_meant = killed and unfinished and unfinished.service == service
+    noted = way_back_of(killed, history) if killed and is_meant else None
     now = applied(mine, scope.releasing(commit, mine))
-    target = find(history, to) if to else _target(history, now, commit)
+    target = find(history, to) if to else noted or _target(history, now, commit)
     change = way_back(history, target, mine)
     other_code = target.commit != commit or any(path.endswith(".image") for path in change)
     if other_code and (logins := [path for path in change if is_login(path)]):
@@ -70,16 +87,21 @@ def rollback(
     if not dry_run and edits.keys() & own.keys():
         print(f"{stack.file.name} has edits that production does not have. They go back, too.")
         print(f"Your version of the file: {keep(stack.file.name, stack.file.read_text())}")
+    completed = next((past for past in recorded if past.result in ("succeeded", ERRORS)), None)
     order = Order(
         f"{ROLL_BACK}{target}{scope.option}",
+        f"rollback{scope.option}",
         change,
         scope=scope,
-        postponed=edits_outside(scope, applied(mine, change), recorded),
-        is_rollback=True,
+        postponed={
+            **edits_outside(scope, applied(mine, change), recorded),
+            **waiting_edits(stack, completed),
+        },
+        target=target,
         yes=yes,
         dry_run=dry_run,
     )
-    return apply(stack, order)
+    return apply(stack, order, recorded)
 
 
 def _row_of(release: PastRelease) -> str:
@@ -92,7 +114,7 @@ def _usual_scope(recorded: Sequence[PastRelease], *, commit_is_named: bool) -> S
     """Leaves the rows of other repositories, unless the release that is taken back has changed
     them itself: an edit of the settings, deployed without --service."""
     usual, before = Scope.of_the_application(), last_good(timeline(recorded)[1:])
-    if not before:
+    if not before or recorded[0].message.startswith((UNDO, ROLL_BACK)):
         return usual
     last = recorded[0]
     rows = {**table_of(before.config), **table_of(last.config)}
@@ -102,8 +124,6 @@ def _usual_scope(recorded: Sequence[PastRelease], *, commit_is_named: bool) -> S
         if not usual.has(source_of(row))
         and Scope.of_row(name, [last.config, before.config]).difference(before.config, last.config)
     }
-    if last.message.startswith((UNDO, ROLL_BACK)):
-        return usual
     if not commit_is_named and not _row_of(last):
         return Scope.of_the_application(also=changed.keys())
     for name in changed.values():
@@ -116,7 +136,11 @@ def _target(history: Sequence[PastRelease], now: Config, commit: str) -> PastRel
     """`now`: the operator's settings, with the `commit` that runs."""
     failed = [release for release in history[:1] if release.result != "succeeded"]
     is_its_own = failed and _row_of(failed[0]) == failed[0].scope.row
-    if is_its_own and failed[0].message.startswith((UNDO, ROLL_BACK)):
+    if (
+        is_its_own
+        and failed[0].result != ERRORS
+        and failed[0].message.startswith((UNDO, ROLL_BACK))
+    ):
         return failed[0]  # the same rollback again
     if failed and failed[0].commit == commit:
         now = failed[0].config  # it has brought its settings, whatever the file says by now

@@ -8,6 +8,7 @@ from __future__ import annotations
 import http.client
 import json
 import os
+import re
 import ssl
 from base64 import b64decode, b64encode
 from collections import defaultdict
@@ -26,11 +27,16 @@ NAME: Final = "app.kubernetes.io/name"
 PULL_SECRET: Final = "gitea-credentials"
 TAG_ANNOTATION: Final = "honeydue.com/image-tag"
 """Of a Deployment or CronJob: the commit that it runs. A change of it restarts nothing."""
+FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"
+"""The field manager of all our objects. It begins as those of Pulumi's plugin do."""
+APPLY: Final = "APPLY"
+"""In place of a method: a PATCH that is a server-side apply."""
+_PATCHES: Final = {"PATCH": "merge-patch+json", APPLY: "apply-patch+yaml"}
 TIMEOUT: Final = 5.0  # seconds; the API server's own check of etcd takes up to 2
 _GROUPS: Final = {
     **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"), "apis/apps"),
     **dict.fromkeys(("Job", "CronJob"), "apis/batch"),
-    "Ingress": "apis/networking.k8s.io",
+    **dict.fromkeys(("Ingress", "NetworkPolicy"), "apis/networking.k8s.io"),
 }
 
 Object = Any  # a Kubernetes object as JSON
@@ -55,7 +61,7 @@ class Answer:
 def path(kind: str, name: str = "", namespace: str = NAMESPACE) -> str:
     """The path of an object, or of its list. The namespace "" stands for all."""
     inside = f"/namespaces/{namespace}" if namespace and kind not in ("Node", "Namespace") else ""
-    plural = kind.lower() + ("es" if kind.endswith("s") else "s")
+    plural = re.sub("y$", "ie", kind.lower()) + ("es" if kind.endswith("s") else "s")
     return f"/{_GROUPS.get(kind, 'api')}/v1{inside}/{plural}/{name}".rstrip("/")
 
 
@@ -138,7 +144,8 @@ class Kubernetes:
         """Opens a new connection each time, because nodes come and go."""
         host = urlsplit(server).netloc
         connection = http.client.HTTPSConnection(host, timeout=TIMEOUT, context=self._context)
-        headers = {"Content-Type": f"application/{'merge-patch+' if method == 'PATCH' else ''}json"}
+        headers = {"Content-Type": f"application/{_PATCHES.get(method, 'json')}"}
+        method = "PATCH" if method == APPLY else method
         if where == "/db/info":  # K3s's own page, which no certificate opens
             login = b64encode(f"server:{self._password}".encode()).decode()
             headers["Authorization"] = f"Basic {login}"

@@ -6,15 +6,13 @@ import tempfile
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, cast
+from typing import Any, cast
 
 import pulumi
 import pulumi_kubernetes as kubernetes
 
 from honeydue.application.manifests import encoded
-
-# Prefixed as the plugin prefixes its own, so that it is known for Pulumi's.
-FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"
+from honeydue.kubernetes.client import FIELD_OWNER
 
 
 def connect(

@@ -19,16 +19,20 @@ from honeydue.kubernetes.client import NAME, dig, name_of
 from honeydue.kubernetes.logs import last_words, masking
 from ops.cluster import certificates, schedules, traffic, usage
 from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose, is_ours
+from ops.cluster.drift import Drift
+from ops.cluster.operation import Operation
 from ops.cluster.world import World
-from ops.pulumi.changes import MOVE, expected_replicas, unfinished_move
+from ops.pulumi.changes import MOVE, unfinished_move
 from ops.pulumi.history import good_before, last_good, timeline
-from ops.pulumi.scope import Scope, source_of
-from ops.pulumi.state import CRON_JOB, DEPLOYMENT, declared, has_another_commit
+from ops.pulumi.scope import EVERYTHING, Scope, source_of
+from ops.pulumi.state import pending_types
+from ops.release.unfinished import Command
 from ops.terminal import ago
 from ops.vendors import backups, images
 
 REBUILD: Final = "python -m ops rebuild"
 REFRESH: Final = "pulumi up --refresh"
+_MOST_DRIFTS: Final = 5
 
 
 class Fact(NamedTuple):
@@ -76,11 +80,34 @@ def _updates(world: World) -> Iterator[Line]:
         yield Fact(
             "last update", f"{last.result} {ago(last.at)}: {last.message}".removesuffix(": ")
         )
-    if world.operation and not world.operation.killed:
-        yield Fact("under way", str(world.operation))
-    elif dig(world.state, "pending_operations") or (last and last.result == "failed"):
+    operation, pending = world.operation, pending_types(world.state)
+    if operation and not operation.killed:
+        yield Fact("under way", str(operation))
+    elif operation and (command := world.unfinished_release):
+        yield _unfinished(command, operation, world)
+    elif pending or (last and last.result == "failed"):
+        if operation and pending:
+            run = f"`{operation.title}`"
+        elif last and not pending:
+            run = f"`{last.message.partition(':')[0]}`" if last.by_ops else "`pulumi up`"
+        else:
+            run = "a run of Pulumi"
         cause = "it has done only a part of its work"
-        yield Finding("`pulumi up`", "unfinished", "", cause, "python -m ops repair", grave=False)
+        yield Finding(run, "unfinished", "", cause, "python -m ops repair", grave=False)
+    elif last and last.was_refreshed:
+        cause = "it has read changes into the state, which no longer says what was declared"
+        yield Finding("`pulumi refresh`", "not applied", "", cause, "pulumi up", unknown=True)
+
+
+def _unfinished(command: Command, operation: Operation, world: World) -> Finding:
+    cause = f"it began {ago(operation.since)}, and was killed or has stopped half way"
+    is_failing = any(answer.wrong and answer.by_application for answer in world.answers)
+    is_failing |= any(finding.grave for finding in diagnose(world.objects))
+    line = command.rollback if is_failing else command.line
+    if line != command.rollback:
+        cause += f". `{command.rollback}` takes it back"
+    fix, grave = f"python -m ops {line}", bool(world.drifts)
+    return Finding(f"`{command.line}`", "unfinished", "", cause, fix, grave=grave)
 
 
 def _move(world: World) -> Iterator[Line]:
@@ -138,9 +165,9 @@ def _is_the_release_new(world: World, scope: Scope) -> bool:
     history = timeline(world.updates, scope)
     if not last_good(history):
         return False
-    if dig(world.state, "pending_operations") or history[0].result != "succeeded":
+    if pending_types(world.state) or history[0].result != "succeeded":
         return True
-    if has_another_commit(world.state, filter(is_ours, world.objects["Deployment"])):
+    if any(not drift.by_hand for drift in world.drifts):
         return True
     before = good_before(history, history[0].config)
     since = history[: history.index(before)] if before else []
@@ -210,24 +237,41 @@ def _errors_of_users(world: World, cluster: Cluster) -> Iterator[Line]:
             yield Finding(service, "users get errors", "", cause, _for_a_broken(service, world))
 
 
-def _changed_by_hand(world: World, _: Cluster) -> Iterator[Line]:
+def _drift(world: World, _: Cluster) -> Iterator[Line]:
     """A plain `pulumi up` leaves it: Pulumi compares the settings with its state alone."""
-    planned = declared(world.state, DEPLOYMENT)
-    in_state = {name: dig(manifest, "spec", "replicas") for name, manifest in planned.items()}
-    wanted = expected_replicas(world.stack, in_state)
-    deployments = filter(is_ours, world.objects["Deployment"])
-    there = {name_of(live): dig(live, "spec", "replicas") for live in deployments}
-    for name, replicas in wanted.items():
-        if (pods := there.get(name, 0)) != replicas:
-            cause = f"it is set to {pods} pods, and it should have {replicas}"
-            symptom = "scaled by hand" if name in there else "deleted"
-            yield Finding(name, symptom, "", cause, REFRESH, grave=not pods)
-    cron_jobs = {name_of(live): live for live in filter(is_ours, world.objects["CronJob"])}
-    for name, manifest in declared(world.state, CRON_JOB).items():
-        if name not in cron_jobs:
-            yield Finding(name, "deleted", "", "this job does not run any more", REFRESH)
-        elif dig(cron_jobs[name], "spec", "suspend") and not dig(manifest, "spec", "suspend"):
-            yield Finding(name, "job has stopped", "", "it was suspended by hand", REFRESH)
+    operation = world.operation
+    runs = operation if operation and not operation.killed else None
+    if runs and runs.is_here:
+        return
+    fix = f"python -m ops deploy {EVERYTHING.commit(world.stack.config())}".strip()
+    if command := Command.of(runs):
+        fix = f"wait; if it was killed: python -m ops {command.line} --break-lock"
+    # Nobody here knows whether another machine's command, or a run of Pulumi, still works on it.
+    is_unsure = bool(runs or (pending_types(world.state) and not operation))
+    # A paused Deployment has a finding of its own.
+    drifts = [drift for drift in world.drifts if drift.fields != ["spec.paused"]]
+    for drift in drifts[:_MOST_DRIFTS]:
+        symptom = _symptom(drift)
+        grave = symptom != "scaled by hand" or not drift.live["spec"]["replicas"]
+        own_fix = "" if world.unfinished_release else fix
+        cause = str(drift)
+        if symptom == "changed by hand" and drift.kind == "Deployment":
+            cause += ". If you have undone a bad release, run `rollback` instead"
+        yield Finding(drift.name, symptom, "", cause, own_fix, grave, unknown=is_unsure)
+        fix = "" if grave else fix
+    if more := drifts[_MOST_DRIFTS:]:
+        yield Finding(f"{len(more)} more objects", "not as declared", "", "", "", unknown=is_unsure)
+
+
+def _symptom(drift: Drift) -> str:
+    if not drift.live:
+        return "deleted"
+    if not drift.manifest:
+        return "left over"
+    symptoms = {"spec.replicas": "scaled by hand", "spec.suspend": "job has stopped"}
+    if drift.by_hand and len(drift.fields) == 1 and drift.fields[0] in symptoms:
+        return symptoms[drift.fields[0]]
+    return "changed by hand" if drift.by_hand else "not as declared"
 
 
 def _records(world: World, _: Cluster) -> Iterator[Line]:
@@ -291,7 +335,7 @@ OF_THE_STACK: Final[Mapping[str, Callable[[World], Iterable[Line]]]] = {
 OF_THE_CLUSTER: Final[Mapping[str, Callable[[World, Cluster], Iterable[Line]]]] = {
     "nodes": _nodes,
     "DNS": _records,
-    "services": _changed_by_hand,
+    "objects": _drift,
     "pods": _pods,
     "jobs": lambda world, cluster: schedules.check(world.table, world.objects, cluster),
     "requests": _errors_of_users,

@@ -73,12 +73,16 @@ def _one_fix(findings: Sequence[Finding], world: World) -> list[Finding]:
     """Errors of pods and URLs follow from a broken node or service, and then get no fix of their
     own. Nor does an unfinished `up`: to complete it could complete a bad release."""
     services = {*_services(world), *(name for name, row in world.table.items() if not row.schedule)}
-    effects = {"`pulumi up`", *services, *(answer.url for answer in world.answers)}
+    effects = {*services, *(answer.url for answer in world.answers)}
     causes = {"DNS", *services, *(node.name for node in world.nodes)}
+    causes |= {drift.name for drift in world.drifts}
     explained = not world.cluster or any(node.problem for node in world.nodes)
     result = []
     for each in findings:
-        result.append(replace(each, fix="") if explained and each.about in effects else each)
+        is_a_run = each.symptom == "unfinished" and not each.grave
+        result.append(
+            replace(each, fix="") if explained and (each.about in effects or is_a_run) else each
+        )
         explained |= each.grave and each.about in causes
     return result
 

@@ -107,9 +107,9 @@ class Lock:
     stays: bool = False
     """Leaves it as the note of an unfinished command. It then stops nobody."""
 
-    def rename(self, title: str) -> None:
+    def rename(self, title: str, way_back: str) -> None:
         with suppress(OpsError):
-            _note(self.cluster, self.operation, by=_holder(title))
+            _note(self.cluster, self.operation, by=_holder(title), wayBack=way_back)
 
 
 @contextmanager

@@ -62,11 +62,15 @@ def check(urls: Mapping[str, Sequence[str]], *, patience: float = 0) -> list[Url
             time.sleep(_PAUSE)
         return answer
 
-    # The state of version 1.0 has one URL in place of each list.
-    lists = {row: [own] if isinstance(own, str) else own for row, own in urls.items()}
+    lists = by_row(urls)
     with ThreadPoolExecutor(max(sum(map(len, lists.values())), 1)) as pool:
         answers = [pool.submit(one, row, url) for row in lists for url in lists[row]]
         return sorted((answer.result() for answer in answers), key=lambda answer: answer.row)
+
+
+def by_row(urls: Mapping[str, Sequence[str]]) -> dict[str, Sequence[str]]:
+    """The state of version 1.0 has one URL in place of each list."""
+    return {row: [own] if isinstance(own, str) else own for row, own in urls.items()}
 
 
 def _ask(row: str, url: str) -> UrlAnswer:

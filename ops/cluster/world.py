@@ -14,7 +14,7 @@ from honeydue.config import services
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.client import Object
-from ops.cluster import urls
+from ops.cluster import drift, urls
 from ops.cluster.diagnosis import KINDS
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
@@ -22,6 +22,7 @@ from ops.cluster.operation import Operation, current
 from ops.pulumi.changes import table_of
 from ops.pulumi.history import PastRelease, timeline, updates
 from ops.pulumi.stack import Stack
+from ops.release.unfinished import Command, unfinished_release
 
 
 @dataclass
@@ -36,6 +37,7 @@ class World:
     losses: Losses | None = None
     cluster: Cluster | None = None
     objects: Mapping[str, Sequence[Object]] = field(default_factory=lambda: defaultdict(list))
+    drifts: Sequence[drift.Drift] = ()
     nodes: Sequence[Node] = ()
     operation: Operation | None = None
     maintenance: MaintenancePlan | None = None
@@ -51,6 +53,10 @@ class World:
         deployed = table_of(self.updates[0].config, self.stack.name) if self.updates else {}
         return deployed or table_of(self.stack.config(), self.stack.name)
 
+    @cached_property
+    def unfinished_release(self) -> Command | None:
+        return unfinished_release(self.operation, self.updates, self.state, self.drifts)
+
     @contextmanager
     def asking(self, whom: str) -> Iterator[None]:
         try:
@@ -63,9 +69,9 @@ def look(stack: Stack) -> World:
     world, outputs = World(stack), {}
     with ThreadPoolExecutor() as pool:
         with world.asking("Pulumi's state"):
-            state, history = pool.submit(stack.export), pool.submit(updates, stack, secrets=True)
+            history = pool.submit(updates, stack, secrets=True)
             outputs = stack.outputs()
-            world.state, world.updates = state.result(), history.result()
+            world.state, world.updates = stack.state(), history.result()
         answers = pool.submit(urls.check, outputs.get("urls") or services.urls(world.table))
         if world.state:
             losses = pool.submit(Losses.of, stack)
@@ -90,3 +96,5 @@ def _look_into(world: World, cluster: Cluster) -> None:
     except ForgedPlanError as error:
         world.forged = error
     world.cluster = cluster
+    with world.asking("the comparison with the cluster"):
+        world.drifts = drift.compare(world.stack, cluster)

@@ -151,10 +151,9 @@ def unfinished_move(stack: Stack) -> str:
     return "python -m ops move" + (" --back" if move["users"] == "old" else "")
 
 
-def expected_replicas(stack: Stack, declared: Mapping[str, int]) -> Mapping[str, int]:
-    """The replicas of the state's Deployments. A move scales the worker before the state knows."""
+def expected_replicas(stack: Stack) -> dict[str, int | None]:
+    """A move scales the worker before the state knows. None: any number is right."""
     move = stack.config().get(MOVE)
     if not move:
-        return declared
-    others = {name: replicas for name, replicas in declared.items() if name != "worker"}
-    return others if unfinished_move(stack) else {**others, "worker": int(move["worker"] == "new")}
+        return {}
+    return {"worker": None if unfinished_move(stack) else int(move["worker"] == "new")}

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
-from itertools import islice
 from typing import Any, Final
 
 from honeydue.config import digests
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import TAG_ANNOTATION, Object, dig
+from honeydue.kubernetes.client import FIELD_OWNER, TAG_ANNOTATION, Object, dig
 from honeydue.kubernetes.logs import harmless
 from ops.pulumi.changes import IMAGES, RELEASE, SERVICES, Change, Config, applied, table_of
 from ops.pulumi.scope import EVERYTHING, Scope
@@ -22,6 +22,9 @@ from ops.pulumi.stack import Stack
 UNDO: Final = "undo "
 ROLL_BACK: Final = "roll back to "
 """The prefixes of the messages of an automatic rollback, and of `ops rollback`."""
+ERRORS: Final = "users got errors"
+"""The result of an update that Pulumi calls "succeeded", after which a public URL failed. A tag of
+the stack records it."""
 
 
 @dataclass(frozen=True)
@@ -30,11 +33,14 @@ class PastRelease:
 
     commit: str  # empty when nothing is built
     at: datetime
-    result: str  # succeeded, failed, rolled back, in-progress
+    result: str  # succeeded, failed, ERRORS, rolled back, in-progress
     message: str
     config: Config = field(repr=False)
     left: datetime | None = None  # when it was rolled back
     scope: Scope = field(default=EVERYTHING, repr=False)
+    tag: str = ""  # that records its ERRORS
+    by_ops: bool = False  # then its message names the command
+    was_refreshed: bool = False  # `pulumi refresh` has changed the state after it
 
     def is_like(self, config: Config) -> bool:
         """True for the same commit with the same rows, variables and secrets, in its scope."""
@@ -46,16 +52,54 @@ class PastRelease:
 
 def updates(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[PastRelease]:
     """As Pulumi has recorded them. The newest come first."""
-    recorded = []
-    for update in stack.history(limit, secrets=secrets):
+    with ThreadPoolExecutor() as pool:
+        history, tags = pool.submit(stack.history, limit, secrets=secrets), stack.tags()
+    recorded: list[PastRelease] = []
+    for update in reversed(history.result()):
         config = {key: _value(setting.value) for key, setting in update.config.items()}
         if update.kind == "update" and config.keys() & {RELEASE, SERVICES}:
-            at, message = (
-                update.start_time.replace(tzinfo=UTC),
-                harmless(update.message.partition("\n")[0]),
-            )
-            recorded.append(PastRelease("", at, update.result, message, config))
+            at = update.start_time.replace(tzinfo=UTC)
+            message = harmless(update.message.partition("\n")[0])
+            by_ops = update.environment.get("exec.kind", "").startswith("auto.")
+            release = PastRelease("", at, update.result, message, config, by_ops=by_ops)
+            recorded.insert(0, _with_errors(release, recorded[:1], tags))
+        elif (
+            update.kind == "refresh" and recorded and {*(update.resource_changes or ())} - {"same"}
+        ):
+            recorded[0] = replace(recorded[0], was_refreshed=True)
     return recorded
+
+
+def _with_errors(
+    release: PastRelease, before: Sequence[PastRelease], tags: Collection[str]
+) -> PastRelease:
+    """A later `pulumi up` of the same release does not make it a good one."""
+    names = [
+        _tag(release),
+        *(past.tag for past in before if past.tag and past.is_like(release.config)),
+    ]
+    tag = next((name for name in names if name in tags), "")
+    return (
+        replace(release, result=ERRORS, tag=tag)
+        if tag and release.result == "succeeded"
+        else release
+    )
+
+
+def _tag(release: PastRelease) -> str:
+    return f"honeydue:errors:{release.at:%Y%m%dT%H%M%S}"
+
+
+def record_errors(stack: Stack, release: PastRelease) -> None:
+    """No rollback goes to it any more, unless the operator names it. Needs the lock."""
+    if release.result == "succeeded":
+        stack.tag(_tag(release), ERRORS)
+
+
+def forget_errors(stack: Stack, release: PastRelease) -> None:
+    """Its users get answers now. Needs the lock."""
+    if release.tag:
+        stack.tag(release.tag, None)
 
 
 def timeline(recorded: Sequence[PastRelease], scope: Scope = EVERYTHING) -> list[PastRelease]:
@@ -65,7 +109,7 @@ def timeline(recorded: Sequence[PastRelease], scope: Scope = EVERYTHING) -> list
         release = replace(update, commit=scope.commit(update.config), scope=scope)
         if release.message.startswith(UNDO) and found:
             found[0] = replace(found[0], result="rolled back", left=release.at)
-        elif release.message.startswith(ROLL_BACK) and release.result == "succeeded":
+        elif release.message.startswith(ROLL_BACK) and release.result in ("succeeded", ERRORS):
             _mark_left(found, release)
         found.insert(0, release)
     return found
@@ -79,7 +123,7 @@ def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Pa
 def _mark_left(earlier: list[PastRelease], rollback: PastRelease) -> None:
     """Marks the releases between a rollback and its target. No later rollback returns to them."""
     same_commit = [n for n, each in enumerate(earlier) if each.commit == rollback.commit]
-    same = [*islice((n for n in same_commit if earlier[n].is_like(rollback.config)), 1)]
+    same = [n for n in same_commit if earlier[n].is_like(rollback.config)]
     for number in range((same or same_commit or [0])[0]):
         earlier[number] = replace(earlier[number], result="rolled back", left=rollback.at)
     if same_commit and not same:  # it has kept newer secrets, and takes its target's place
@@ -130,9 +174,16 @@ def edits_outside(scope: Scope, wanted: Config, recorded: Sequence[PastRelease])
 
 
 def running(cluster: Cluster, scope: Scope, config: Config) -> str | None:
-    """The commit that these rows run, or are being changed to. The primary gets it first."""
-    commits = (commit_of(cluster.find("Deployment", row.name)) for row in scope.released(config))
-    return next(filter(None, commits), None)
+    """The commit that Pulumi has last given these rows. The primary gets it first. One that
+    `kubectl rollout undo` has brought back does not count."""
+    for row in scope.released(config):
+        deployment = cluster.find("Deployment", row.name)
+        writers = dig(deployment, "metadata", "managedFields") or ()
+        annotation = ("fieldsV1", "f:metadata", "f:annotations", f"f:{TAG_ANNOTATION}")
+        owners = {writer["manager"] for writer in writers if dig(writer, *annotation) is not None}
+        if commit := commit_of(deployment):
+            return commit if FIELD_OWNER in owners else None
+    return None
 
 
 def commit_of(deployment: Object) -> str | None:

@@ -22,7 +22,7 @@ import subprocess
 import sys
 import tempfile
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import chdir, contextmanager, suppress
 from datetime import datetime
 from functools import cache, cached_property
@@ -53,6 +53,9 @@ from ops.pulumi.failures import (
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
 DEFAULT: Final = "prod"
+SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
+"""Marks a secret in the state."""
+_ROOT: Final = "pulumi:pulumi:Stack"
 
 Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
 Update = automation.UpdateSummary  # version, kind, result, start_time, message, config
@@ -97,6 +100,7 @@ class Stack:
         """What this command has changed in production. Its drafts share the list."""
         # Each costs a process of Pulumi that decrypts for a second, and the verbs ask these often.
         self._config: dict[str, Any] | None = None
+        self._state: dict[str, Any] | None = None
         self._outputs: dict[str, Any] = {}
 
     @property
@@ -136,7 +140,7 @@ class Stack:
 
     # What the stack would do, and what it does
 
-    def preview(self, *, quiet: bool = False) -> list[Step]:
+    def preview(self, *, quiet: bool = False, exclude: Sequence[str] = ()) -> list[Step]:
         """The steps that `up` would take. An unchanged resource has the `op` "same"."""
         steps: list[Step] = []
 
@@ -148,6 +152,7 @@ class Stack:
             self._stack.preview,
             collect,
             quiet=quiet,
+            exclude=[*exclude],
             program=self._program,
             config_file=str(self.file),
         )
@@ -159,6 +164,7 @@ class Stack:
         *,
         message: str,
         urns: list[str] | None = None,
+        exclude: Sequence[str] = (),
         on_event: OnEvent | None = None,
         quiet: bool = False,
     ) -> None:
@@ -170,12 +176,14 @@ class Stack:
             if on_event:
                 on_event(event)
 
+        self._state = None
         self._run(
             self._stack.up,
             note,
             quiet=quiet,
             message=message,
             target=urns,
+            exclude=[*exclude],
             program=self._program,
             config_file=str(self.file),
             show_secrets=False,  # in a summary that nobody reads: it would take a second
@@ -191,6 +199,7 @@ class Stack:
 
     def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
         """Reads what the vendors have into the state: of all resources, or of `urns` alone."""
+        self._state = None
         self._run(self._stack.refresh, None, quiet=quiet, target=urns)
 
     def planned(self) -> list[dict[str, Any]]:
@@ -294,9 +303,23 @@ class Stack:
     def outputs(self) -> dict[str, Any]:
         """The program's exports, secrets in clear. Empty before the first `up`."""
         if not self._outputs:
-            found = json.loads(self._cli("stack", "output", "--json", "--show-secrets"))
+            roots = [entry for entry in self.state()["resources"] if entry["type"] == _ROOT]
+            found = roots[0].get("outputs") or {} if roots else {}
             self._outputs = self._outputs or found  # an `up` may have written them meanwhile
         return self._outputs
+
+    def state(self) -> dict[str, Any]:
+        """The state's deployment with its secrets in clear, to be read. `export` is for edits."""
+        if self._state is None:
+            self._state = _revealed(Exported(self._cli("stack", "export", "--show-secrets")))
+        return self._state
+
+    def tags(self) -> dict[str, str]:
+        return dict(json.loads(self._cli("stack", "tag", "ls", "--json")))
+
+    def tag(self, name: str, text: str | None) -> None:
+        """Sets a tag, or removes it (None). Of two calls at once, one can be lost."""
+        self._cli("stack", "tag", *(("set", name, text) if text else ("rm", name)))
 
     def connect(self) -> Cluster:
         """The client of its cluster, with the program's own certificate."""
@@ -318,6 +341,7 @@ class Stack:
                 f"the state of the stack {self.name} has changed since it was read, and stays",
                 "run the same again",
             )
+        self._state = None
         self._cli("stack", "import", stdin=json.dumps({"version": 3, "deployment": edited}))
 
     def create(self) -> None:
@@ -429,7 +453,7 @@ class Stack:
 
     def forget(self) -> None:
         """Reads settings and outputs again when they are needed: they may have changed."""
-        self._config, self._outputs = None, {}
+        self._config, self._state, self._outputs = None, None, {}
 
     def _settings(self, *arguments: str, stdin: str | None = None) -> str:
         return self._cli("config", *arguments, "--config-file", str(self.file), stdin=stdin)
@@ -439,6 +463,16 @@ class Stack:
         if done.returncode:
             raise explain(self.name, done.stderr)
         return done.stdout
+
+
+def _revealed(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_revealed(item) for item in value]
+    if not isinstance(value, dict):
+        return value
+    if SECRET.items() <= value.items():
+        return _revealed(json.loads(value["plaintext"]))
+    return {key: _revealed(item) for key, item in value.items()}
 
 
 def _change_in(event: events.EngineEvent) -> list[str]:

@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.errors import OpsError
-from honeydue.kubernetes.client import Object, dig, name_of
-from ops.pulumi.history import commit_of
-from ops.pulumi.stack import Exported, Stack
+from honeydue.kubernetes.client import dig
+from ops.pulumi.stack import SECRET, Exported, Stack
 from ops.terminal import say
 from ops.vendors.inventory import VENDORS, Found, Vendors
 
@@ -25,7 +24,6 @@ Resources = dict[str, Resource]
 """Entries by their URNs."""
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
 JOB: Final = "kubernetes:batch/v1:Job"
-CRON_JOB: Final = "kubernetes:batch/v1:CronJob"
 TOKENS: Final = {
     "pulumi:providers:hcloud": ("token", "honeydue:hcloudToken"),
     "pulumi:providers:cloudflare": ("apiToken", "honeydue:cloudflareToken"),
@@ -61,31 +59,15 @@ def complete_state(stack: Stack) -> None:
 
 
 def pending_types(state: Mapping[str, Any] | None) -> list[str]:
-    """The types of the resources that a run of Pulumi changes now, or changed when it was killed."""
+    """The types of the resources that a run of Pulumi is changing, or was when it was killed."""
     return [pending["resource"]["type"] for pending in dig(state, "pending_operations") or ()]
 
 
-def refresh_services(stack: Stack) -> None:
-    """Reads into the state the Deployments and jobs as the cluster has them."""
-    resources = stack.export()["resources"]
-    if urns := [
-        entry["urn"] for entry in resources if entry["type"] in (DEPLOYMENT, JOB, CRON_JOB)
-    ]:
+def refresh_jobs(stack: Stack) -> None:
+    """Reads into the state how the Jobs have ended. Other objects are never read into it: the
+    state has to keep what was declared (ops/cluster/drift.py)."""
+    if urns := [entry["urn"] for entry in stack.state()["resources"] if entry["type"] == JOB]:
         stack.refresh(urns=urns, quiet=True)
-
-
-def declared(state: Mapping[str, Any] | None, type_: str) -> dict[str, Object]:
-    """Name → the manifest that Pulumi has last applied, of each object of this type."""
-    entries = [entry for entry in dig(state, "resources") or () if entry["type"] == type_]
-    return {
-        name_of(entry["inputs"]): entry["inputs"] for entry in entries if not entry.get("delete")
-    }
-
-
-def has_another_commit(state: Mapping[str, Any] | None, deployments: Iterable[Object]) -> bool:
-    """True when a Deployment runs a commit that the state does not know. A killed run does that."""
-    known = {name: commit_of(manifest) for name, manifest in declared(state, DEPLOYMENT).items()}
-    return any(known.get(name_of(live)) not in (None, commit_of(live)) for live in deployments)
 
 
 def _interrupted(state: Exported) -> Resources:
@@ -194,7 +176,4 @@ def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
 
 def _secret(text: str) -> dict[str, str]:
     """Marks a value as a secret, so that `pulumi stack import` encrypts it."""
-    return {
-        "4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270",
-        "plaintext": json.dumps(text),
-    }
+    return {**SECRET, "plaintext": json.dumps(text)}

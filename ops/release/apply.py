@@ -7,29 +7,32 @@ a draft of the settings → preview → question → pulumi up → public URLs �
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
+from urllib.parse import urlsplit
 
 from honeydue.config import digests
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import jobs
 from honeydue.kubernetes.logs import harmless
-from ops.cluster import traffic, urls
-from ops.cluster.operation import alone, break_pulumi_lock
+from ops.cluster import drift, traffic, urls
+from ops.cluster.operation import Lock, Operation, alone, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, RECORDED, RETAINED_HOSTS, Change, Config, take_back, write
 from ops.pulumi.failures import UpdateError
-from ops.pulumi.history import UNDO, PastRelease, way_back
+from ops.pulumi.history import UNDO, PastRelease, forget_errors, record_errors, updates, way_back
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, has_another_commit, refresh_services
-from ops.release import precautions, pruning
-from ops.release.plan import Plan
+from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, pending_types, refresh_jobs
+from ops.release import exclusions, precautions, pruning
+from ops.release.plan import Plan, changing
 from ops.release.rollout import Rollout, refuse_beside_a_lost_singleton
 from ops.terminal import Clock, say
 from ops.vendors import images
+from ops.vendors.inventory import VENDORS, require_vendors
 
 
 class Outcome(IntEnum):
@@ -45,11 +48,13 @@ class Outcome(IntEnum):
 @dataclass(frozen=True)
 class Order:
     title: str  # "deploy 237c6b8", which stays in Pulumi's history
+    command: str  # "deploy 237c6b8 --canary", which goes on with it after a kill
     change: Change  # of the settings
     scope: Scope = EVERYTHING
     postponed: Change = field(default_factory=dict)
     """Undoes the operator's edits outside of the scope, for this release only."""
-    is_rollback: bool = False
+    target: PastRelease | None = None
+    """Of a rollback: the release that comes back."""
     yes: bool = False
     dry_run: bool = False
     roll_back: bool = True
@@ -58,59 +63,99 @@ class Order:
     """Runs under the lock, before the first change. Its error stops everything."""
 
 
-def apply(stack: Stack, order: Order) -> Outcome:
+def begin(stack: Stack, *, dry_run: bool, break_lock: bool) -> Operation | None:
+    """Refuses while another command runs. Returns the one that was killed, if there is one."""
+    if dry_run:
+        return Operation.of(stack)
+    killed = break_cluster_lock(stack, force=break_lock)
+    if killed or break_lock or pending_types(stack.state()):
+        break_pulumi_lock(stack, force=break_lock)
+        stack.forget()  # It may have waited for a run.
+    return killed
+
+
+def apply(stack: Stack, order: Order, recorded: Sequence[PastRelease]) -> Outcome:
+    """`recorded`: the stack's `updates`, with their secrets."""
     cluster = stack.connect()
     if not order.dry_run:
-        _complete_a_killed_run(stack, cluster, order)
+        _wait_for_an_earlier_gate(stack, cluster, order)
     say(f"{order.title}, on the stack {stack.name}", "bold")
     if order.postponed:
         names = ", ".join(path.removeprefix("honeydue:") for path in order.postponed)
         say(f"These edits are no part of it, and wait for a deploy: {names}", "yellow")
     with stack.draft() as draft:
         write(draft, {**order.postponed, **order.change})
-        if order.is_rollback:
+        if order.target:
             notes = precautions.of_a_rollback(draft, cluster)
         else:
             notes = precautions.of_a_deploy(draft)
         write(draft, notes)
         complete = replace(order, change={**order.change, **notes})
-        plan = Plan.of(draft, order.scope)
-        if not plan.steps:
-            return _nothing_to_do(stack, complete)
+        plan = _plan(draft, cluster, order, recorded)
+        if plan.is_empty and not (order.target and exclusions.missing_records(draft)):
+            return _nothing_to_do(stack, complete, plan)
         plan.show()
-        if order.is_rollback and (hosts := notes[RETAINED_HOSTS]):
+        if order.target and (hosts := notes[RETAINED_HOSTS]):
             say(f"  {'records':<8} of {', '.join(hosts)} stay, by {RETAINED_HOSTS}")
+        if not order.dry_run:
+            require_vendors(plan.config, [step.type for step in plan.steps or ()])
         if order.dry_run or not plan.agreed(f"{order.title}?", yes=order.yes):
             say("Nothing was changed.")
             return Outcome.DONE if order.dry_run else Outcome.UNCHANGED
-        with alone(stack, order.title):
-            stack.forget()
+        back = order.target or plan.good
+        with alone(stack, order.command, back.at.isoformat() if back else "") as lock:
             if plan.is_current():
-                return Attempt(stack, cluster, complete, plan).run()
+                return Attempt(stack, lock, complete, plan).run()
     say("Somebody else has changed production meanwhile, so you are asked again.\n", "yellow")
-    return apply(stack, replace(order, yes=False))
+    stack.forget()
+    return apply(stack, replace(order, yes=False), updates(stack, secrets=True))
 
 
-def _complete_a_killed_run(stack: Stack, cluster: Cluster, order: Order) -> None:
-    """Its release may be in the cluster and not in the state. Then Pulumi would not replace it.
-    Its `preDeploy` may still run."""
-    state = stack.export()
-    killed = state.get("pending_operations") or has_another_commit(state, cluster.all("Deployment"))
-    gave_up = any(entry["type"] == JOB and entry.get("initErrors") for entry in state["resources"])
-    if not (killed or gave_up) and all(map(jobs.has_ended, jobs.gates(cluster))):
-        return
-    with alone(stack, order.title):
-        break_pulumi_lock(stack, force=False)
-        jobs.wait_for_gates(cluster, say)
-        refresh_services(stack)  # first, because `complete_state` clears the signs of the kill
-        if killed:
-            complete_state(stack)
+def _plan(draft: Stack, cluster: Cluster, order: Order, recorded: Sequence[PastRelease]) -> Plan:
+    """A rollback to another release has no preview: that release has run before, no vendor's
+    resource can change, and users wait."""
+    config, steps = draft.config(secrets=True), None
+    with ThreadPoolExecutor() as pool:
+        drifts = pool.submit(drift.compare, draft, cluster)
+        if not order.target:
+            steps = changing(draft.preview(quiet=True))
+        elif order.dry_run or recorded[0].is_like(config):
+            with exclusions.without_vendors(draft) as excluded:
+                steps = changing(draft.preview(quiet=True, exclude=excluded))
+    return Plan(draft, config, steps, drifts.result(), recorded, order.scope)
 
 
-def _nothing_to_do(stack: Stack, order: Order) -> Outcome:
+def _wait_for_an_earlier_gate(stack: Stack, cluster: Cluster, order: Order) -> None:
+    """The `preDeploy` of a killed run may still run. Pulumi does not know how it ends."""
+    entries = stack.state()["resources"]
+    gave_up = any(entry["type"] == JOB and entry.get("initErrors") for entry in entries)
+    if gave_up or not all(map(jobs.has_ended, jobs.gates(cluster))):
+        with alone(stack, f"{order.command.split()[0]} that waits for a preDeploy"):
+            break_pulumi_lock(stack, force=False)
+            jobs.wait_for_gates(cluster, say)
+            refresh_jobs(stack)
+
+
+def _complete_a_killed_run(stack: Stack, order: Order) -> None:
+    """Clears Pulumi's pending operations. The plugin takes over what they have left in the
+    cluster. A rollback leaves those at a vendor to `repair`."""
+    pending = pending_types(stack.state())
+    if not any(type_.startswith(VENDORS) for type_ in pending):
+        if pending:
+            stack.replace_state(stack.export())
+    elif not order.target:
+        complete_state(stack)
+
+
+def _nothing_to_do(stack: Stack, order: Order, plan: Plan) -> Outcome:
+    failing = _failing(stack)
     if not order.dry_run:
-        write(stack, {**order.change, **_digests(stack)})  # a killed run has not written them
-    if _failing(stack):
+        with alone(stack, order.command):  # It replaces the lock of a killed command.
+            _complete_a_killed_run(stack, order)
+            write(stack, {**order.change, **_digests(stack)})  # a killed run has not written them
+            if plan.updates and not failing:
+                forget_errors(stack, plan.updates[0])
+    if failing:
         say("Production has this already, but users get an error: python -m ops status")
         return Outcome.STILL_FAILING
     say("Nothing to do: production has this already.")
@@ -128,20 +173,38 @@ class Trouble:
 class Attempt:
     """Everything that happens under the lock."""
 
-    def __init__(self, stack: Stack, cluster: Cluster, order: Order, plan: Plan) -> None:
-        self._stack, self._cluster, self._order, self._plan = stack, cluster, order, plan
-        self._draft, self._clock = plan.draft, Clock()
-        self._known_errors = _failing(stack)  # the URLs that fail before this release, too
+    def __init__(self, stack: Stack, lock: Lock, order: Order, plan: Plan) -> None:
+        self._stack, self._lock, self._order, self._plan = stack, lock, order, plan
+        self._cluster, self._draft, self._clock = lock.cluster, plan.draft, Clock()
+        # The URLs that fail before this release, too. A rollback does not wait to be sure.
+        self._errors_before = _failing(stack, patience=0 if order.target else None)
+        self._known_errors = {answer.url for answer in self._errors_before}
+        self._without_records: set[str] = set()  # hosts
         self._stopped = ""  # a singleton whose new pod has failed
 
     def run(self) -> Outcome:
-        order, good = self._order, self._plan.good if self._order.roll_back else None
+        try:
+            return self._run()
+        except BaseException:
+            self._lock.stays = bool(self._stack.changes)
+            raise
+
+    def _run(self) -> Outcome:
+        order, last = self._order, self._plan.updates[:1]
         refuse_beside_a_lost_singleton(self._cluster)
+        if last and last[0].tag and not self._known_errors and not self._plan.drifts:
+            forget_errors(self._stack, last[0])
+            self._plan = replace(self._plan, updates=updates(self._stack, secrets=True))
+        good = self._plan.good if order.roll_back else None
+        _complete_a_killed_run(self._draft, order)
         order.first(self._plan)
         # Pulumi's history keeps the digests that run now, for a rollback.
-        known = digests.of_setting(self._plan.config.get(IMAGES)) if order.is_rollback else {}
+        known = digests.of_setting(self._plan.config.get(IMAGES)) if order.target else {}
         write(self._draft, {IMAGES: known | _digests(self._stack).get(IMAGES, {}) or None})
-        trouble = self._roll_out(order.title, end_early=bool(good), canary=order.canary)
+        trouble = self._roll_out(
+            order.title, self._plan.drifts, back=bool(order.target), end_early=bool(good)
+        )
+        self._record_errors(trouble)
         if not trouble:
             return self._keep()
         self._clock.say_once(f"{order.title} failed: {trouble.reason}", "red")
@@ -154,24 +217,68 @@ class Attempt:
         self._save()
         return self._end(Outcome.FAILED, f"{self._name(self._plan.config)} was not rolled back.")
 
-    def _roll_out(self, title: str, *, end_early: bool = False, canary: str = "") -> Trouble | None:
-        """Runs `pulumi up`, which waits for the pods, and then asks the public URLs."""
-        rollout = Rollout(self._draft, self._cluster, self._clock, end_early=end_early)
+    def _roll_out(
+        self, title: str, drifts: Sequence[drift.Drift], *, back: bool, end_early: bool = False
+    ) -> Trouble | None:
+        """Runs `pulumi up`, which waits for the pods. Then it checks that the cluster has what
+        was declared, and asks the public URLs. `back`: this is a rollback."""
+        draft = self._draft
+        mode: AbstractContextManager[list[str]] = (
+            exclusions.without_vendors(draft) if back else nullcontext([])
+        )
+        rollout = Rollout(draft, self._cluster, self._clock, end_early=end_early)
         try:
-            with rollout.watched(canary_of=canary):
-                self._draft.up(message=title, on_event=rollout.note, quiet=True)
+            with rollout.watched(canary_of="" if back else self._order.canary):
+                rollout.prepare(drifts)
+                with mode as excluded:
+                    draft.up(message=title, exclude=excluded, on_event=rollout.note, quiet=True)
+                rollout.make_live()
         except OpsError as error:
             return _cause(rollout, error)
         except KeyboardInterrupt:
-            back = f"python -m ops rollback{self._order.scope.option}"
-            say(f"Stopped half way. Run the same again, or: {back}")
+            other = f"python -m ops rollback{self._order.scope.option}"
+            say(f"Stopped half way. Run the same again, or: {other}")
             raise
         finally:
             self._stopped = self._stopped or rollout.failed_singleton
+        if back:
+            self._create_records()
         return self._ask_urls()
 
+    def _create_records(self) -> None:
+        """Of the hosts that have come back. The rollback is done without them, too."""
+        if missing := exclusions.missing_records(self._draft):
+            try:
+                exclusions.create_records(self._draft, [*missing])
+            except OpsError as error:
+                self._without_records = {*missing.values()}
+                hosts, why = ", ".join(sorted(self._without_records)), harmless(error.what)
+                self._clock.say_once(f"the DNS records of {hosts} are missing: {why}", "yellow")
+
+    def _record_errors(self, trouble: Trouble | None) -> None:
+        """Pulumi's history knows only whether `up` has succeeded. This adds what users got."""
+        last = self._plan.updates[0] if self._plan.updates else None
+        try:
+            if trouble or (self._known_errors and last and last.tag):
+                for release in updates(self._draft, 1):
+                    if not last or release.at != last.at:
+                        record_errors(self._draft, release)
+            elif last and not self._known_errors:
+                # The errors have ended with this release, so they were those of the last one.
+                had_errors = any(answer.by_application for answer in self._errors_before)
+                if last.is_like(self._plan.config):
+                    forget_errors(self._draft, last)
+                elif had_errors and not self._plan.drifts:
+                    record_errors(self._draft, last)
+        except OpsError as error:
+            say(f"How this release has ended could not be recorded: {error.what}", "yellow")
+
     def _ask_urls(self) -> Trouble | None:
-        answers = urls.check(self._draft.outputs()["urls"], patience=urls.PATIENCE)
+        reachable = {
+            row: [url for url in own if urlsplit(url).hostname not in self._without_records]
+            for row, own in urls.by_row(self._draft.outputs()["urls"]).items()
+        }
+        answers = urls.check(reachable, patience=urls.PATIENCE)
         for each in answers:
             if each.blocked:
                 self._clock.say_once(f"{each.url} was not checked: {each.blocked}", "yellow")
@@ -190,22 +297,27 @@ class Attempt:
             return self._end(Outcome.FAILED, f"{runs}.")
         if self._known_errors:
             return self._end(Outcome.STILL_FAILING, f"{runs}, and users get an error, as before.")
-        with suppress(OpsError):  # the next release tries it again
-            pruning.prune(self._draft, self._cluster)
-            images.prune(self._draft, self._cluster)
+        if self._without_records:
+            return self._end(Outcome.STILL_FAILING, f"{runs}.")
+        if not self._order.target:
+            with suppress(OpsError):  # the next release tries it again
+                pruning.prune(self._draft, self._cluster)
+                images.prune(self._draft, self._cluster)
         return self._end(Outcome.DONE, f"{runs}.")
 
     def _roll_back(self, good: PastRelease, trouble: Trouble) -> Outcome:
         old, tried = self._name(good.config, "the previous settings"), self._plan.config
         self._clock.say_once(f"going back to {old}")
+        self._lock.rename(f"rollback{self._order.scope.option}", good.at.isoformat())
         try:
             jobs.wait_for_gates(self._cluster, say)
             back = way_back(self._plan.history, good, self._draft.config(secrets=True))
-            write(self._draft, back)
+            write(self._draft, {**exclusions.waiting_edits(self._draft, None), **back})
             notes = precautions.of_a_rollback(self._draft, self._cluster)
             write(self._draft, notes)
             reason = trouble.reason.partition("\n")[0]
-            again = self._roll_out(f"{UNDO}{self._order.title}: {reason}")
+            drifts = drift.compare(self._draft, self._cluster)
+            again = self._roll_out(f"{UNDO}{self._order.title}: {reason}", drifts, back=True)
             back = {**back, **notes, **({} if again else _digests(self._draft))}
             if trouble.by_gate:  # The operator's edits stay, so the same deploy tries it again.
                 back = {path: back[path] for path in back if path in RECORDED}
@@ -214,6 +326,7 @@ class Attempt:
         except OpsError as error:
             again = Trouble(str(error))
         if again:
+            self._lock.stays = True
             self._clock.say_once(f"the rollback failed too: {again.reason}", "red")
             return self._end(Outcome.FAILED, f"Production may still run {self._name(tried)}.")
         if trouble.by_gate:
@@ -243,7 +356,10 @@ class Attempt:
                 line += f" Meanwhile {failed} of {len(found)} requests failed."
         if self._stopped:
             line += f" For a while, no pod of {self._stopped} ran."
-        if outcome >= Outcome.FAILED:
+        if hosts := ", ".join(sorted(self._without_records)):
+            fix = self._stack.addressed("pulumi up")
+            line += f" Nobody reaches {hosts} until Cloudflare has its DNS records: {fix}"
+        elif outcome >= Outcome.FAILED:
             line += self._stack.addressed(" Next: python -m ops status")
         say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
         return outcome
@@ -267,10 +383,12 @@ def _cause(rollout: Rollout, error: OpsError) -> Trouble:
     return Trouble("\n        ".join(last_lines), reached_services=bool(rollout.begun))
 
 
-def _failing(stack: Stack) -> set[str]:
+def _failing(stack: Stack, patience: float | None = None) -> list[urls.UrlAnswer]:
     """One error may be an accident, so each URL gets some time to answer well."""
-    answers = urls.check(stack.outputs()["urls"], patience=urls.PATIENCE / 3)
-    return {answer.url for answer in answers if answer.wrong}
+    patience = urls.PATIENCE / 3 if patience is None else patience
+    return [
+        answer for answer in urls.check(stack.outputs()["urls"], patience=patience) if answer.wrong
+    ]
 
 
 def _digests(stack: Stack) -> Change:

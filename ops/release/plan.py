@@ -6,14 +6,16 @@ import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from datetime import UTC
 from functools import cached_property
 from textwrap import shorten
 from typing import Final
 
 from honeydue.errors import OpsError
+from ops.cluster.drift import Drift
 from ops.pulumi.changes import SECRETS, SERVICES, Config, difference
 from ops.pulumi.changes import value as value_at
-from ops.pulumi.history import PastRelease, last_good, releases, timeline, updates
+from ops.pulumi.history import ERRORS, PastRelease, last_good, timeline
 from ops.pulumi.scope import Scope
 from ops.pulumi.stack import Stack, Step
 from ops.release.commits import Checkout
@@ -29,16 +31,14 @@ _OF_A_RELEASE: Final = ("Command::release", "::configuration-")
 class Plan:
     draft: Stack
     config: Config  # of the draft, with secrets in clear
-    steps: Sequence[Step]
+    steps: Sequence[Step] | None  # None: there was no preview
+    drifts: Sequence[Drift]
     updates: Sequence[PastRelease]
     scope: Scope
 
-    @staticmethod
-    def of(draft: Stack, scope: Scope) -> Plan:
-        recorded = updates(draft, secrets=True)  # first, so that `is_current` misses no update
-        steps = draft.preview(quiet=True)
-        changes = [s for s in steps if s.op.value in ("create", "update", "replace", "delete")]
-        return Plan(draft, draft.config(secrets=True), changes, recorded, scope)
+    @property
+    def is_empty(self) -> bool:
+        return self.steps == [] and not self.drifts
 
     @cached_property
     def history(self) -> list[PastRelease]:
@@ -60,8 +60,11 @@ class Plan:
 
     def is_current(self) -> bool:
         """False when a `pulumi up` has begun or ended since the preview."""
-        seen = [(each.at, each.result) for each in self.history[:1]]
-        return all((each.at, each.result) in seen for each in releases(self.draft, 5)[:1])
+        seen = [(update.at, update.result == "in-progress") for update in self.updates[:1]]
+        return all(
+            (update.start_time.replace(tzinfo=UTC), update.result == "in-progress") in seen
+            for update in [past for past in self.draft.history(5) if past.kind == "update"][:1]
+        )
 
     def show(self) -> None:
         for warning in dict.fromkeys(self.draft.warnings):
@@ -91,8 +94,10 @@ class Plan:
             elif not name.endswith(".build") or self._builds_differ(before, path):
                 text = new if isinstance(new, str) else json.dumps(new, ensure_ascii=False)
                 yield "service", f"{name} → {shorten(text, 90, placeholder=' …')}"
+        for drift in self.drifts:
+            yield "restore" if drift.manifest else "delete", f"{drift.name}: {drift}"
         others = [
-            step for step in self.steps if not any(each in step.urn for each in _OF_A_RELEASE)
+            step for step in self.steps or () if not any(each in step.urn for each in _OF_A_RELEASE)
         ]
         for operation in sorted({step.op.value for step in others}):
             kinds = Counter(_kind(step) for step in others if step.op.value == operation)
@@ -103,6 +108,9 @@ class Plan:
         if self.commit and old not in ("", self.commit):
             yield "commit", f"{self.commit}, {self.checkout.compare(old, self.commit)}"
             history = timeline(self.updates, self.scope)
+            last = next((past for past in history if past.commit == self.commit), None)
+            if last and last.result == ERRORS:
+                yield "careful", f"{ERRORS} when it ran"
             if left := next((past.left for past in history if past.commit == self.commit), None):
                 yield "careful", f"it was rolled back at {left.astimezone():%H:%M on %d %b}"
         elif self.commit:
@@ -116,11 +124,15 @@ class Plan:
     def _losses(self) -> list[Step]:
         return [
             step
-            for step in self.steps
+            for step in self.steps or ()
             if step.op.value in ("delete", "replace")
             and step.type.startswith(_NEVER_LOST)
             and "Kubeconfigs$" not in step.urn  # a person's key, which the settings renew
         ]
+
+
+def changing(steps: Sequence[Step]) -> list[Step]:
+    return [step for step in steps if step.op.value in ("create", "update", "replace", "delete")]
 
 
 def _kind(step: Step) -> str:

@@ -50,7 +50,7 @@ def _fingerprints(draft: Stack) -> list[str]:
 def _hosts_with_records(stack: Stack) -> list[str]:
     """By the names of the resources, `<host>-<node>-a`: during a move the records have others."""
     hosts = set()
-    for entry in stack.export()["resources"]:
+    for entry in stack.state()["resources"]:
         if entry["type"].endswith(":DnsRecord"):
             node = entry["inputs"]["comment"].partition(",")[0]
             hosts.add(entry["urn"].rpartition("::")[2].rpartition(f"-{node}-")[0])

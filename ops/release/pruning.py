@@ -31,7 +31,7 @@ def prune(stack: Stack, cluster: Cluster) -> None:
         if (created := moment(dig(item, "metadata", "creationTimestamp")))
         and datetime.now(UTC) - created > timedelta(hours=1)
     ]
-    state = stack.export().text if unused else ""
+    state = json.dumps(stack.state()) if unused else ""
     for kind, name in unused:
         if name not in state:
             cluster.delete(kind, name)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from threading import Event, Thread
 from typing import Final
@@ -13,9 +13,10 @@ from pulumi.automation.events import EngineEvent
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAME, Object, dig, is_true, name_of
+from honeydue.kubernetes.client import NAME, Object, condition, dig, is_true, name_of
 from honeydue.kubernetes.jobs import label_of
 from honeydue.kubernetes.logs import last_words, masking
+from ops.cluster import drift
 from ops.cluster.diagnosis import KINDS, Finding, diagnose
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import DEPLOYMENT, JOB
@@ -24,6 +25,7 @@ from ops.terminal import Clock, say
 
 _EVERY: Final = 3.0  # seconds
 _SURE: Final = 30.0  # seconds for which a new pod must have failed for good
+_GAVE_UP: Final = "ProgressDeadlineExceeded"
 
 
 class Rollout:
@@ -39,6 +41,7 @@ class Rollout:
         self._end_early = end_early
         self._old = {name_of(pod): _revision(pod) for pod in cluster.all("Pod")}
         self._failing_since: dict[str, float] = {}
+        self._restored: set[str] = set()
         self._over = Event()
 
     def note(self, event: EngineEvent) -> None:
@@ -67,6 +70,43 @@ class Rollout:
             watcher.join()
             if canary_of:
                 canary.end_pause(self._cluster, canary_of)
+
+    def make_live(self) -> None:
+        """After `pulumi up`, which changes only what differs from its state: restores the other
+        objects that differ in the cluster, and waits for their pods. Raises OpsError."""
+        drifts = drift.compare(self._stack, self._cluster)
+        for one in drifts:
+            self._clock.say_once(f"{one.name} is {'restored' if one.manifest else 'deleted'}")
+            self._stack.changes.append(one.name)
+            drift.restore(self._cluster, one)
+        self._wait_for({one.name for one in drifts if one.kind == "Deployment" and one.manifest})
+        if drifts and (left := drift.compare(self._stack, self._cluster)):
+            what = f"something in the cluster changes {left[0].name} again: {left[0]}"
+            raise OpsError(what, "python -m ops status")
+
+    def prepare(self, drifts: Sequence[drift.Drift]) -> None:
+        """Before `pulumi up`."""
+        self._stack.changes += [one.name for one in drifts]
+        self._restored |= {one.name for one in drifts if one.kind == "Deployment" and one.manifest}
+        drift.prepare(self._cluster, drifts)
+
+    def _wait_for(self, names: set[str]) -> None:
+        """As `kubectl rollout status`, also for what `prepare` has created."""
+        self.begun |= (names := names | self._restored)
+        while names and not self.failed:
+            deployments = [
+                live for live in self._cluster.all("Deployment") if name_of(live) in names
+            ]
+            for live in deployments:
+                is_seen = (
+                    dig(live, "status", "observedGeneration") == live["metadata"]["generation"]
+                )
+                if is_seen and condition(live, "Progressing").get("reason") == _GAVE_UP:
+                    self.failed = f"{name_of(live)}: its new pods do not get ready"
+            if names := {name_of(live) for live in deployments if not _is_rolled_out(live)}:
+                time.sleep(0.5)
+        if self.failed:
+            raise OpsError(self.failed)
 
     def _watch(self) -> None:
         while not self._over.wait(_EVERY):
@@ -124,6 +164,13 @@ def refuse_beside_a_lost_singleton(cluster: Cluster) -> None:
                     "python -m ops status\n       If you cannot wait, and that server is off or "
                     f"gone: kubectl -n honeydue delete pod {name_of(pod)} --force",
                 )
+
+
+def _is_rolled_out(deployment: Object) -> bool:
+    status = deployment.get("status") or {}
+    counts = {status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas")}
+    is_seen = status.get("observedGeneration") == deployment["metadata"]["generation"]
+    return is_seen and counts == {deployment["spec"]["replicas"]}
 
 
 def _singletons(deployments: Iterable[Object]) -> list[str]:

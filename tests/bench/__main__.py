@@ -50,6 +50,7 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 | that preview with 5 managers and 10 workers | the one with 3 managers | **{nodes:.1f}** |
 | that preview with 30 services | the one with 3 | **{services:.1f}** |
 | `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | {deploy} |
+| `ops rollback` of that change | `kubectl rollout undo` | {rollback} |
 
 Each of the 27 other services has a port, and every third one a host.
 
@@ -100,13 +101,30 @@ def thirty_services_against_three(operator: Operator) -> float:
     return thirty / three
 
 
+def rollback_against_by_hand(operator: Operator) -> float:
+    """Each goes one release back, until the last new pod is available. They take turns."""
+    kubectl, ratios = "kubectl -n honeydue rollout", []
+    by_hand = f"{kubectl} undo deployment/api; {kubectl} status deployment/api"
+    for _ in range(ROUNDS):
+        change_the_api(operator)
+        operator.must(*OPS, "deploy", "--yes")
+        undo = seconds(operator, "sh", "-ec", by_hand)
+        operator.must("sh", "-ec", by_hand)  # A second undo brings the new release again.
+        ratios.append(seconds(operator, *OPS, "rollback", "--yes") / undo)
+    return median(ratios)
+
+
+def change_the_api(operator: Operator) -> None:
+    source = images.app_folder(Home(operator.home)) / "api" / "main.go"
+    source.write_text(source.read_text().replace('"honeyDue', '"honeyDue!'))
+    images.commit(Home(operator.home), "Another release")
+
+
 def deploy_against_by_hand(operator: Operator) -> float:
     app = images.app_folder(Home(operator.home))
 
     def release(*command: str) -> float:
-        source = app / "api" / "main.go"
-        source.write_text(source.read_text().replace('"honeyDue', '"honeyDue!'))
-        images.commit(Home(operator.home), "Another release")
+        change_the_api(operator)
         return seconds(operator, *command)
 
     by_ops = median(release(*OPS, "deploy", "--yes") for _ in range(ROUNDS))
@@ -131,6 +149,8 @@ def measure(operator: Operator, folder: Path) -> str:
     services = thirty_services_against_three(operator)
     print("releases", flush=True)
     deploy = "needs root" if no_images else f"**{deploy_against_by_hand(operator):.1f}**"
+    print("rollbacks", flush=True)
+    rollback = "needs root" if no_images else f"**{rollback_against_by_hand(operator):.2f}**"
     print("more nodes", flush=True)
     return PAGE.format(
         date=f"{datetime.now(UTC):%Y-%m-%d}",
@@ -140,6 +160,7 @@ def measure(operator: Operator, folder: Path) -> str:
         preview=preview,
         services=services,
         deploy=deploy,
+        rollback=rollback,
         nodes=more_nodes_against_three(operator),
     )
 

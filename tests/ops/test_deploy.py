@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from honeydue.errors import OpsError
-from ops.cluster import urls
+from ops.cluster import health, urls
 from ops.deploy import deploy
 from ops.pulumi.changes import difference
 from ops.pulumi.failures import LockedError, UpdateError
@@ -70,6 +70,32 @@ def test_without_rollback_the_bad_release_stays(production: Production) -> None:
     production.unhealthy = {"bbbbbbb"}
     assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
     assert production.running == production.release == "bbbbbbb"
+
+
+@pytest.mark.parametrize("how", ["--no-rollback", "and pulumi up", "and a second one", "pulumi up"])
+def test_no_rollback_goes_to_a_release_whose_users_got_errors(
+    production: Production, how: str
+) -> None:
+    production.unhealthy = {"bbbbbbb", "ddddddd"}
+    if how == "pulumi up":
+        production.stack.set("honeydue:release", "bbbbbbb")
+    else:
+        assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
+    if "pulumi up" in how:
+        production.stack.up(message="")
+    if how == "and a second one":
+        assert deploy(production.stack, "ddddddd", yes=True) == 5
+    assert deploy(production.stack, "ccccccc", yes=True) == 0
+    assert rollback(production.stack, yes=True) == 0
+    assert production.running == "aaaaaaa"
+
+
+def test_a_release_whose_errors_have_ended_is_a_good_one_again(production: Production) -> None:
+    production.unhealthy = {"bbbbbbb"}
+    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
+    production.unhealthy = {"ccccccc"}
+    assert deploy(production.stack, "ccccccc", yes=True) == 3
+    assert production.running == "bbbbbbb"
 
 
 def test_a_url_that_failed_before_is_not_the_release_s_fault_and_nobody_says_done(
@@ -213,8 +239,14 @@ def test_after_an_interrupted_release_a_rollback_goes_to_the_one_before(
     with pytest.raises(KeyboardInterrupt):
         deploy(production.stack, "bbbbbbb", yes=True)
     assert (production.running, production.release) == ("bbbbbbb", "aaaaaaa")
+    assert "python -m ops deploy bbbbbbb" in health.screen(health.read(production.stack))
+    during(monkeypatch, "roll back", stop)
+    with pytest.raises(KeyboardInterrupt):
+        rollback(production.stack, yes=True)
+    monkeypatch.setattr(Stack, "up", _UP)
     assert rollback(production.stack, yes=True) == 0
     assert production.running == production.release == "aaaaaaa"
+    assert "unfinished" not in health.screen(health.read(production.stack))
 
 
 def test_a_rollback_brings_the_environment_of_its_release_but_not_its_database(

@@ -57,7 +57,7 @@ def stack(*commits: str) -> Any:
     updates = [
         SimpleNamespace(
             config={"honeydue:release": SimpleNamespace(value=commit)},
-            **{"kind": "update", "result": "succeeded", "message": ""},
+            **{"kind": "update", "result": "succeeded", "message": "", "environment": {}},
             start_time=datetime.now(UTC),
         )
         for commit in commits
@@ -65,6 +65,7 @@ def stack(*commits: str) -> Any:
     return SimpleNamespace(
         config=lambda **_: config,
         history=lambda limit, **_: updates[:limit],
+        tags=dict,
         cluster="honeydue",
     )
 

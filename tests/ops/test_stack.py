@@ -108,7 +108,7 @@ def test_outputs_that_an_update_writes_are_not_replaced_by_an_older_answer(
 
     def answer(*_: str) -> str:
         stack._remember(urls)  # `up` goes on in another thread
-        return "{}"
+        return '{"deployment": {}}'
 
     monkeypatch.setattr(stack, "_cli", answer)
     assert stack.outputs() == urls

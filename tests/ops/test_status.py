@@ -9,7 +9,7 @@ import pytest
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.client import TAG_ANNOTATION
-from ops.cluster import checks, health
+from ops.cluster import checks, drift, health
 from ops.cluster.losses import Losses
 from tests.clouds.hetzner_cloud import BASE, TOKEN, running
 from tests.ops.production import Production
@@ -106,14 +106,27 @@ def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Produ
     assert "nodes upgrade" not in health.screen(health.read(production.stack))
 
 
-@pytest.mark.parametrize(("pods", "verdict"), [(5, "well"), (0, "not well")])
-def test_a_service_that_somebody_has_scaled_is_named_with_the_way_back(
-    production: Production, pods: int, verdict: str
+@pytest.mark.parametrize(
+    ("field", "pods", "verdict"),
+    [
+        ("spec.replicas", 5, "well"),
+        ("spec.replicas", 0, "not well"),
+        ("spec.template", 3, "not well"),
+    ],
+)
+def test_a_change_by_hand_is_named_with_the_way_back(
+    production: Production, monkeypatch: pytest.MonkeyPatch, field: str, pods: int, verdict: str
 ) -> None:
-    production.objects(node("honeydue-1"), api(pods) | {"spec": {"replicas": pods}})
+    """tests/kubernetes/test_drift.py has the comparison itself."""
+    live = api(pods) | {"spec": {"replicas": pods}}
+    live["metadata"]["managedFields"] = [{"manager": "kubectl", "fieldsV1": {"f:spec": {}}}]
+    monkeypatch.setattr(
+        drift, "compare", lambda *_: [drift.Drift("Deployment", "", api(3), live, [field])]
+    )
+    production.objects(node("honeydue-1"), live)
     found = health.read(production.stack)
     assert found.verdict == verdict
-    assert "pulumi up --refresh" in health.screen(found)
+    assert "python -m ops deploy aaaaaaa" in health.screen(found)
 
 
 def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(

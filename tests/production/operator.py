@@ -9,6 +9,8 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -36,6 +38,25 @@ class Answer:
     @property
     def text(self) -> str:
         return self.out + self.err
+
+
+@dataclass(frozen=True)
+class Terminal:
+    """A command that runs in a pseudoterminal."""
+
+    process: subprocess.Popen[bytes]
+    descriptor: int
+
+    def wait_for(self, words: str, *, typed: str = "") -> str:
+        """Returns what it has printed until then."""
+        os.write(self.descriptor, typed.encode())
+        said = b""
+        while words.encode() not in said:
+            try:
+                said += os.read(self.descriptor, 4096)
+            except OSError:  # It has ended.
+                raise AssertionError(said.decode()) from None
+        return said.decode()
 
 
 @dataclass(frozen=True)
@@ -95,6 +116,21 @@ class Operator:
                 said += more
             time.sleep(after)
             os.killpg(process.pid, signal.SIGKILL)
+
+    @contextmanager
+    def terminal(self, *command: str) -> Iterator[Terminal]:
+        ours, theirs = os.openpty()
+        with subprocess.Popen(
+            command, cwd=self.checkout, env=self.led() | {"NO_COLOR": "1"},
+            stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True,
+        ) as process:  # fmt: skip
+            os.close(theirs)
+            try:
+                yield Terminal(process, ours)
+            finally:
+                if process.poll() is None:
+                    os.killpg(process.pid, signal.SIGKILL)
+                os.close(ours)
 
     def led(self) -> dict[str, str]:
         """The environment of a shell that works on the rehearsal."""

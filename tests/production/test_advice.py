@@ -9,10 +9,12 @@ import time
 import httpx
 import pytest
 
-from tests.production.operator import NODES, OPS, Operator
+from tests.production.operator import NODES, OPS, STACK_FILE, Operator
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
+KUBECTL = ("kubectl", "-n", "honeydue")
+SET = ("pulumi", "config", "set", "--path")
 
 
 def advice(operator: Operator) -> list[str]:
@@ -58,6 +60,8 @@ def test_a_server_that_is_switched_off(operator: Operator, user: User) -> None:
         "delete deploy/worker",
         "delete ingress --all",
         "rollout pause deploy/api",
+        "set env deploy/admin DEBUG=1",
+        "delete networkpolicy default-deny",
         "cordon honeydue-2",
     ],
 )
@@ -90,3 +94,74 @@ def test_a_crashing_release_whose_terminal_was_killed(
         operator.run("pulumi", "cancel", "--yes")
         operator.up()
     follow(operator, user, for_seconds=30)
+
+
+def secret_of_api(operator: Operator) -> str:
+    return str(
+        re.findall(r"honeydue-secrets-\w+", operator.must(*KUBECTL, "describe", "deploy/api"))[0]
+    )
+
+
+@pytest.mark.parametrize("then_refresh", [False, True])
+def test_a_rotated_secret_that_kubectl_has_undone(
+    operator: Operator, user: User, then_refresh: bool
+) -> None:
+    operator.must("pulumi", "refresh", "--yes")
+    operator.must(*OPS, "status")
+    old, rotate = secret_of_api(operator), (*SET, "--secret", "honeydue:secrets.TRIAL")
+    operator.must(*rotate, typed=f"rotated-{then_refresh}")
+    operator.up()
+    operator.must(*KUBECTL, "rollout", "undo", "deploy/api")
+    assert secret_of_api(operator) == old
+    if then_refresh:
+        operator.must("pulumi", "refresh", "--yes")
+    assert operator.run(*OPS, "status").code == 1
+    follow(operator, user)
+    assert secret_of_api(operator) != old
+
+
+def test_a_rollback_after_kubectl_has_undone_the_release_does_not_bring_it_back(
+    operator: Operator,
+) -> None:
+    before = operator.settings()["honeydue:release"]
+    operator.rehearsal("behave", "api", "ok", "63")
+    operator.must(*OPS, "deploy", "--yes")
+    operator.must(*KUBECTL, "rollout", "undo", "deploy/api")
+    assert f"Production runs {before}" in operator.must(*OPS, "rollback", "--yes")
+    operator.must(*OPS, "status")
+
+
+def test_settings_whose_deploy_was_killed_and_that_pulumi_up_has_not_undone(
+    operator: Operator, user: User
+) -> None:
+    file = operator.checkout / STACK_FILE
+    before = file.read_text()
+    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "578")
+    operator.kill_at("is ready", *OPS, "deploy", operator.settings()["honeydue:release"], "--yes")
+    file.write_text(before)
+    operator.run("pulumi", "cancel", "--yes")
+    operator.up()
+    assert "api: not as declared" in operator.run(*OPS, "status").text
+    follow(operator, user)
+
+
+@pytest.mark.parametrize("then", ["the fix", "repair", "rollback", "killed rollback"])
+def test_a_killed_deploy_is_named_and_goes_on_or_back(
+    operator: Operator, user: User, then: str
+) -> None:
+    old = operator.settings()["honeydue:release"]
+    said = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out
+    (new,) = re.findall("commit (\\w+)", said)
+    operator.kill_at("is ready", *OPS, "deploy", "--yes")
+    status = operator.run(*OPS, "status").text
+    assert f"`deploy {new}`: unfinished" in status
+    assert "pulumi up" not in status
+    if then == "the fix":
+        follow(operator, user)
+    elif then == "killed rollback":
+        operator.kill_at("is restored", *OPS, "rollback", "--yes")
+    if then != "the fix":
+        print(operator.must(*OPS, then.removeprefix("killed "), "--yes"))
+    assert operator.settings()["honeydue:release"] == (old if "rollback" in then else new)
+    assert "unfinished" not in operator.must(*OPS, "status")
+    assert operator.changes() == {}

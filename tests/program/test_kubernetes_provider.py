@@ -12,8 +12,8 @@ from cryptography import x509
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
 from honeydue.config.versions import TRAEFIK_CHART
 from honeydue.kubernetes import admission
-from honeydue.kubernetes.client import dig
-from honeydue.kubernetes.provider import FIELD_OWNER, never_empty
+from honeydue.kubernetes.client import FIELD_OWNER, dig
+from honeydue.kubernetes.provider import never_empty
 from honeydue.kubernetes.traefik_values import traefik_values
 from rehearsal.traffic import chart
 

@@ -10,6 +10,7 @@ import pytest
 
 from honeydue.config import services
 from honeydue.kubernetes import provider
+from honeydue.kubernetes.client import FIELD_OWNER
 from tests.settings import sample
 from tests.settings.sample import GROWN, config, env, row
 
@@ -105,7 +106,7 @@ def test_the_books_plain_resource_gets_the_programs_field_manager() -> None:
 
     metadata = record(program).named("limits").inputs["metadata"]
     assert (metadata["name"], metadata["namespace"]) == ("limits", "a")
-    assert provider.FIELD_OWNER in metadata["annotations"].values()
+    assert FIELD_OWNER in metadata["annotations"].values()
 
 
 def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:

@@ -1,0 +1,235 @@
+"""Is it live? Compares each object in the cluster with what Pulumi has last declared.
+
+Pulumi compares the program with its state, and never looks at the cluster. So it does not see what
+kubectl or a killed run has changed. `status` and both ends of a release ask here.
+
+The API server does the comparison's hard part: a dry run says what the declared manifest would
+become, with all defaults. No value is ever reported, only the names of fields.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from functools import cache, partial
+from typing import Any, Final
+
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import APPLY, FIELD_OWNER, Object, dig, name_of, path
+from honeydue.kubernetes.logs import harmless
+from ops.pulumi.changes import expected_replicas
+from ops.pulumi.stack import Stack
+
+WORKLOADS: Final = ("Deployment", "CronJob")
+_ACTIVE: Final = (*WORKLOADS, "Ingress", "NetworkPolicy", "Service")
+"""Kinds that have an effect even when no declared object names them."""
+_WHOLE: Final = (*_ACTIVE, "ConfigMap", "Secret")
+"""Of these kinds, a field that somebody has added counts too. Of others, the declared fields."""
+_IGNORED: Final = (
+    *("apiVersion", "kind", "metadata", "status"),  # Of metadata, only what is declared counts.
+    "spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt",  # `rollout restart`
+)
+_AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
+_REFUSED: Final = (400, 403, 409, 422)
+
+
+@dataclass(frozen=True)
+class Drift:
+    """An object that is not as declared. `manifest` is None for one that a killed run has left
+    over, and `live` for one that is missing."""
+
+    kind: str
+    path: str
+    manifest: Object
+    live: Object
+    fields: Sequence[str] = ()
+    is_whole: bool = False
+
+    @property
+    def name(self) -> str:
+        """`api`, or `NetworkPolicy default-deny`."""
+        name = name_of(self.manifest or self.live)
+        return name if self.kind in WORKLOADS else f"{self.kind} {name}"
+
+    @property
+    def by_hand(self) -> bool:
+        """False when only Pulumi has written it, in a run that the state does not know."""
+        return not self.live or any(map(_is_foreign, _writers(self.live)))
+
+    def __str__(self) -> str:
+        if not self.live:
+            return "it is missing in the cluster"
+        if not self.manifest:
+            return "an unfinished run has left it over"
+        fields = [field for field in self.fields if not field.startswith("object.")] or self.fields
+        names = [re.sub(r"^(spec|object)\.|template\.spec\.", "", field) for field in fields]
+        return harmless(f"it differs in {', '.join(names[:3])}{' …' * (len(names) > 3)}")
+
+
+def compare(stack: Stack, cluster: Cluster) -> list[Drift]:
+    """In the order of the state. Changes nothing. Raises OpsError."""
+    entries = [entry for entry in stack.state()["resources"] if _is_an_object(entry)]
+    entries_now = [entry for entry in entries if _is_current(entry)]
+    replicas = expected_replicas(stack)
+    with ThreadPoolExecutor(8) as pool:
+        places = list(pool.map(partial(_collection, cluster), entries_now))
+        active = {kind: path(kind) for kind in _ACTIVE}
+        collections = list({*places, *active.values()})
+        live = dict(zip(collections, pool.map(partial(_list, cluster), collections), strict=True))
+        drifts = [
+            pool.submit(_compare_one, cluster, entry, place, live[place], replicas)
+            for entry, place in zip(entries_now, places, strict=True)
+        ]
+    known = {(entry["inputs"]["kind"], name_of(entry["inputs"])) for entry in entries}
+    left_over = [
+        Drift(kind, f"{place}/{name}", None, item)
+        for kind, place in active.items()
+        for name, item in live[place].items()
+        if (kind, name) not in known and not dig(item, "metadata", "deletionTimestamp")
+        if any(writer["manager"] == FIELD_OWNER for writer in _writers(item))
+    ]
+    return [*filter(None, (drift.result() for drift in drifts)), *left_over]
+
+
+def _is_an_object(entry: dict[str, Any]) -> bool:
+    inputs = entry.get("inputs") or {}
+    return entry["type"].startswith("kubernetes:") and inputs.keys() >= {"apiVersion", "kind"}
+
+
+def _is_current(entry: dict[str, Any]) -> bool:
+    """A Job has done its work, and is deleted without harm."""
+    is_replaced = entry.get("delete") or entry.get("pendingReplacement")
+    return not is_replaced and entry["inputs"]["kind"] != "Job"
+
+
+def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
+    """The path of the list that has this object."""
+    manifest = entry["inputs"]
+    version, kind = manifest["apiVersion"], manifest["kind"]
+    root = f"/{'apis' if '/' in version else 'api'}/{version}"
+    resource = _resources(cluster, root).get(kind) or {"name": kind, "namespaced": False}
+    namespace = manifest["metadata"].get("namespace", "default")
+    return f"{root}{f'/namespaces/{namespace}' * resource['namespaced']}/{resource['name']}"
+
+
+@cache
+def _resources(cluster: Cluster, root: str) -> dict[str, Object]:
+    """Kind → its entry in the discovery document of an API version."""
+    answer = cluster.must("GET", root, also_ok=(404,))
+    resources = answer.json["resources"] if answer.ok else []
+    return {resource["kind"]: resource for resource in resources if "/" not in resource["name"]}
+
+
+def _list(cluster: Cluster, collection: str) -> dict[str, Object]:
+    answer = cluster.must("GET", f"{collection}?", also_ok=(404,))
+    return {name_of(item): item for item in (answer.json["items"] if answer.ok else ())}
+
+
+def _compare_one(
+    cluster: Cluster,
+    entry: dict[str, Any],
+    collection: str,
+    objects: Mapping[str, Object],
+    replicas: Mapping[str, int | None],
+) -> Drift | None:
+    manifest, is_patch = entry["inputs"], entry["type"].endswith("Patch")
+    kind, name = manifest["kind"], name_of(manifest)
+    where, live = f"{collection}/{name}", objects.get(name)
+    if not live:  # A patch cannot bring back somebody else's object.
+        return None if is_patch else Drift(kind, where, manifest, None)
+    is_whole = kind in _WHOLE and not is_patch
+    if kind == "Deployment" and is_whole:
+        count = replicas.get(name, manifest["spec"].get("replicas"))
+        count = live["spec"]["replicas"] if count is None else count
+        manifest = {**manifest, "spec": {**manifest["spec"], "replicas": count}}
+    declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
+    fields = [*_differences(declared, live["metadata"], whole=False, at="object")]
+    if any(_differences(manifest, live, whole=True)):  # Perhaps only by its defaults.
+        method, force = ("PUT", "") if is_whole else (APPLY, "&force=true")
+        dry_run = f"{where}?dryRun=All&{_AS_PULUMI}{force}"
+        answer = cluster.must(method, dry_run, manifest, also_ok=_REFUSED)
+        # It is refused when an immutable field differs. Then only the declared fields count.
+        expected = answer.json if answer.ok else manifest
+        fields[:0] = _differences(expected, live, whole=answer.ok)
+    return Drift(kind, where, manifest, live, fields, is_whole) if fields else None
+
+
+def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iterator[str]:
+    """The paths at which they differ. Unless `whole`, `live` may have more fields."""
+    if at in _IGNORED or expected == live or "annotations.pulumi.com/" in at:
+        return
+    if isinstance(expected or {}, dict) and isinstance(live or {}, dict):
+        expected, live = expected or {}, live or {}
+        for key in {**expected, **live} if whole else expected:
+            here = f"{at}.{key}" if at else key
+            yield from _differences(expected.get(key), live.get(key), whole=whole, at=here)
+    elif isinstance(expected, list) and isinstance(live, list) and len(expected) == len(live):
+        for number, pair in enumerate(zip(expected, live, strict=True)):
+            yield from _differences(*pair, whole=whole, at=f"{at}[{number}]")
+    else:
+        yield at
+
+
+def _writers(live: Object) -> list[Object]:
+    return list(dig(live, "metadata", "managedFields") or ())
+
+
+def _is_foreign(writer: Object) -> bool:
+    """True for a field manager such as kubectl, which has written more than metadata or status."""
+    fields = (writer.get("fieldsV1") or {}).keys() - {"f:metadata", "f:status"}
+    return bool(fields) and writer["manager"] != FIELD_OWNER
+
+
+# Making the cluster what was declared
+
+
+def prepare(cluster: Cluster, drifts: Sequence[Drift]) -> None:
+    """Before `pulumi up`, whose pods may need these objects. A workload that exists is left to
+    that run, so that no pod of the old release starts in between."""
+    for drift in drifts:
+        if drift.kind in WORKLOADS and drift.live and drift.is_whole:
+            _take_over_fields(cluster, drift)
+        elif drift.manifest:
+            restore(cluster, drift)
+
+
+def restore(cluster: Cluster, drift: Drift) -> None:
+    """Applies the declared manifest as Pulumi's plugin does, or deletes what is left over."""
+    if not drift.manifest or (drift.is_whole and drift.live.get("immutable")):
+        options = {"preconditions": {"uid": drift.live["metadata"]["uid"]}}
+        cluster.must("DELETE", drift.path, options, also_ok=(404, 409))
+        drift = replace(drift, is_whole=False)
+    if drift.manifest:
+        if drift.is_whole:
+            _take_over_fields(cluster, drift)
+        cluster.must(APPLY, f"{drift.path}?{_AS_PULUMI}&force=true", drift.manifest)
+
+
+def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
+    """A server-side apply removes only fields of its own manager. So those that kubectl has added
+    become ours (kubernetes.io/docs/reference/using-api/server-side-apply)."""
+    answer = cluster.must("GET", drift.path, also_ok=(404,))
+    writers = _writers(answer.json) if answer.ok else []
+    foreign = [*filter(_is_foreign, writers)]
+    if not foreign:
+        return
+    ours = {
+        **{"manager": FIELD_OWNER, "operation": "Apply", "fieldsType": "FieldsV1"},
+        **{"apiVersion": drift.manifest["apiVersion"], "fieldsV1": {}},
+    }
+    others = []
+    for writer in writers:
+        if writer in foreign:
+            fields = {key: part for key, part in writer["fieldsV1"].items() if key != "f:metadata"}
+            ours["fieldsV1"] = _union(ours["fieldsV1"], fields)
+        elif (writer["manager"], writer["operation"]) == (FIELD_OWNER, "Apply"):
+            ours["fieldsV1"] = _union(ours["fieldsV1"], writer["fieldsV1"])
+        else:
+            others.append(writer)
+    cluster.must("PATCH", drift.path, {"metadata": {"managedFields": [ours, *others]}})
+
+
+def _union(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
+    return {key: _union(one.get(key, {}), other.get(key, {})) for key in one | other}

@@ -1,0 +1,164 @@
+"""What runs against what was declared, on a real API server and with the real kubectl."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import name_of
+from ops.cluster import drift
+from rehearsal.cluster.clients import APPLY, Api
+from rehearsal.plugins.kubernetes import id_of, path_of
+from rehearsal.tools import programs
+from tests.program.cluster_program import declared
+from tests.program.conftest import _vendors, cloudflare, hetzner
+
+__all__ = ["_vendors", "cloudflare", "hetzner"]
+
+pytestmark = pytest.mark.cluster
+
+
+class Production:
+    """The program's objects, applied as Pulumi's plugin does it."""
+
+    def __init__(self, kubeconfig: str, folder: Path) -> None:
+        self.cluster, self._api, self._file = Cluster(kubeconfig), Api.of(kubeconfig), folder / "k"
+        self._file.write_text(kubeconfig)
+        self._kubectl = folder / "kubectl"
+        self._kubectl.symlink_to(programs.KUBERNETES.path)
+        # The rule which images may run would refuse those of the other tests.
+        self.entries: list[dict[str, Any]] = [
+            {"type": resource.type, "inputs": resource.inputs}
+            for resource in declared()
+            if resource.type.startswith("kubernetes:") and "Admission" not in resource.type
+        ]
+        self.stack: Any = SimpleNamespace(state=lambda: {"resources": self.entries}, config=dict)
+        for entry in self.entries:
+            self.apply(entry)
+        self.restore()  # Another test may have left its own objects.
+
+    def apply(self, entry: dict[str, Any]) -> None:
+        path = path_of(entry["type"], id_of(entry["inputs"]))
+        query = "fieldManager=pulumi-kubernetes-honeydue&force=true"
+        self._api.call("PATCH", f"{path}?{query}", entry["inputs"], APPLY)
+
+    def shell(self, line: str) -> None:
+        kubectl = f'kubectl() {{ {self._kubectl} --kubeconfig={self._file} -n honeydue "$@"; }}'
+        subprocess.run(["sh", "-ec", f"{kubectl}; {line}"], check=True)
+
+    def drifts(self) -> list[drift.Drift]:
+        return drift.compare(self.stack, self.cluster)
+
+    def restore(self) -> None:
+        for one in self.drifts():
+            drift.restore(self.cluster, one)
+
+    def entry(self, kind: str, name: str) -> dict[str, Any]:
+        """A copy."""
+        named = (entry for entry in self.entries if entry["inputs"]["metadata"]["name"] == name)
+        return dict(json.loads(json.dumps(next(e for e in named if e["inputs"]["kind"] == kind))))
+
+
+@pytest.fixture
+def production(kubeconfig: str, tmp_path: Path) -> Production:
+    return Production(kubeconfig, tmp_path)
+
+
+def patch(what: str, change: object) -> str:
+    return f"kubectl patch {what} --patch '{json.dumps(change)}'"
+
+
+SIDECAR = {"spec": {"template": {"spec": {"containers": [{"name": "debug", "image": "busybox"}]}}}}
+BY_HAND = {
+    "kubectl set env deploy/api DEBUG=hunter2": "api",
+    "kubectl set image deploy/worker worker=another": "worker",
+    "kubectl set resources deploy/admin --limits=cpu=2": "admin",
+    "kubectl scale deploy/api --replicas=7": "api",
+    "kubectl rollout pause deploy/api": "api",
+    patch("deploy/api", SIDECAR): "api",
+    "kubectl delete deploy/worker": "worker",
+    "kubectl delete networkpolicy/default-deny": "NetworkPolicy default-deny",
+    patch("networkpolicy/default-deny", {"spec": {"ingress": [{}]}}): "NetworkPolicy default-deny",
+    patch("service/api", {"spec": {"type": "NodePort"}}): "Service api",
+    patch("secret/gitea-credentials", {"stringData": {"a": "hunter2"}}): "Secret gitea-credentials",
+    patch("cronjob/database-backup", {"spec": {"suspend": True}}): "database-backup",
+    "kubectl label namespace honeydue pod-security.kubernetes.io/enforce-": "Namespace honeydue",
+    "kubectl set subject clusterrolebinding honeydue-kubeconfigs --user=thief": (
+        "ClusterRoleBinding honeydue-kubeconfigs"
+    ),
+}
+
+
+def test_each_change_by_hand_is_found_without_its_value_and_undone(production: Production) -> None:
+    assert production.drifts() == []
+    for line, name in BY_HAND.items():
+        production.shell(line)
+        (found,) = production.drifts()
+        assert found.name == name, line
+        assert "hunter2" not in str(found)
+        production.restore()
+        assert production.drifts() == [], line
+
+
+def test_a_restart_and_somebodys_own_objects_are_no_drift(production: Production) -> None:
+    production.shell("kubectl rollout restart deploy/api; kubectl annotate deploy/api note=mine")
+    production.shell("kubectl create service clusterip mine --tcp=80")
+    assert production.drifts() == []
+    production.shell("kubectl delete service mine")
+
+
+@pytest.mark.parametrize("undo", [False, True])
+def test_pods_with_another_secret_are_found(production: Production, undo: bool) -> None:
+    """A killed release has given them, or `kubectl rollout undo` has brought them back."""
+    other = json.loads(
+        json.dumps(production.entry("Deployment", "api")).replace("-secrets-", "-old-")
+    )
+    production.apply(other)
+    if undo:
+        _wait_for_its_replicaset(production)
+        production.apply(production.entry("Deployment", "api"))
+        _wait_for_its_replicaset(production)
+        production.shell("kubectl rollout undo deploy/api")
+    (found,) = production.drifts()
+    assert "secretRef.name" in str(found) or "secretKeyRef.name" in str(found)
+    assert found.by_hand or not undo
+
+
+def _wait_for_its_replicaset(production: Production) -> None:
+    generation = production.cluster.find("Deployment", "api")["metadata"]["generation"]
+    seen = f"jsonpath={{.status.observedGeneration}}={generation}"
+    production.shell(f"kubectl wait deploy/api --timeout=120s '--for={seen}'")
+
+
+def test_the_next_apply_of_pulumi_removes_what_kubectl_has_added(production: Production) -> None:
+    production.shell("kubectl set env deploy/api CRASH=1; kubectl rollout pause deploy/api")
+    drift.prepare(production.cluster, production.drifts())
+    assert production.drifts(), "no pod of the old release starts before Pulumi's change"
+    production.apply(production.entry("Deployment", "api"))
+    assert production.drifts() == []
+
+
+def test_what_a_killed_release_has_created_is_deleted(production: Production) -> None:
+    new = production.entry("Service", "api")
+    new["inputs"]["metadata"]["name"] = "new-row"
+    production.apply(new)
+    assert [str(one) for one in production.drifts()] == ["an unfinished run has left it over"]
+    production.restore()
+    assert production.cluster.find("Service", "new-row") is None
+
+
+def test_an_immutable_object_that_was_made_anew_is_restored(production: Production) -> None:
+    (name,) = (
+        name_of(e["inputs"]) for e in production.entries if "config-api" in name_of(e["inputs"])
+    )
+    production.shell(f"kubectl delete cm {name}; kubectl create cm {name} --from-literal=A=b")
+    production.shell(patch(f"cm/{name}", {"immutable": True}))
+    assert len(production.drifts()) == 1
+    production.restore()
+    assert production.drifts() == []

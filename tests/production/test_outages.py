@@ -1,0 +1,188 @@
+"""Each outside party is away in turn. A command works, or refuses before it changes anything."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import pytest
+
+from tests.production.operator import NODES, OPS, Operator
+from tests.production.user import User
+
+pytestmark = pytest.mark.cluster
+
+NOBODY: Final = "http://127.0.0.1:1"
+STAND_INS: Final = {"Hetzner": "hcloud", "Cloudflare": "cloudflare"}
+ADDRESSES: Final = {
+    "the registry": {"HONEYDUE_REGISTRY": NOBODY},
+    "the bucket": {"HONEYDUE_S3": NOBODY},
+    "Docker": {"DOCKER_HOST": "tcp://127.0.0.1:1"},
+    "K3s's servers": {"HONEYDUE_K3S": NOBODY},
+}
+PARTIES: Final = (*STAND_INS, *ADDRESSES)
+SET: Final = ("pulumi", "config", "set", "--path")
+NEW_KEYS: Final = ("rebuild", "--new-keys", "--yes", "--stack=rehearsal")
+
+
+@contextmanager
+def away(operator: Operator, *parties: str) -> Iterator[dict[str, str]]:
+    """Yields the variables of a shell that does not reach them."""
+    vendors = [STAND_INS[party] for party in parties if party in STAND_INS]
+    shell = {name: url for party in parties for name, url in ADDRESSES.get(party, {}).items()}
+    if "Docker" in parties:
+        docker = operator.home / "no-docker/docker"
+        docker.parent.mkdir(exist_ok=True)
+        docker.write_text("#!/bin/sh\necho Cannot connect to the Docker daemon >&2; exit 1\n")
+        docker.chmod(0o755)
+        shell["PATH"] = f"{docker.parent}:{operator.led()['PATH']}"
+    for vendor in vendors:
+        operator.rehearsal("refuse", vendor, "unavailable", "--times=5000")
+    try:
+        yield shell
+    finally:
+        for vendor in vendors:
+            operator.rehearsal("refuse", vendor, "unavailable", "--times=0")
+
+
+def everything(operator: Operator) -> object:
+    """What a refusal leaves as it is."""
+    pods = operator.must("kubectl", "-n", "honeydue", "get", "pods", "--output=name")
+    state = operator.must("pulumi", "stack", "export").partition('"resources"')[2]
+    return operator.servers(), operator.stand_in("cloudflare"), pods, len(state)
+
+
+def refuses(operator: Operator, shell: dict[str, str], *command: str) -> None:
+    before = everything(operator)
+    answer = operator.run(*OPS, *command, **shell)
+    print(answer.text)
+    assert answer.code == 1
+    assert re.fullmatch(r"error: .*\n  fix: .*\n", answer.err)
+    assert everything(operator) == before
+
+
+def variable(operator: Operator) -> str:
+    query = "--output=jsonpath={.spec.template.spec.containers[0].env[?(@.name=='TRIAL')].value}"
+    return operator.must("kubectl", "-n", "honeydue", "get", "deploy/admin", query)
+
+
+@pytest.mark.parametrize(
+    "parties",
+    [*(pytest.param([party], id=party, marks=pytest.mark.long) for party in PARTIES), PARTIES],
+)
+def test_status_a_variable_and_a_rollback_need_none_of_them(
+    operator: Operator, user: User, parties: list[str]
+) -> None:
+    user.soon(lambda: operator.run(*OPS, "status").code == 0)
+    with away(operator, *parties) as shell:
+        operator.must(*OPS, "status", **shell)
+        operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
+        said = operator.must(*OPS, "deploy", operator.settings()["honeydue:release"], "-y", **shell)
+        assert variable(operator) == "on"
+        for vendor in STAND_INS:
+            assert sum(vendor in line for line in said.splitlines()) == (vendor in parties), said
+        operator.must(*OPS, "rollback", "--yes", **shell)
+        assert variable(operator) == ""
+    assert operator.changes() == {}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("party", "setting", "value"),
+    [
+        ("Hetzner", "operator.sshCidrs[0]", "198.51.100.7/32"),
+        ("Cloudflare", "services.api.hosts[2]", "new"),
+    ],
+)
+def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(
+    operator: Operator, party: str, setting: str, value: str
+) -> None:
+    file = operator.checkout / "Pulumi.rehearsal.yaml"
+    before = file.read_text()
+    operator.rehearsal("behave", "admin", "ok", "61" if party == "Hetzner" else "62")
+    operator.must(*OPS, "deploy", "--yes")
+    operator.must(*SET, f"honeydue:{setting}", value)
+    with away(operator, *PARTIES) as shell:
+        refuses(operator, shell, "deploy", "--yes")
+        operator.edit("honeydue:dns", lambda dns: {**dns, "ssl": "flexible"})
+        more = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
+        operator.edit("honeydue:cluster", lambda cluster: {**cluster, "nodes": more})
+        said = operator.must(*OPS, "rollback", "--yes", **shell)
+    assert "wait for a deploy: cluster, dns.ssl" in said
+    file.write_text(before)
+    assert operator.changes() == {}
+
+
+@pytest.mark.long
+def test_a_failed_deploy_goes_back_without_them(operator: Operator) -> None:
+    operator.rehearsal("behave", "api", "crashes")
+    with away(operator, *STAND_INS, "the bucket") as shell:
+        answer = operator.run(*OPS, "deploy", "--yes", **shell)
+    operator.rehearsal("behave", "api", "ok")
+    assert answer.code == 3, answer.text
+    assert operator.changes() == {}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("parties", [(), PARTIES])
+def test_a_host_comes_back_with_its_records_or_they_are_named(
+    operator: Operator, user: User, parties: tuple[str, ...]
+) -> None:
+    operator.must("pulumi", "config", "rm", "--path", "honeydue:services.api.hosts[1]")
+    operator.up()
+    with away(operator, *parties) as shell:
+        answer = operator.run(*OPS, "rollback", "--yes", **shell)
+    print(answer.text)
+    assert answer.code == (5 if parties else 0)
+    if parties:
+        assert "Nobody reaches honeydue.test" in answer.out.splitlines()[-1]
+        operator.up()
+    user.soon(lambda: user.statuses(host="honeydue.test") == {200})
+    assert operator.changes() == {}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("party", ["Hetzner", "Cloudflare", "the registry", "K3s's servers"])
+def test_no_server_is_deleted_while_a_new_one_would_miss_somebody(
+    operator: Operator, party: str
+) -> None:
+    with away(operator, party) as shell:
+        refuses(operator, shell, *NEW_KEYS)
+
+
+@pytest.mark.long
+def test_new_keys_need_neither_the_bucket_nor_docker(operator: Operator) -> None:
+    before = operator.servers()
+    with away(operator, "the bucket", "Docker") as shell:
+        operator.must(*OPS, *NEW_KEYS, **shell)
+    assert operator.new_since(before) == {*NODES}
+
+
+@pytest.mark.long
+def test_a_lost_server_needs_only_hetzner_and_stops_no_rollback(operator: Operator) -> None:
+    before = operator.servers()
+    operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
+    operator.up()
+    operator.rehearsal("lose", "server", NODES[2])
+    operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
+    assert operator.run(*OPS, "rebuild", "--yes").code  # It is sold out, and has left the state.
+    with away(operator, *PARTIES) as shell:
+        operator.must(*OPS, "rollback", "--yes", **shell)
+        assert variable(operator) == ""
+        assert operator.run(*OPS, "rebuild", "--yes", **shell).code == 1
+    with away(operator, *PARTIES[1:]) as shell:
+        operator.must(*OPS, "rebuild", "--yes", **shell)
+    assert operator.new_since(before) == {NODES[2]}
+    assert operator.changes() == {}
+
+
+@pytest.mark.long
+def test_a_rebuild_that_fails_after_its_deletions_says_so(operator: Operator) -> None:
+    operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
+    answer = operator.run(*OPS, *NEW_KEYS)
+    operator.rehearsal("refuse", "hcloud", "resource_unavailable", "--times=0")
+    assert (answer.code, operator.servers()) == (4, {}), answer.text
+    operator.must(*OPS, *NEW_KEYS)
+    assert operator.changes() == {}
