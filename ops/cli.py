@@ -8,6 +8,7 @@ import sys
 import tomllib
 import traceback
 from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import wraps
 from importlib import import_module
@@ -100,7 +101,9 @@ def command(verb: str) -> Any:
 def check(stack: Stack) -> None:
     """The stack's file, Pulumi, its backend, the stack in it, and the passphrase."""
     stack.config()
-    stack.config(secrets=True)
+    with ThreadPoolExecutor() as pool:  # Each takes half a second, and most commands need both.
+        pool.submit(stack.state)
+        stack.config(secrets=True)
 
 
 def check_this_machine(stack: Stack) -> None:

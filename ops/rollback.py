@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
 from typing import Annotated
 
 import typer
@@ -54,12 +53,8 @@ def rollback(
     break_lock: BreakLock = False,
 ) -> Outcome:
     """Go back to the last good release, whether the commit or a setting has changed since."""
-    with ThreadPoolExecutor() as pool:  # Each of these reads starts Pulumi.
-        reading = pool.submit(updates, stack, 100, secrets=True)
-        killed = begin(stack, dry_run=dry_run, break_lock=break_lock)
-        recorded, mine = reading.result(), stack.config(secrets=True)
-    if killed:  # Its Pulumi may have ended only now.
-        recorded = updates(stack, 100, secrets=True)
+    killed = begin(stack, dry_run=dry_run, break_lock=break_lock)
+    recorded, mine = updates(stack, 100, secrets=True), stack.config(secrets=True)
     drifts = drift.compare(stack, stack.connect()) if killed else []
     unfinished = unfinished_release(killed, recorded, stack.state(), drifts)
     if not service and not to and unfinished:

@@ -55,6 +55,8 @@ PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yam
 DEFAULT: Final = "prod"
 SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
 """Marks a secret in the state."""
+_PLAIN: Final = ("honeydue:release", "honeydue:images")
+"""Settings without secrets, which each release writes."""
 _ROOT: Final = "pulumi:pulumi:Stack"
 
 Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
@@ -413,12 +415,16 @@ class Stack:
     def set(self, path: str, value: Any, *, secret: bool = False) -> None:
         """`honeydue:release`, `honeydue:environment.EMAIL_PORT`, or a whole section. A secret goes
         by standard input, where no list of processes shows it."""
+        config = self._config
         with self._new_file() as file:
             if secret:  # Pulumi removes one line break from the end
                 words = ("config", "set", "--secret", "--path", path, f"--config-file={file}")
                 self._cli(*words, stdin=f"{value}\n")
             else:
                 _edit(file, path, value)
+        if config is not None and path in _PLAIN:  # To decrypt again takes half a second.
+            self._config = {key: config[key] for key in config if key != path}
+            self._config |= {} if value is None else {path: copy.deepcopy(value)}
 
     def unset(self, path: str) -> None:
         self.set(path, None)
