@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
+from itertools import takewhile
 from typing import Any, Final
 
 from honeydue.config import digests
@@ -25,6 +26,7 @@ ROLL_BACK: Final = "roll back to "
 ERRORS: Final = "users got errors"
 """The result of an update that Pulumi calls "succeeded", after which a public URL failed. A tag of
 the stack records it."""
+_LONGEST_TAG: Final = 256  # characters
 
 
 @dataclass(frozen=True)
@@ -39,12 +41,22 @@ class PastRelease:
     left: datetime | None = None  # when it was rolled back
     scope: Scope = field(default=EVERYTHING, repr=False)
     tag: str = ""  # that records its ERRORS
+    failing_rows: Sequence[str] = ()  # empty when that is not known
     by_ops: bool = False  # then its message names the command
     was_refreshed: bool = False  # `pulumi refresh` has changed the state after it
 
     def is_like(self, config: Config) -> bool:
         """True for the same commit with the same rows, variables and secrets, in its scope."""
         return not self.scope.difference(self.config, config)
+
+    def is_good(self, now: Config) -> bool:
+        """True when a rollback from `now` may go to it. The errors of a row that such a rollback
+        leaves as it is do not count."""
+        rows = set(self.failing_rows)
+        if self.result != ERRORS or not rows or rows - table_of(self.config).keys():
+            return self.result == "succeeded"
+        scopes = [Scope.of_row(row, [self.config]) for row in rows]
+        return not self.is_like(now) and not any(s.difference(now, self.config) for s in scopes)
 
     def __str__(self) -> str:
         return self.commit or f"the release of {self.at.astimezone():%d %b %H:%M}"
@@ -71,7 +83,7 @@ def updates(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Pas
 
 
 def _with_errors(
-    release: PastRelease, before: Sequence[PastRelease], tags: Collection[str]
+    release: PastRelease, before: Sequence[PastRelease], tags: Mapping[str, str]
 ) -> PastRelease:
     """A later `pulumi up` of the same release does not make it a good one."""
     names = [
@@ -79,21 +91,25 @@ def _with_errors(
         *(past.tag for past in before if past.tag and past.is_like(release.config)),
     ]
     tag = next((name for name in names if name in tags), "")
-    return (
-        replace(release, result=ERRORS, tag=tag)
-        if tag and release.result == "succeeded"
-        else release
-    )
+    result = ERRORS if tag and release.result == "succeeded" else release.result
+    return replace(release, result=result, tag=tag, failing_rows=tags.get(tag, "").split()[1:])
 
 
 def _tag(release: PastRelease) -> str:
     return f"honeydue:errors:{release.at:%Y%m%dT%H%M%S}"
 
 
-def record_errors(stack: Stack, release: PastRelease) -> None:
+def record_errors(stack: Stack, release: PastRelease, rows: Collection[str]) -> None:
     """No rollback goes to it any more, unless the operator names it. Needs the lock."""
     if release.result == "succeeded":
-        stack.tag(_tag(release), ERRORS)
+        text = " ".join(["rows:", *sorted(rows)])
+        stack.tag(_tag(release), text if len(text) <= _LONGEST_TAG else "rows:")
+
+
+def first_of_the_last(recorded: Sequence[PastRelease]) -> PastRelease:
+    """The update that has brought the last release. Those after it inherit its tag."""
+    same = takewhile(lambda update: update.is_like(recorded[0].config), recorded)
+    return last_good(reversed(list(same))) or recorded[0]
 
 
 def forget_errors(stack: Stack, release: PastRelease) -> None:
@@ -142,7 +158,7 @@ def last_good(found: Iterable[PastRelease]) -> PastRelease | None:
 
 def good_before(found: Sequence[PastRelease], config: Config) -> PastRelease | None:
     """The last good release that has another commit, or other settings."""
-    return last_good(each for each in found if not each.is_like(config))
+    return next((each for each in found if each.is_good(config) and not each.is_like(config)), None)
 
 
 def find(found: Sequence[PastRelease], wanted: str) -> PastRelease:

@@ -23,7 +23,15 @@ from ops.cluster import drift, traffic, urls
 from ops.cluster.operation import Lock, Operation, alone, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, RECORDED, RETAINED_HOSTS, Change, Config, take_back, write
 from ops.pulumi.failures import UpdateError
-from ops.pulumi.history import UNDO, PastRelease, forget_errors, record_errors, updates, way_back
+from ops.pulumi.history import (
+    UNDO,
+    PastRelease,
+    first_of_the_last,
+    forget_errors,
+    record_errors,
+    updates,
+    way_back,
+)
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, pending_types, refresh_jobs
@@ -179,6 +187,7 @@ class Attempt:
         # The URLs that fail before this release, too. A rollback does not wait to be sure.
         self._errors_before = _failing(stack, patience=0 if order.target else None)
         self._known_errors = {answer.url for answer in self._errors_before}
+        self._failing_rows: set[str] = set()  # after it
         self._without_records: set[str] = set()  # hosts
         self._stopped = ""  # a singleton whose new pod has failed
 
@@ -259,17 +268,17 @@ class Attempt:
         """Pulumi's history knows only whether `up` has succeeded. This adds what users got."""
         last = self._plan.updates[0] if self._plan.updates else None
         try:
-            if trouble or (self._known_errors and last and last.tag):
+            if (trouble and trouble.by_release) or (self._known_errors and last and last.tag):
                 for release in updates(self._draft, 1):
                     if not last or release.at != last.at:
-                        record_errors(self._draft, release)
-            elif last and not self._known_errors:
+                        record_errors(self._draft, release, self._failing_rows)
+            elif last and not trouble and not self._known_errors:
                 # The errors have ended with this release, so they were those of the last one.
-                had_errors = any(answer.by_application for answer in self._errors_before)
+                rows = {answer.row for answer in self._errors_before if answer.by_application}
                 if last.is_like(self._plan.config):
                     forget_errors(self._draft, last)
-                elif had_errors and not self._plan.drifts:
-                    record_errors(self._draft, last)
+                elif rows and not self._plan.drifts:
+                    record_errors(self._draft, first_of_the_last(self._plan.updates), rows)
         except OpsError as error:
             say(f"How this release has ended could not be recorded: {error.what}", "yellow")
 
@@ -282,6 +291,7 @@ class Attempt:
         for each in answers:
             if each.blocked:
                 self._clock.say_once(f"{each.url} was not checked: {each.blocked}", "yellow")
+        self._failing_rows = {answer.row for answer in answers if answer.wrong}
         self._known_errors &= {answer.url for answer in answers if answer.wrong}
         new = [each for each in answers if each.wrong and each.url not in self._known_errors]
         if not new:

@@ -15,7 +15,7 @@ from honeydue.errors import OpsError
 from ops.cluster.drift import Drift
 from ops.pulumi.changes import SECRETS, SERVICES, Config, difference
 from ops.pulumi.changes import value as value_at
-from ops.pulumi.history import ERRORS, PastRelease, last_good, timeline
+from ops.pulumi.history import ERRORS, PastRelease, timeline
 from ops.pulumi.scope import Scope
 from ops.pulumi.stack import Stack, Step
 from ops.release.commits import Checkout
@@ -52,7 +52,7 @@ class Plan:
     @property
     def good(self) -> PastRelease | None:
         """The release that comes back after a failure."""
-        return last_good(self.history)
+        return next((past for past in self.history if past.is_good(self.config)), None)
 
     @property
     def checkout(self) -> Checkout:

@@ -72,22 +72,36 @@ def test_without_rollback_the_bad_release_stays(production: Production) -> None:
     assert production.running == production.release == "bbbbbbb"
 
 
-@pytest.mark.parametrize("how", ["--no-rollback", "and pulumi up", "and a second one", "pulumi up"])
+@pytest.mark.parametrize(
+    "how", ["--no-rollback", "and pulumi up", "and a second one", "pulumi up", "pulumi up twice"]
+)
 def test_no_rollback_goes_to_a_release_whose_users_got_errors(
     production: Production, how: str
 ) -> None:
     production.unhealthy = {"bbbbbbb", "ddddddd"}
-    if how == "pulumi up":
+    if how.startswith("pulumi up"):
         production.stack.set("honeydue:release", "bbbbbbb")
     else:
         assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
-    if "pulumi up" in how:
+    for _ in range(("pulumi up" in how) + ("twice" in how)):
         production.stack.up(message="")
     if how == "and a second one":
         assert deploy(production.stack, "ddddddd", yes=True) == 5
     assert deploy(production.stack, "ccccccc", yes=True) == 0
     assert rollback(production.stack, yes=True) == 0
     assert production.running == "aaaaaaa"
+
+
+def test_a_release_stays_a_good_one_when_nobody_reached_cloudflare(
+    production: Production, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    during(monkeypatch, "deploy", lambda: monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1"))
+    assert deploy(production.stack, "bbbbbbb", yes=True) == 4
+    monkeypatch.delenv("HONEYDUE_EDGE")
+    production.stack.set("honeydue:release", "ccccccc")
+    production.stack.up(message="")
+    assert rollback(production.stack, yes=True) == 0
+    assert production.running == "bbbbbbb"
 
 
 def test_a_release_whose_errors_have_ended_is_a_good_one_again(production: Production) -> None:

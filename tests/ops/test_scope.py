@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
 from typing import Any
 
+from ops.pulumi.history import ERRORS, PastRelease, good_before
 from ops.pulumi.scope import Scope
 
 
@@ -26,3 +28,13 @@ def test_an_edit_of_another_row_waits_and_a_new_path_of_its_own_does_not() -> No
 def test_the_application_stays_as_a_failed_release_has_left_it() -> None:
     assert postponed(settings("bbbbbbb"), "bbbbbbb") == {}, "it runs, by --no-rollback"
     assert postponed(settings("aaaaaaa"), "bbbbbbb") == {}, "its build has failed"
+
+
+def test_a_failing_row_spoils_only_the_releases_that_would_bring_it_back() -> None:
+    def past(release: str, path: str, result: str) -> PastRelease:
+        config = settings(release, path)
+        return PastRelease(release, datetime.now(UTC), result, "", config, failing_rows=["web"])
+
+    history = [past("ccccccc", "../broken", ERRORS), past("aaaaaaa", "../web", "succeeded")]
+    assert good_before(history, settings("ddddddd", "../broken")) == history[0]
+    assert good_before(history, settings("ddddddd", "../mended")) == history[1]
