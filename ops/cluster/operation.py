@@ -6,7 +6,8 @@ between would undo the first.
 Somebody may take a new lock while a question waits. So before we break a lock, we check that it
 is still the same one.
 
-The lock of a command that was killed stays until the next one begins. It says what was left undone.
+The lock of a command that was killed says what was left undone. It stays until another command has
+changed something.
 """
 
 from __future__ import annotations
@@ -77,13 +78,14 @@ def current(cluster: Cluster) -> Operation | None:
 
 def _read(config_map: Object) -> Operation:
     about, data = config_map["metadata"], config_map.get("data") or {}
+    since = datetime.fromisoformat(about["creationTimestamp"])
     try:
         by = json.loads(data["by"])
         title, user, machine = (_printable(by[key]) for key in ("title", "user", "machine"))
         process = abs(int(by["process"]))
-    except (LookupError, TypeError, ValueError):
+        since = min(since, datetime.fromisoformat(data.get("since") or since.isoformat()))
+    except (LookupError, OverflowError, TypeError, ValueError):
         title, user, machine, process = "an unknown command", "somebody", "some machine", 0
-    since = datetime.fromisoformat(about["creationTimestamp"])
     notes = {"has_stopped": "stopped" in data, "way_back": data.get("wayBack", "")}
     return Operation(title, user, machine, process, since, about["uid"], **notes)
 
@@ -104,6 +106,8 @@ def _holder(title: str) -> str:
 class Lock:
     cluster: Cluster
     operation: Operation
+    killed: Operation | None
+    """The command whose lock this one has replaced. Its note comes back if nothing is changed."""
     stays: bool = False
     """Leaves it as the note of an unfinished command. It then stops nobody."""
 
@@ -116,13 +120,16 @@ class Lock:
 def alone(stack: Stack, title: str, way_back: str = "") -> Iterator[Lock]:
     """Refuses while another command changes production."""
     cluster = stack.connect()
-    lock = Lock(cluster, _begin(cluster, {"by": _holder(title), "wayBack": way_back}))
+    killed = _remove_if_killed(cluster)
+    lock = Lock(cluster, _begin(cluster, {"by": _holder(title), "wayBack": way_back}), killed)
     try:
         yield lock
     finally:
         with suppress(OpsError):
             if lock.stays:
                 _note(cluster, lock.operation, stopped="true")
+            elif lock.killed and not stack.changes:
+                _note(cluster, lock.operation, **_as_stopped(lock.killed))
             else:
                 cluster.delete("ConfigMap", NAME, uid=lock.operation.uid)
 
@@ -134,9 +141,21 @@ def alone_if_possible(stack: Stack, title: str) -> AbstractContextManager[object
     return alone(stack, title) if possible else nullcontext()
 
 
+def _remove_if_killed(cluster: Cluster) -> Operation | None:
+    other = current(cluster)
+    if not other or not other.killed:
+        return None
+    cluster.delete("ConfigMap", NAME, uid=other.uid)
+    return other
+
+
+def _as_stopped(operation: Operation) -> dict[str, str]:
+    by = {key: getattr(operation, key) for key in ("title", "user", "machine", "process")}
+    since = operation.since.isoformat()
+    return {"by": json.dumps(by), "wayBack": operation.way_back, "since": since, "stopped": "true"}
+
+
 def _begin(cluster: Cluster, data: dict[str, str]) -> Operation:
-    if (other := current(cluster)) and other.killed:
-        cluster.delete("ConfigMap", NAME, uid=other.uid)
     try:
         return _read(cluster.create("ConfigMap", NAME, data=data))
     except OpsError:

@@ -158,7 +158,8 @@ def _complete_a_killed_run(stack: Stack, order: Order) -> None:
 def _nothing_to_do(stack: Stack, order: Order, plan: Plan) -> Outcome:
     failing = _failing(stack)
     if not order.dry_run:
-        with alone(stack, order.command):  # It replaces the lock of a killed command.
+        with alone(stack, order.command) as lock:
+            lock.killed = None  # Nothing of it is left to do.
             _complete_a_killed_run(stack, order)
             write(stack, {**order.change, **_digests(stack)})  # a killed run has not written them
             if plan.updates and not failing:
@@ -300,7 +301,7 @@ class Attempt:
         return Trouble(f"{new[0].url}: {new[0].wrong}", by_release=by_release)
 
     def _keep(self) -> Outcome:
-        runs = f"Production runs {self._name(self._plan.config)}"
+        runs, self._lock.killed = f"Production runs {self._name(self._plan.config)}", None
         with suppress(OpsError):
             pruning.forget_gates(self._draft, self._cluster)
         if not self._save():

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from ops.cluster.drift import Drift
 from ops.cluster.operation import Operation
-from ops.pulumi.history import PastRelease
+from ops.pulumi.history import ROLL_BACK, UNDO, PastRelease
 from ops.pulumi.state import pending_types
 
 _COMMAND: Final = re.compile(
@@ -51,8 +51,12 @@ def unfinished_release(
     if not command or not operation or not operation.killed:
         return None
     since = [update for update in recorded if update.at >= operation.since - _CLOCKS]
-    is_the_last = all(update.by_ops for update in since) and (since or pending_types(state))
+    is_the_last = all(map(_is_a_release, since)) and (since or pending_types(state))
     return command if is_the_last or any(not drift.by_hand for drift in drifts) else None
+
+
+def _is_a_release(update: PastRelease) -> bool:
+    return update.by_ops and update.message.startswith(("deploy ", UNDO, ROLL_BACK))
 
 
 def way_back_of(operation: Operation, history: Sequence[PastRelease]) -> PastRelease | None:

@@ -13,6 +13,7 @@ import pytest
 
 from honeydue.errors import OpsError
 from ops.cluster import health, urls
+from ops.cluster.operation import alone
 from ops.deploy import deploy
 from ops.pulumi.changes import difference
 from ops.pulumi.failures import LockedError, UpdateError
@@ -253,6 +254,8 @@ def test_after_an_interrupted_release_a_rollback_goes_to_the_one_before(
     with pytest.raises(KeyboardInterrupt):
         deploy(production.stack, "bbbbbbb", yes=True)
     assert (production.running, production.release) == ("bbbbbbb", "aaaaaaa")
+    with alone(production.stack, "nodes restart"):
+        pass  # It is refused, or the operator says no.
     assert "python -m ops deploy bbbbbbb" in health.screen(health.read(production.stack))
     during(monkeypatch, "roll back", stop)
     with pytest.raises(KeyboardInterrupt):
