@@ -93,6 +93,7 @@ class Rollout:
     def _wait_for(self, names: set[str]) -> None:
         """As `kubectl rollout status`, also for what `prepare` has created."""
         self.begun |= (names := names | self._restored)
+        began = time.monotonic()
         while names and not self.failed:
             deployments = [
                 live for live in self._cluster.all("Deployment") if name_of(live) in names
@@ -101,7 +102,10 @@ class Rollout:
                 is_seen = (
                     dig(live, "status", "observedGeneration") == live["metadata"]["generation"]
                 )
-                if is_seen and condition(live, "Progressing").get("reason") == _GAVE_UP:
+                gave_up = is_seen and condition(live, "Progressing").get("reason") == _GAVE_UP
+                # Kubernetes has no deadline for more replicas of the same template.
+                is_late = time.monotonic() - began > live["spec"]["progressDeadlineSeconds"]
+                if gave_up or (is_late and not _is_rolling(live) and not _is_rolled_out(live)):
                     self.failed = f"{name_of(live)}: its new pods do not get ready"
             if names := {name_of(live) for live in deployments if not _is_rolled_out(live)}:
                 time.sleep(0.5)
@@ -171,6 +175,11 @@ def _is_rolled_out(deployment: Object) -> bool:
     counts = {status.get(key, 0) for key in ("replicas", "updatedReplicas", "availableReplicas")}
     is_seen = status.get("observedGeneration") == deployment["metadata"]["generation"]
     return is_seen and counts == {deployment["spec"]["replicas"]}
+
+
+def _is_rolling(deployment: Object) -> bool:
+    """True while Kubernetes' own deadline runs."""
+    return bool(condition(deployment, "Progressing").get("reason") == "ReplicaSetUpdated")
 
 
 def _singletons(deployments: Iterable[Object]) -> list[str]:
