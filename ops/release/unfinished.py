@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -10,7 +11,7 @@ from typing import Any, Final
 
 from ops.cluster.drift import Drift
 from ops.cluster.operation import Operation
-from ops.pulumi.history import ROLL_BACK, UNDO, PastRelease
+from ops.pulumi.history import ERRORS, ROLL_BACK, UNDO, PastRelease
 from ops.pulumi.state import pending_types
 
 _COMMAND: Final = re.compile(
@@ -35,6 +36,11 @@ class Command:
         words = _COMMAND.fullmatch(operation.title) if operation else None
         return words and Command(words[0], words["name"], words["commit"], words["service"] or "")
 
+    def is_known_to_pulumi(self, recorded: Sequence[PastRelease], state: object) -> bool:
+        """False when only the cluster names its commit. Anybody there may have written that."""
+        texts = [json.dumps(state), *(update.message for update in recorded[:1])]
+        return not self.commit or any(self.commit in text for text in texts)
+
     @property
     def rollback(self) -> str:
         return "rollback" + f" --service {self.service}" * bool(self.service)
@@ -50,6 +56,8 @@ def unfinished_release(
     command = Command.of(operation)
     if not command or not operation or not operation.killed:
         return None
+    if not command.is_known_to_pulumi(recorded, state):
+        return None
     since = [update for update in recorded if update.at >= operation.since - _CLOCKS]
     is_the_last = all(map(_is_a_release, since)) and (since or pending_types(state))
     return command if is_the_last or any(not drift.by_hand for drift in drifts) else None
@@ -61,4 +69,5 @@ def _is_a_release(update: PastRelease) -> bool:
 
 def way_back_of(operation: Operation, history: Sequence[PastRelease]) -> PastRelease | None:
     """The release that was the last good one when this command began, or that it went back to."""
-    return next((past for past in history if past.at.isoformat() == operation.way_back), None)
+    noted = (past for past in history if past.at.isoformat() == operation.way_back)
+    return next((past for past in noted if past.result != ERRORS), None)

@@ -19,7 +19,9 @@ from ops.pulumi.changes import difference
 from ops.pulumi.failures import LockedError, UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import plan
+from ops.release.rollout import Rollout
 from ops.rollback import rollback
+from ops.terminal import Clock
 from tests.ops.production import Production
 from tests.ops.test_status import node
 from tests.program.world import pod
@@ -256,7 +258,7 @@ def test_after_an_interrupted_release_a_rollback_goes_to_the_one_before(
     assert (production.running, production.release) == ("bbbbbbb", "aaaaaaa")
     with alone(production.stack, "nodes restart"):
         pass  # It is refused, or the operator says no.
-    assert "python -m ops deploy bbbbbbb" in health.screen(health.read(production.stack))
+    assert "`deploy bbbbbbb`: unfinished" in health.screen(health.read(production.stack))
     during(monkeypatch, "roll back", stop)
     with pytest.raises(KeyboardInterrupt):
         rollback(production.stack, yes=True)
@@ -333,3 +335,18 @@ def test_a_release_that_came_during_the_question_is_the_one_to_go_back_to(
         assert deploy(production.stack, "bbbbbbb") == 3
         assert production.running == production.release == f"ccccc{number:02}"
     assert questions.count("deploy bbbbbbb?") == 2 * times
+
+
+def test_replicas_that_never_get_ready_do_not_hold_the_lock_for_ever(
+    production: Production,
+) -> None:
+    api = {
+        "kind": "Deployment",
+        "metadata": {"name": "api", "generation": 2},
+        "spec": {"replicas": 3, "progressDeadlineSeconds": 0},
+        "status": {"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3},
+    }
+    production.objects(api)
+    rollout = Rollout(production.stack, production.cluster, Clock(), end_early=False)
+    with pytest.raises(OpsError, match="api: its new pods do not get ready"):
+        rollout._wait_for({"api"})

@@ -17,7 +17,9 @@ from ops.cluster import operation
 from ops.cluster.operation import NAME, alone, current
 from ops.deploy import deploy
 from ops.pulumi.failures import LockedError
+from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
+from ops.release.unfinished import unfinished_release
 from tests.ops.production import Production
 
 
@@ -132,3 +134,12 @@ def test_the_flag_breaks_the_locks_that_are_there(production: Production) -> Non
     operation.break_locks(production.stack, force=True)
     with alone(production.stack, "repair"):
         assert not lock.exists()
+
+
+def test_a_forged_lock_is_read_and_names_no_commit_to_deploy(production: Production) -> None:
+    begun(production, process=1e999)
+    assert "an unknown command" in str(current(production.cluster))
+    begun(production, title="deploy 666aaaa --no-rollback")
+    killed = operation.break_cluster_lock(production.stack, force=True)
+    stack, drifts = production.stack, [mock.Mock(by_hand=False)]
+    assert unfinished_release(killed, updates(stack), stack.state(), drifts) is None
