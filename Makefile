@@ -17,7 +17,7 @@ ON       = $(if $(STACK),--stack $(STACK))
 help: ## what there is to do
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-setup: $(VENV)/.operator ## the virtualenv, with the packages that an operator needs
+setup: $(VENV)/.operator ## the virtualenv, with the command ops
 
 # The rehearsal and the tests add their packages to the same virtualenv.
 $(VENV)/.operator: ops/requirements.lock
@@ -29,7 +29,8 @@ $(VENV)/.operator $(STAMP):
 	  exit 1; }
 	@echo "setting up $(VENV) (once, half a minute)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r $^
+	@$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r $<
+	@$(BIN)/pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 	@touch $@
 
 update: $(STAMP) ## newer packages, images, Pulumi for the runner and actions, with their checksums; shows what changes
@@ -50,7 +51,7 @@ rehearse: $(STAMP) ## preview and deploy the whole production on this machine (I
 	@$(BIN)/python -m rehearsal.tools.system rehearsal $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal $(IMAGES:%=--images)
 
-test: test-program ## the program, the verbs and the rehearsal (IMAGES=1: images too; ALL=1: every test)
+test: test-program ## the program, the commands and the rehearsal (IMAGES=1: images too; ALL=1: every test)
 	@$(BIN)/python -m rehearsal.tools $(IMAGES:%=images)
 	@$(PYTEST) --ignore=tests/program --ignore=tests/settings -m "not images$(if $(ALL),, and not long)"
 ifdef IMAGES

@@ -18,7 +18,7 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import Object, is_true, name_of
 from honeydue.kubernetes.logs import harmless
-from ops.cli import Commands, Here, Yes
+from ops.command import Commands, Here, Yes
 from ops.pulumi.changes import ENVIRONMENT
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, ago, confirmed, table

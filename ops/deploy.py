@@ -17,7 +17,7 @@ from honeydue.config import services
 from honeydue.errors import OpsError
 from honeydue.images import build
 from ops import database
-from ops.cli import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
+from ops.command import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
 from ops.pulumi.changes import SERVICES, Change, Config, is_login, is_variable, table_of, value
 from ops.pulumi.history import edits_outside, updates
 from ops.pulumi.scope import EVERYTHING, Scope

@@ -11,6 +11,7 @@ import getpass
 import os
 import re
 import secrets
+import shlex
 import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -40,7 +41,7 @@ from honeydue.config.variables import (
 from honeydue.errors import RefusedError
 from honeydue.hetzner.client import Hetzner
 from ops import staging
-from ops.cli import Commands, Here
+from ops.command import Commands, Here
 from ops.moving.running import old_cluster
 from ops.moving.take_over import TakeOver
 from ops.pulumi import passphrase
@@ -100,7 +101,8 @@ def init(
     print(f"\nKeep the settings (git add {stack.file.name}), then:")
     if passphrase.VALUE not in os.environ and passphrase.FILE in os.environ:
         print(f"    export {passphrase.FILE}={os.environ[passphrase.FILE]}")
-    print(f"    pulumi up --stack {stack.name}")
+    folder = "" if Path.cwd() == stack.folder else f" -C {shlex.quote(str(stack.folder))}"
+    print(f"    pulumi{folder} up --stack {stack.name}")
     if running:
         print(f"That touches no user. The next step: {MOVING_IN}")
 
@@ -198,6 +200,8 @@ def take_over(stack: Stack, kubeconfig: str) -> list[str]:
         for path, found in (names | old.plain | old.secret).items():
             stack.set(path, found, secret=path in old.secret)
             print(f"  {path}  {found if path in old.plain and isinstance(found, str) else 'set'}")
+        if not kubeconfig.startswith(("~", "/")):  # `move` may run in another folder.
+            kubeconfig = os.path.relpath(kubeconfig, stack.folder)
         where = {"kubeconfig": kubeconfig, "oldWorker": old.worker}
         stack.set(MOVE, {"users": "old", "worker": "old", **where})  # last: all others are there
     return list(dict.fromkeys(old.left_out))

@@ -11,6 +11,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Annotated, Final
 
 import typer
@@ -24,9 +25,9 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import is_true, name_of
 from honeydue.patience import Patience
-from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.operation import alone_if_possible, break_locks
+from ops.command import BreakLock, Commands, Here, Yes
 from ops.moving.queue import Queue
 from ops.moving.running import Process, old_cluster, pods_of, routes
 from ops.pulumi.changes import MOVE, table_of
@@ -52,7 +53,7 @@ def move(
     settings = stack.settings()
     if not settings.move:
         raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
-    kubeconfig = kubeconfig or settings.move.kubeconfig
+    kubeconfig = kubeconfig or str(stack.folder / Path(settings.move.kubeconfig).expanduser())
     cloudflare = Cloudflare(settings.cloudflare_token.get_secret_value(), settings.dns.zone_id)
     old = Side("old", old_cluster(kubeconfig), settings, settings.move.old_worker)
     new = Side("new", stack.connect(), settings)

@@ -29,10 +29,10 @@ from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, check_step, minor, numbe
 from honeydue.kubernetes.client import dig
 from honeydue.patience import Patience
 from ops import rebuild
-from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
 from ops.cluster.operation import alone, break_cluster_lock
+from ops.command import BreakLock, Commands, Here, Yes
 from ops.pulumi.changes import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed, paint, phase, table
@@ -86,7 +86,7 @@ def upgrade(
     yes: Yes = False,
     break_lock: BreakLock = False,
 ) -> bool:
-    """Bring K3s, Ubuntu and Traefik up to date, one node after the other."""
+    """Bring K3s, Ubuntu and Traefik up to date, node by node."""
     if version and not re.fullmatch(rf"v1\.\d+|{VERSION}", version):
         raise OpsError(f"{version} is no version of K3s", "write it as v1.37, or as v1.37.2+k3s1")
 

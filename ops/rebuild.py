@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import chdir, contextmanager
 from typing import Annotated, Final
 
 import typer
@@ -24,11 +24,11 @@ from honeydue.images import build, release
 from honeydue.k3s.upgrade import K3s
 from honeydue.patience import Patience
 from honeydue.registry import RegistryError
-from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.cluster.operation import alone_if_possible, break_cluster_lock, break_pulumi_lock
+from ops.command import BreakLock, Commands, Here, Yes
 from ops.pulumi.changes import IMAGES, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
@@ -213,7 +213,7 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
     needed: digests.Digests = {}
     for builds in release.by_command(settings).values():
         try:
-            with variables(**release.credentials(settings)):
+            with variables(**release.credentials(settings)), chdir(stack.folder):
                 request = release.request(settings, builds, known)
                 images = build.main(request, must_answer=must_answer)["images"]
         except RegistryError as error:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ops.cli import Commands, Here
+from ops.command import Commands, Here
 from ops.pulumi.history import releases
 from ops.terminal import ago, paint, table
 

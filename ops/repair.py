@@ -9,11 +9,11 @@ from __future__ import annotations
 from contextlib import suppress
 
 from honeydue.errors import OpsError
-from ops.cli import BreakLock, Commands, Here, Yes
 from ops.cluster import drift
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.cluster.operation import Operation, alone_if_possible, break_locks
+from ops.command import BreakLock, Commands, Here, Yes
 from ops.deploy import deploy
 from ops.pulumi.changes import unfinished_move
 from ops.pulumi.history import updates

@@ -12,8 +12,8 @@ from typing import Annotated
 import typer
 
 from honeydue.errors import OpsError
-from ops.cli import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
 from ops.cluster import drift
+from ops.command import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
 from ops.pulumi.changes import Config, applied, difference, is_login, table_of, with_dependencies
 from ops.pulumi.history import (
     ERRORS,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ops.cli import Commands, Here, check_this_machine
 from ops.cluster.health import read, screen
+from ops.command import Commands, Here, check_this_machine
 
 app = Commands(first=check_this_machine)
 

@@ -13,7 +13,7 @@ from typing import Final
 
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
-from honeydue.kubernetes.logs import plain
+from honeydue.kubernetes.logs import harmless, plain
 
 _COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
 
@@ -47,6 +47,13 @@ def say(text: str, color: str = "") -> None:
     except OSError:
         for stream in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
+
+
+def report(error: Exception) -> None:
+    """Its text may quote a server, which must not draw on the terminal."""
+    if isinstance(error, OSError):  # a full disk, for example
+        error = OpsError(str(error), "correct that, then run the same again")
+    print("error:", "\n".join(map(harmless, str(error).split("\n"))), file=sys.stderr)
 
 
 def duration(seconds: float) -> str:

@@ -19,8 +19,8 @@ import typer
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.logs import plain
-from ops.cli import Commands
 from ops.cluster.health import read, screen
+from ops.command import Commands
 from ops.pulumi.stack import Stack, local_folder
 from ops.terminal import confirmed
 

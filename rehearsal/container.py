@@ -49,6 +49,11 @@ SCRIPT: Final = """\
 # Written by `python -m rehearsal env`: runs the command in the container of the rehearsal.
 {first}folder=$(pwd -P)
 case $folder/ in {repository}/*) ;; *) folder={repository} ;; esac
+[ "$(docker ps --all --filter='name=^{name}$' --format='{{{{.State}}}}')" = running ] || {{
+  echo "error: this shell works on the rehearsal, which does not run" >&2
+  echo "  fix: make rehearse; for production, open a new shell" >&2
+  exit 1
+}}
 terminal=false
 [ -t 0 ] && [ -t 1 ] && terminal=true
 exec docker exec --interactive --tty=$terminal --workdir "$folder" {variables} {name} {program} "$@"
@@ -90,7 +95,7 @@ def env() -> int:
     lines = said.stdout.splitlines()
     found = dict(line.removeprefix("export ").split("=", 1) for line in lines)
     variables = " ".join(f"--env={name}" for name in ("TERM", *found) if name != "PATH")
-    for name in ("pulumi", "kubectl", "python", "python3"):
+    for name in ("pulumi", "kubectl", "ops", "python", "python3"):
         python = name.startswith("python")
         text = SCRIPT.format(
             # Whatever else the operator's Python is asked for, it does itself.

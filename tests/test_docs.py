@@ -55,7 +55,7 @@ def test_ops_takes_every_command_line(page: Path, monkeypatch: pytest.MonkeyPatc
     for verb, *words in filter(None, arguments(page, "ops")):
         if verb == "--help":
             continue
-        assert verb in cli.VERBS, verb
+        assert verb in cli.COMMANDS, verb
         command = cli.command(verb)
         if words and hasattr(command, "commands"):
             assert words[0] in command.commands, words
@@ -85,7 +85,7 @@ def test_every_verb_that_a_message_names_exists_and_can_be_typed(folder: str) ->
         for source in (ROOT / folder).rglob("*.py")
         for message in messages(source)
         for found in re.finditer(r"(python -m |`|\b)ops ([a-z0-9]+(?: [a-z]+)?)", message)
-        if (found[2].split()[0] in cli.VERBS) != bool(found[1])
+        if (found[2].split()[0] in cli.COMMANDS) != bool(found[1])
     ]
     assert wrong == []
 

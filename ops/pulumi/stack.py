@@ -16,6 +16,7 @@ import json
 import os
 import re
 import runpy
+import shlex
 import shutil
 import signal
 import subprocess
@@ -119,9 +120,14 @@ class Stack:
         )
 
     def addressed(self, fix: str) -> str:
-        """The fix, so that its commands work on this stack when they are pasted."""
-        commands = r"(?<!`)\b(?=python -m ops |pulumi (up|config|refresh)\b)"
-        return re.sub(commands, f"PULUMI_STACK={self.name} ", fix) if self.named else fix
+        """The fix, so that its commands work on this stack, and in this folder, when pasted."""
+        if self.named:
+            commands = r"(?<![`/\w-])(?=python -m ops |pulumi (up|config|refresh)\b)"
+            fix = re.sub(commands, f"PULUMI_STACK={self.name} ", fix)
+        if Path.cwd() == self.folder:
+            return fix
+        commands = r"(?<![`/\w-])(pulumi|make)(?= (?:up|config|refresh|stack|update|rehearse)\b)"
+        return re.sub(commands, lambda found: f"{found[1]} -C {shlex.quote(str(self.folder))}", fix)
 
     def backend(self) -> str:
         """Where Pulumi keeps the state."""

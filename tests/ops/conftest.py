@@ -46,6 +46,7 @@ def production(
 ) -> Iterator[Production]:
     """Release aaaaaaa runs, and is well. The verbs find it as their own."""
     monkeypatch.setattr(stack, "PROJECT", tmp_path)
+    monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PULUMI_STACK", "test")
     for name, value in environment(tmp_path, programs).items():
         monkeypatch.setenv(name, value)

@@ -1,12 +1,17 @@
 from __future__ import annotations
 
+import os
 import re
+import subprocess
+import sys
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from honeydue.errors import OpsError
-from ops import cli
+from ops import cli, command
+from ops.pulumi.stack import Stack
 from tests.ops.production import Production
 
 
@@ -37,10 +42,10 @@ def test_wrong_usage_and_refusals_have_their_codes(capsys: pytest.CaptureFixture
 def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchanged(
     production: Production, error: Exception
 ) -> None:
-    app = cli.Commands(first=None)
+    app = command.Commands(first=None)
 
     @app.add
-    def fail(stack: cli.Here) -> None:
+    def fail(stack: command.Here) -> None:
         stack.changes.append("honeydue-1")
         raise error
 
@@ -53,3 +58,42 @@ def test_the_version_is_the_newest_in_the_changelog(capsys: pytest.CaptureFixtur
     assert cli.main(["--version"]) == 0
     newest = re.findall(r"(?m)^## (\d\S+)", Path("CHANGELOG.md").read_text())[0]
     assert capsys.readouterr().out == f"{newest}\n"
+
+
+def ops(*words: str, folder: Path, **variables: str) -> subprocess.CompletedProcess[str]:
+    """The command that `make setup` has installed."""
+    command = [str(Path(sys.executable).with_name("ops")), *words]
+    options: Any = {"capture_output": True, "text": True, "cwd": folder}
+    return subprocess.run(command, env=os.environ | variables, check=False, **options)
+
+
+def test_help_suggestions_and_completion_work_in_any_folder(tmp_path: Path) -> None:
+    (tmp_path / "ops").mkdir()  # The application may have a folder of that name.
+    (tmp_path / "ops/__init__.py").touch()
+    assert "--canary" in ops("deploy", "-h", folder=tmp_path).stdout
+    assert "Did you mean 'deploy'?" in ops("deplyo", folder=tmp_path).stderr
+    assert "Did you mean 'restart'?" in ops("nodes", "restrt", folder=tmp_path).stderr
+    typed = {"_OPS_COMPLETE": "complete_bash", "COMP_WORDS": "ops roll", "COMP_CWORD": "1"}
+    assert ops(folder=tmp_path, **typed).stdout == "rollback\n"
+
+
+def test_the_help_loads_neither_pulumi_nor_a_vendor(tmp_path: Path) -> None:
+    """So it takes a fraction of a second."""
+    done = ops("--help", folder=tmp_path, PYTHONPROFILEIMPORTTIME="1")
+    assert re.findall(r"(?m)^  ([a-z]+)  ", done.stdout) == [*cli.COMMANDS]
+    assert not re.search(r"\| +(pulumi|pydantic|httpx|cloudflare)\b", done.stderr)
+
+
+@pytest.mark.usefixtures("production")
+@pytest.mark.parametrize("name", cli.COMMANDS)
+def test_after_make_down_each_command_says_make_rehearse(
+    name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1,ca.pem")
+    assert cli.main([name, *(["api", "--", "true"] if name == "run" else [])]) == 1
+    assert "fix: make rehearse" in capsys.readouterr().err
+
+
+def test_a_fix_can_be_pasted_in_the_folder_of_the_application(tmp_path: Path) -> None:
+    fix = Stack("prod", tmp_path / "a b").addressed("pulumi config set x y, then: `pulumi up`")
+    assert fix == f"pulumi -C '{tmp_path}/a b' config set x y, then: `pulumi up`"

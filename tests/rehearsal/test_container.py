@@ -164,7 +164,8 @@ def check_the_operators_way(mac: Mac) -> None:
     own = "import sys; print(sys.prefix)"
     assert mac.run(lead + f"python -c '{own}'") == (0, f"{mac.checkout}/.venv\n", "")
     assert mac.run(lead + "python -m rehearsal lose server")[:2] == (0, "ran: lose server\n")
-    assert mac.run("make down")[0] == 0
+    _, _, err = mac.run(lead + "make down; ops status")
+    assert err.endswith("  fix: make rehearse; for production, open a new shell\n")
     assert mac.run("make reset")[0] == 0
     assert mac.run("make down") == (0, "nothing was running\n", "")
 

@@ -1,0 +1,123 @@
+"""What all commands share: their options, the checks before they begin, and their exit codes."""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import traceback
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from functools import wraps
+from typing import Annotated, Any, TypeVar
+
+import typer
+
+from honeydue.cloudflare.vendor import OTHER_CREDENTIALS
+from honeydue.errors import NoAnswerError, OpsError
+from ops.pulumi import passphrase
+from ops.pulumi.stack import Stack
+from ops.terminal import report
+
+
+def prepare_this_process() -> None:
+    for number in (signal.SIGTERM, signal.SIGHUP):  # a closed terminal ends a command in order, too
+        signal.signal(number, signal.default_int_handler)
+    passphrase.find()
+    for name in OTHER_CREDENTIALS:
+        os.environ.pop(name, None)
+
+
+def _refuse_a_stopped_rehearsal() -> None:
+    """Its silence would look like the loss of a whole production."""
+    if edge := os.environ.get("HONEYDUE_EDGE", "").partition(",")[0]:
+        host, _, port = edge.rpartition(":")
+        try:
+            socket.create_connection((host, int(port)), timeout=5).close()
+        except ConnectionRefusedError:
+            what = "this shell works on the rehearsal, which does not run"
+            raise OpsError(what, "make rehearse; for production, open a new shell") from None
+
+
+def check(stack: Stack) -> None:
+    """The stack's file, Pulumi, its backend, the stack in it, and the passphrase."""
+    stack.config()
+    with ThreadPoolExecutor() as pool:  # Each takes half a second, and most commands need both.
+        pool.submit(stack.state)
+        stack.config(secrets=True)
+
+
+def check_this_machine(stack: Stack) -> None:
+    """Checks the laptop without the backend, for a command that works while the backend is down."""
+    with suppress(NoAnswerError):
+        check(stack)
+
+
+# How the function of a command is registered
+
+
+def _stack(name: str | Stack) -> Stack:
+    return name if isinstance(name, Stack) else Stack.open(name)
+
+
+Here = Annotated[
+    Stack,
+    typer.Option(
+        "--stack",
+        "-s",
+        metavar="STACK",
+        parser=_stack,
+        default_factory=lambda: Stack.open(),  # noqa: PLW0108 - tests replace it
+        show_default="PULUMI_STACK, the selected one, or prod",
+    ),
+]
+"""The stack on which a command works."""
+DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the changes, and stop.")]
+ServiceOption = Annotated[
+    str,
+    typer.Option("--service", metavar="ROW", help="Only the rows of this row's repository."),
+]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+BreakLock = Annotated[
+    bool, typer.Option("--break-lock", help="The command that holds the lock was killed.")
+]
+Function = TypeVar("Function", bound=Callable[..., Any])
+
+
+class Commands(typer.Typer):
+    def __init__(self, first: Callable[[Stack], None] | None = check) -> None:
+        super().__init__(
+            pretty_exceptions_enable=False,  # it would show local variables, and secrets in them
+            rich_markup_mode=None,
+            add_completion=False,
+        )
+        self._first = first
+
+    def add(self, function: Function) -> Function:
+        """A command returns its exit code, or False when the operator has said no. From its first
+        change on (`Stack.changes`), a failure has the exit code 4."""
+
+        @wraps(function)
+        def run(stack: Stack, **options: Any) -> None:
+            try:
+                _refuse_a_stopped_rehearsal()
+                if self._first:
+                    self._first(stack)
+                result = function(stack, **options)
+            except OpsError as error:
+                report(OpsError(error.what, stack.addressed(error.fix)))
+                result = False
+            except OSError as error:
+                report(error)
+                result = False
+            except Exception:
+                if not stack.changes:
+                    raise
+                traceback.print_exc()
+                result = False
+            code = int(not result) if isinstance(result, bool) else int(result or 0)
+            raise typer.Exit(4 if code == 1 and stack.changes else code)
+
+        self.command(function.__name__.rstrip("_"))(run)
+        return function
