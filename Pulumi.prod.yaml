@@ -1,4 +1,4 @@
-# Production. `python -m ops init` asks for each CHANGE_ME and for the secrets. `pulumi preview` names
+# Production. `ops init` asks for each CHANGE_ME and for the secrets. `pulumi preview` names
 # every setting that is missing or wrong, with the command that sets it, and changes nothing before
 # all are right. The other settings are in docs/book/07-configuration-and-secrets.md.
 config:
@@ -46,7 +46,7 @@ config:
       - { name: honeydue-1 }
       - { name: honeydue-2 }
       - { name: honeydue-3 }
-  honeydue:k3s: CHANGE_ME # version and checksum; `python -m ops nodes upgrade` writes a newer one
+  honeydue:k3s: CHANGE_ME # version and checksum; `ops nodes upgrade` writes a newer one
 
   honeydue:dns:
     zoneId: CHANGE_ME # on the overview of your domain at Cloudflare
@@ -61,7 +61,7 @@ config:
   honeydue:registry:
     namespace: admin
 
-  honeydue:release: CHANGE_ME # the commit that runs; `python -m ops deploy` writes it
+  honeydue:release: CHANGE_ME # the commit that runs; `ops deploy` writes it
   honeydue:app:
     path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
 

@@ -1,1 +1,1 @@
-"""The operator's commands: `python -m ops`."""
+"""The operator's commands: `ops`."""

@@ -1,4 +1,4 @@
-"""`python -m ops database`: the backups of the users' data.
+"""`ops database`: the backups of the users' data.
 
 restic lists them from here. Everything else is a job in the cluster, beside the database and the
 bucket (honeydue/application/database_jobs.py): no user's data comes to this machine. A job goes on
@@ -75,7 +75,7 @@ def restore(
     known = snapshots(stack)[BACKUP]
     chosen = next((each for each in known if backup in ("latest", each.id)), None)
     if not chosen:
-        raise OpsError(f"there is no backup {backup}", "python -m ops database")
+        raise OpsError(f"there is no backup {backup}", "ops database")
     print(
         f"This writes about {chosen.note} to {server or 'the server of the present database'}. "
         "First check on your vendor's page that its disk has room: when it is full, PostgreSQL "
@@ -140,7 +140,7 @@ def _follow(cluster: Cluster, started: Object) -> str:
         if is_true(job, "Complete"):
             return _quoted("".join(cluster.log(name_of(pods[0]), container=step) for step in steps))
         if not steps and (is_true(job, "Failed") or time.monotonic() - began > 120):
-            raise OpsError("its pod does not start", "python -m ops status")
+            raise OpsError("its pod does not start", "ops status")
         if is_true(job, "Failed"):
             log = "".join(cluster.log(name_of(p), container=steps[-1], tailLines=5) for p in pods)
             fix = next((fix for said, fix in FIXES if said in log), "correct that, and try again")

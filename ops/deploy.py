@@ -1,4 +1,4 @@
-"""`python -m ops deploy [COMMIT]`: production gets a commit of the application, and the settings.
+"""`ops deploy [COMMIT]`: production gets a commit of the application, and the settings.
 
 `pulumi up` builds the images of a new commit, runs each `preDeploy`, and rolls the services whose
 image or settings changed: the primary first, the others when it is healthy. ops/release/apply.py

@@ -1,4 +1,4 @@
-"""`python -m ops init`: from a fresh clone to a complete `pulumi preview`.
+"""`ops init`: from a fresh clone to a complete `pulumi preview`.
 
 It asks for what only the operator knows, finds the rest, and writes each value into
 Pulumi.<stack>.yaml at once. So it can be interrupted and run again: a setting that has a value is

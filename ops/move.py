@@ -1,4 +1,4 @@
-"""`python -m ops move`: users, the worker and its queue go to the new cluster, or back.
+"""`ops move`: users, the worker and its queue go to the new cluster, or back.
 
     check everything → users → the worker ends → its queue is copied → the worker starts
 
@@ -59,9 +59,7 @@ def move(
     new = Side("new", stack.connect(), settings)
     if not old.identity or old.identity == new.identity:
         what = "\n    ".join([f"{kubeconfig} does not open the old cluster", *old.problems])
-        raise OpsError(
-            what, "name a copy of its /etc/rancher/k3s/k3s.yaml: python -m ops move FILE"
-        )
+        raise OpsError(what, "name a copy of its /etc/rancher/k3s/k3s.yaml: ops move FILE")
     source, target = (new, old) if back else (old, new)
     if not _agreed(source, target, cloudflare.records(), settings, yes=yes):
         return Outcome.UNCHANGED

@@ -1,4 +1,4 @@
-"""`python -m ops nodes`: what each node runs, and its maintenance, unnoticed by users.
+"""`ops nodes`: what each node runs, and its maintenance, unnoticed by users.
 
     upgrade [v1.37] K3s, Ubuntu and Traefik, on every node that is behind
     restart [NAME]  reboots all nodes, or one; K3s then renews its certificates
@@ -73,7 +73,7 @@ def list_(stack: Here) -> None:
     ]
     print(table(("Node", "State", "K3s", "Kernel", "Behind"), rows))
     if behind:
-        print("To bring them up to date: python -m ops nodes upgrade")
+        print("To bring them up to date: ops nodes upgrade")
 
 
 @app.add
@@ -148,7 +148,7 @@ def run(
 ) -> bool:
     """`choose` says what is done to which node."""
     if (losses := Losses.of(stack)).lost:
-        raise OpsError(str(losses), "python -m ops status")
+        raise OpsError(str(losses), "ops status")
     break_cluster_lock(stack, force=break_lock)
     with alone(stack, f"nodes {verb}"):
         at = Maintenance(stack)
@@ -182,7 +182,7 @@ def _check_new_nodes_would_work(stack: Stack, at: Maintenance) -> None:
     with rebuild.before_a_deletion():
         k3s.verify(at.k3s)
         if gone := images.missing(stack, at.cluster):
-            raise OpsError(f"a new node could not pull {gone[0]}", "python -m ops status")
+            raise OpsError(f"a new node could not pull {gone[0]}", "ops status")
 
 
 def _agreed(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:
@@ -313,7 +313,7 @@ class Maintenance:
     def _server(self, name: str) -> Thing:
         server = self._hetzner.named("servers", name)
         if server is None:
-            raise OpsError(f"Hetzner has no server {name}", "python -m ops status")
+            raise OpsError(f"Hetzner has no server {name}", "ops status")
         return server
 
     def _ordered(self, work: str, name: str) -> bool:

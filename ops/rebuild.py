@@ -1,4 +1,4 @@
-"""`python -m ops rebuild`: whatever was lost, production serves again.
+"""`ops rebuild`: whatever was lost, production serves again.
 
 What lives is kept, and `pulumi up` creates the rest, with the old addresses. A cluster that has
 lost its keys or most of its managers is made anew, and for that its last servers are deleted.
@@ -120,7 +120,7 @@ def before_a_deletion() -> Iterator[None]:
         raise OpsError(
             f"no server is deleted, because a new one may not work: {error.what}",
             "try again later. If you cannot wait, delete the servers in Hetzner's console, then: "
-            "python -m ops rebuild",
+            "ops rebuild",
         ) from None
 
 
@@ -239,11 +239,11 @@ def _bring_back(stack: Stack) -> None:
     try:
         stack.up(message="rebuild", on_event=note, quiet=True)
     except UpdateError as error:
-        raise OpsError(error.what, error.fix or "python -m ops status") from None
+        raise OpsError(error.what, error.fix or "ops status") from None
     clock.say_once("the public URLs")
     answers = urls.check(stack.outputs()["urls"], patience=_PATIENCE)
     print(urls.as_table(answers))
     ill = stack.connect().missing(stack.outputs()["nodes"])
     if left := ill + [f"{each.url}: {each.wrong}" for each in answers if each.wrong]:
-        raise OpsError("; ".join(left), "python -m ops status")
+        raise OpsError("; ".join(left), "ops status")
     clock.say_once("production serves again", "green")

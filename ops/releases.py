@@ -1,4 +1,4 @@
-"""`python -m ops releases`: the last releases."""
+"""`ops releases`: the last releases."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`python -m ops repair`: completes a run that was killed, or that lost a vendor's answer.
+"""`ops repair`: completes a run that was killed, or that lost a vendor's answer.
 
 It goes on with a killed `deploy` or `rollback`. After any other run, it completes Pulumi's state
 (ops/pulumi/state.py), and applies what is missing.
@@ -33,7 +33,7 @@ def repair(stack: Here, *, yes: Yes = False, break_lock: BreakLock = False) -> i
     refuse_during_maintenance(stack)
     drifts = _drifts(stack)
     if drifts is None and (losses := Losses.of(stack)).cluster_lost:
-        raise OpsError(f"this is more than a killed command: {losses}", "python -m ops status")
+        raise OpsError(f"this is more than a killed command: {losses}", "ops status")
     break_locks(stack, force=break_lock)
     stack.forget()
     killed = Operation.of(stack)
@@ -58,7 +58,7 @@ def _go_on(stack: Stack, command: Command, *, yes: bool) -> int:
     say(f"`{command.line}` has not ended, and goes on now.")
     if command.name == "rollback":
         return rollback(stack, service=command.service, yes=yes)
-    say(stack.addressed(f"To take it back instead: python -m ops {command.rollback}\n"))
+    say(stack.addressed(f"To take it back instead: ops {command.rollback}\n"))
     options = {
         name: f"--{name.replace('_', '-')}" in command.line for name in ("no_rollback", "canary")
     }

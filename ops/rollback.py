@@ -1,4 +1,4 @@
-"""`python -m ops rollback [COMMIT]`: production runs an earlier release again, without a build.
+"""`ops rollback [COMMIT]`: production runs an earlier release again, without a build.
 
 A release is a commit with its table, variables and secrets. Nothing here undoes a migration.
 """
@@ -122,7 +122,7 @@ def _usual_scope(recorded: Sequence[PastRelease], *, commit_is_named: bool) -> S
     if not commit_is_named and not _row_of(last):
         return Scope.of_the_application(also=changed.keys())
     for name in changed.values():
-        advice = f"To take that back: python -m ops rollback --service {name}"
+        advice = f"To take that back: ops rollback --service {name}"
         say(f"The last release has changed {name}, which stays as it is. {advice}", "yellow")
     return usual
 
@@ -142,4 +142,4 @@ def _target(history: Sequence[PastRelease], now: Config, commit: str) -> PastRel
     if target := good_before(history, now):
         return target
     what = "there is nothing to roll back to: no release before this one was good"
-    raise OpsError(what, "python -m ops status")
+    raise OpsError(what, "ops status")

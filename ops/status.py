@@ -1,4 +1,4 @@
-"""`python -m ops status`: is production well? If not: the cause, and the line that fixes it."""
+"""`ops status`: is production well? If not: the cause, and the line that fixes it."""
 
 from __future__ import annotations
 

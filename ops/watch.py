@@ -1,4 +1,4 @@
-"""`python -m ops watch`: reports to Healthchecks whether production is well. cron or Gitea runs it
+"""`ops watch`: reports to Healthchecks whether production is well. cron or Gitea runs it
 every five minutes, on a machine outside of the cluster.
 
 Healthchecks (healthchecks.io, or your own) remembers what was reported, sends the messages, and

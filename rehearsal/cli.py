@@ -128,5 +128,5 @@ def behave_verb(options: argparse.Namespace, home: Home) -> int:
     file.write_text(f"package main\n\n// rehearsal: {options.kind} {options.seconds}\n")
     images.commit(home, f"{options.service}: {options.kind}")
     print(f"{options.service} of the commit {images.release(home)}: {KINDS[options.kind]}")
-    print("To release it: python -m ops deploy")
+    print("To release it: ops deploy")
     return 0

@@ -1,5 +1,5 @@
 """What leads every program to the rehearsal. With it in the environment, `pulumi`, `kubectl` and
-`python -m ops` work on the rehearsal as they do on production without it."""
+`ops` work on the rehearsal as they do on production without it."""
 
 import os
 import re

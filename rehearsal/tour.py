@@ -48,16 +48,16 @@ Where to look
     source .venv/bin/activate
     eval "$(python -m rehearsal env)"
 
-  python -m ops status                          is production well?
+  ops status                          is production well?
   kubectl get pods --all-namespaces
   pulumi up                                     after a change of Pulumi.rehearsal.yaml
-  python -m rehearsal lose server honeydue-2    python -m ops rebuild brings it back
+  python -m rehearsal lose server honeydue-2    ops rebuild brings it back
   make down                                     end every process; the state stays
 """
 
 
 def rehearse(home: Home, *, with_images: bool) -> int:
-    """The exit code of `python -m ops status`."""
+    """The exit code of `ops status`."""
     clock = Progress()
     print("What is planned (pulumi preview)\n")
     plan = preview(home, clock)
@@ -69,7 +69,7 @@ def rehearse(home: Home, *, with_images: bool) -> int:
     for _ in pulumi(home, "preview", "--expect-no-changes"):
         clock.show("a second preview")
     clock.print("Done. A second preview finds nothing to change")
-    print("\nWhat runs now (python -m ops status)\n", flush=True)
+    print("\nWhat runs now (ops status)\n", flush=True)
     status = [sys.executable, "-m", "ops", "status"]
     code = subprocess.run(status, cwd=REPOSITORY, check=False).returncode
     print(f"{WHERE_TO_LOOK}\nAll that Pulumi has said: {readable(log(home))}")

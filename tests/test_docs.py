@@ -45,22 +45,22 @@ def code(page: Path) -> Iterator[str]:
 
 def arguments(page: Path, program: str) -> Iterator[list[str]]:
     for line in code(page):
-        for found in re.findall(rf"python -m {program}\b([^)|;&…]*)", line):
+        for found in re.findall(rf"{program}(?: |$)([^)|;&…]*)", line):
             yield shlex.split(found)
 
 
 @EACH
 def test_ops_takes_every_command_line(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Stack, "open", lambda name="prod": Stack(name, ROOT))
-    for verb, *words in filter(None, arguments(page, "ops")):
-        if verb == "--help":
+    for name, *words in filter(None, arguments(page, r"(?:^|[ /])ops")):
+        if name.startswith("-") or {*words} & {*cli.HELP}:
             continue
-        assert verb in cli.COMMANDS, verb
-        command = cli.command(verb)
+        assert name in cli.COMMANDS, name
+        command = cli.command(name)
         if words and hasattr(command, "commands"):
             assert words[0] in command.commands, words
             command = command.commands[words.pop(0)]
-        if words:  # a verb alone may only be mentioned
+        if words:  # a command alone may only be mentioned
             command.make_context("ops", words)  # raises for what it does not know
 
 
@@ -79,20 +79,20 @@ def messages(source: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("folder", ["ops", "honeydue", "rehearsal"])
-def test_every_verb_that_a_message_names_exists_and_can_be_typed(folder: str) -> None:
+def test_every_command_that_a_message_names_exists(folder: str) -> None:
     wrong = [
         f"{source.name}: {found[0]}"
         for source in (ROOT / folder).rglob("*.py")
         for message in messages(source)
-        for found in re.finditer(r"(python -m |`|\b)ops ([a-z0-9]+(?: [a-z]+)?)", message)
-        if (found[2].split()[0] in cli.COMMANDS) != bool(found[1])
+        for found in re.finditer(r"(python -m )?\bops ([a-z0-9]+)", message)
+        if found[1] or found[2] not in cli.COMMANDS
     ]
     assert wrong == []
 
 
 @EACH
 def test_the_rehearsal_takes_every_command_line(page: Path) -> None:
-    for words in arguments(page, "rehearsal"):
+    for words in arguments(page, "python -m rehearsal"):
         if "--help" not in words:
             assert isinstance(parser().parse_args(words), argparse.Namespace)
 

@@ -65,7 +65,7 @@ def test_what_the_documentation_says_can_be_pasted_into_zsh(page: str) -> None:
 
 def test_a_command_that_a_message_names_can_be_pasted() -> None:
     """A comma after it would belong to its last word, and zsh refuses words in parentheses."""
-    command = r"(?m)(?:^ *|: )((?:python -m ops|pulumi|export|sudo)(?: [^ ;:\n]+)+)"
+    command = r"(?m)(?:^ *|: )((?:ops|pulumi|export|sudo)(?: [^ ;:\n]+)+)"
     wrong = [
         f"{source.name}: {found[1]}"
         for folder in ("ops", "honeydue", "rehearsal")

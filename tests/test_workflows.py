@@ -1,5 +1,5 @@
 """The workflows for Gitea Actions. tests/production/test_workflows.py runs those that need a whole
-production; tests/test_docs.py holds each `python -m ops` in them to the program."""
+production; tests/test_docs.py holds each `ops` in them to the program."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The backups of the database, which itself is outside of the cluster.
 
 Each night PostgreSQL's own `pg_dump` writes one, and restic keeps it in a bucket. Each Sunday the
-newest one is restored as a test. `python -m ops database` starts the same jobs at any time.
+newest one is restored as a test. `ops database` starts the same jobs at any time.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ SCRIPT: Final = Path(__file__).with_name("database.sh")
 DISK: Final = "30Gi"  # of the node's 80: the dump, and in a test the database that it becomes
 USER: Final = 70  # `postgres` in PostgreSQL's image
 
-# Name → when (UTC), and its steps. Only `python -m ops database restore` starts the last one.
+# Name → when (UTC), and its steps. Only `ops database restore` starts the last one.
 JOBS: Final = {
     "database-backup": ("30 2 * * *", ("dump", "store")),
     "database-verify": ("0 4 * * 0", ("fetch", "test", "record")),

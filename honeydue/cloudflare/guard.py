@@ -16,9 +16,7 @@ from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.errors import NoAnswerError, RefusedError
 from honeydue.mode import is_rollback
 
-LEFT: Final = (
-    "exists at Cloudflare already, probably from an interrupted run\n  fix: python -m ops repair"
-)
+LEFT: Final = "exists at Cloudflare already, probably from an interrupted run\n  fix: ops repair"
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -4,7 +4,7 @@
     old                     standby-api.…          api.…
     new                     api.…                  old-api.…
 
-`pulumi up` and `python -m ops move` both ask `renames`, so either one completes the other.
+`pulumi up` and `ops move` both ask `renames`, so either one completes the other.
 """
 
 from __future__ import annotations

@@ -63,7 +63,7 @@ class Claim:
                     warnings.append(_made_by_hand(problem, records[0]["type"]))
                 elif maker == (self.cluster, self.stack):
                     left = f"{problem}, which a broken run of this stack has left"
-                    fix = f"python -m ops repair; if it stays, delete it at {CONSOLE}"
+                    fix = f"ops repair; if it stays, delete it at {CONSOLE}"
                     warnings.append(f"{left}\n  fix: {fix}")
                 else:
                     warnings.append(self._made_by_stack(problem, maker[1]))

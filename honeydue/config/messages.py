@@ -49,7 +49,7 @@ class SettingsError(Exception):
         text += " Nothing was changed.\n\n" + "\n\n".join(map(str, self.problems))
         if any("--secret" in problem.fix for problem in self.problems):
             text += "\n\n`pulumi config set --secret` without a value asks for it and hides it."
-        return f"{text}\n`python -m ops init` asks for everything that is missing."
+        return f"{text}\n`ops init` asks for everything that is missing."
 
 
 def _numbered(setting: str) -> str:

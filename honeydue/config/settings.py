@@ -316,7 +316,7 @@ class App(Section):
 
 
 class Move(Section):
-    """Exists as long as the old cluster does (docs/moving-in.md). `python -m ops move` writes
+    """Exists as long as the old cluster does (docs/moving-in.md). `ops move` writes
     `users` and `worker` before it moves them."""
 
     users: Literal["old", "new"]
@@ -352,7 +352,7 @@ class Settings(Section):
     release: Commit | None = Field(
         default=None, examples=['"$(git -C ../honeyDueAPI-go rev-parse --short HEAD)"']
     )
-    # Written by `python -m ops deploy`: these images are not built again (digests.py).
+    # Written by `ops deploy`: these images are not built again (digests.py).
     images: Annotated[dict[str, Digest], BeforeValidator(_digests)] = {}
     # Written by a rollback: fingerprints of the `preDeploy` that must not run (`gate_fingerprint`).
     skip_pre_deploy: SecretStr = SecretStr("")

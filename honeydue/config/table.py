@@ -150,7 +150,7 @@ def _source(
         yield ("extends",), "names a row that extends another one", further
     elif service.build and not service.extends:
         if service.build.path and not service.build.commit:
-            release = Advice(f"python -m ops deploy --stack {{stack}} --service {service.name}")
+            release = Advice(f"ops deploy --stack {{stack}} --service {service.name}")
             yield ("build", "commit"), "is missing: another repository has its own", release
         elif service.build.commit and not service.build.path:
             yield ("build", "commit"), "needs build.path; else honeydue:release counts", REMOVE

@@ -125,6 +125,6 @@ def _wait(api: Cluster, new: Sequence[str], seconds: float, workers_key: str) ->
         raise NodeError(
             f"the cluster is not up. {'; '.join(left)}\n  fix: {WHERE_TO_LOOK}. `up` again goes on "
             "from here. If this cluster has never been up, delete all its servers at Hetzner, "
-            "then: python -m ops rebuild"
+            "then: ops rebuild"
         )
     Patience(TRAEFIK_SECONDS, _say).until(pods)

@@ -64,7 +64,7 @@ class Leaving:
         }
         then = {each: node for each, node in {**new, **nodes}.items() if each not in self._gone}
         if why := quorum_problem(then, name, leaves=True):
-            raise NodeError(f"{name} cannot leave: {why}\n  fix: python -m ops status")
+            raise NodeError(f"{name} cannot leave: {why}\n  fix: ops status")
 
     def _take_out(self, name: str, cluster: Cluster) -> None:
         def say(line: str) -> None:

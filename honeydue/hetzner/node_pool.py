@@ -141,7 +141,7 @@ async def _prepare_cluster(args: NodesArgs, asked: pulumi.Output[Any]) -> list[p
     for node in nodes.values():
         if not node.ready:
             why = "If the worker's pod is there, no new worker starts before that node is back"
-            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: python -m ops status")
+            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: ops status")
     if is_rollback():
         return []
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(args.k3s).version)

@@ -46,7 +46,7 @@ def refuse_new_keys(project: Project, stack: str) -> None:
         raise NodeError(
             f"this plan makes new keys for the cluster on {', '.join(sorted(project.ours))}, and "
             "would lose the way into it: this is another backend, or the state is lost",
-            f"python -m ops status --stack {stack}",
+            f"ops status --stack {stack}",
         )
 
 
@@ -79,7 +79,7 @@ async def describe_new(
 ) -> None:
     """Says what the new servers cost. Warns when they are sold out, or their K3s is old."""
     if not project.ours and (old := ended(k3s)):
-        pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && python -m ops init")
+        pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && ops init")
     new = {
         node.name: (node.server_type, cluster.location_of(node))
         for node in cluster.nodes

@@ -149,7 +149,7 @@ def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
         raise Failed(
             f"the old cluster's images name no commit, so that of {missing[0].row} cannot be "
             "built. The registry has lost it, or the row's build has changed",
-            "release a commit: python -m ops deploy",
+            "release a commit: ops deploy",
         )
     with explained(request):
         rows = ", ".join(image.row for image in missing)

@@ -322,7 +322,7 @@ X11Forwarding no
 """
 
 # Security updates only, and no reboot: three managers that reboot in the same night lose quorum.
-# `python -m ops nodes` shows a pending one, and `nodes restart` reboots one after the other.
+# `ops nodes` shows a pending one, and `nodes restart` reboots one after the other.
 UPGRADES: Final = """\
 APT::Periodic::Update-Package-Lists "1";
 APT::Periodic::Unattended-Upgrade "1";

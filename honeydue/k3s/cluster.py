@@ -223,7 +223,7 @@ def _if_like(pattern: str, text: str) -> str:
 
 def _wait(patience: Patience, what: str, left: Callable[[], Sequence[str]]) -> None:
     if problems := patience.until(left):
-        raise NodeError(f"{what}: {', '.join(problems)}", "python -m ops status")
+        raise NodeError(f"{what}: {', '.join(problems)}", "ops status")
 
 
 def _path(pod: Any) -> str:

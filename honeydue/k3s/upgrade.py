@@ -59,7 +59,7 @@ def check_step(running: Collection[str], wanted: str) -> None:
         return
     raise NodeError(
         f"K3s {wanted} is {why}, which runs: a cluster takes one minor version at a time",
-        f"python -m ops nodes upgrade v1.{allowed}",
+        f"ops nodes upgrade v1.{allowed}",
     )
 
 

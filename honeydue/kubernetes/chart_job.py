@@ -52,7 +52,7 @@ def wait_with(patience: Patience, cluster: Cluster, values: str) -> None:
         )
     status = cluster.ask("GET", TRAEFIK).json["status"]
     if status.get("updatedNumberScheduled", 0) < status["desiredNumberScheduled"]:
-        pulumi.log.info("Traefik's new settings wait for: python -m ops nodes upgrade")
+        pulumi.log.info("Traefik's new settings wait for: ops nodes upgrade")
 
 
 def last_words(cluster: Cluster) -> str:

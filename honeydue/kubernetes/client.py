@@ -120,12 +120,12 @@ class Kubernetes:
         if answer.ok or answer.status in also_ok:
             return answer
         if not answer.status:
-            raise NoAnswerError(f"no API server answers ({answer.text})", "python -m ops status")
+            raise NoAnswerError(f"no API server answers ({answer.text})", "ops status")
         said = answer.json["message"] if answer.text.startswith("{") else answer.status
         said = " ".join(
             str(said).split()
         )  # A webhook writes it, and it must not add a `fix:` line.
-        raise OpsError(f"the cluster refuses {method} {where}: {said}", "python -m ops status")
+        raise OpsError(f"the cluster refuses {method} {where}: {said}", "ops status")
 
     def ask(self, method: str, where: str, body: Any = None) -> Answer:
         """Asks one manager after the other. Raises nothing."""

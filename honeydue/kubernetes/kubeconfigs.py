@@ -1,7 +1,7 @@
 """Who may use `kubectl`: a certificate for each person, and one object that lets them in.
 
 Kubernetes cannot revoke a certificate, and lets in one of the group `system:masters` whatever its
-rules say. So that one is only for Pulumi and `python -m ops`, which read it from the state. A
+rules say. So that one is only for Pulumi and `ops`, which read it from the state. A
 person's certificate names a group that belongs to this one key. A key whose group is not in the
 list any more is refused at once. Older settings do not let it in again: `up` makes a new key.
 """

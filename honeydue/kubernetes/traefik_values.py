@@ -59,7 +59,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
             "terminationGracePeriodSeconds": TRAEFIK_DRAIN_SECONDS + 10,
         },
         # A Traefik that restarts refuses users, and then answers 404 for a second. So new values
-        # reach a node's Traefik when `python -m ops nodes` has taken the node out of DNS.
+        # reach a node's Traefik when `ops nodes` has taken the node out of DNS.
         "updateStrategy": {"type": "OnDelete"},
         # The access log is `logs` in chart 40 and `accessLog` in 41, and each refuses or ignores
         # the other's. These arguments suit both.

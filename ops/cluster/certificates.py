@@ -21,7 +21,7 @@ URGENT: Final = timedelta(days=14)
 def check(cluster: Cluster) -> Iterator[Finding]:
     # K3s renews its certificates when it starts, in the last 120 days of their year.
     ends = {f"{node}'s API server": end(server) for node, server in cluster.servers.items()}
-    fixes = dict.fromkeys(ends, "python -m ops nodes restart")
+    fixes = dict.fromkeys(ends, "ops nodes restart")
     # Traefik answers only Cloudflare, which it knows by this one.
     cloudflare = "the CA of Cloudflare's client certificate"
     ends[cloudflare] = x509.load_pem_x509_certificate(ORIGIN_PULL_CA.encode()).not_valid_after_utc

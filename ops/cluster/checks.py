@@ -30,7 +30,7 @@ from ops.release.unfinished import Command
 from ops.terminal import ago
 from ops.vendors import backups, images
 
-REBUILD: Final = "python -m ops rebuild"
+REBUILD: Final = "ops rebuild"
 REFRESH: Final = "pulumi up --refresh"
 _MOST_DRIFTS: Final = 5
 
@@ -93,7 +93,7 @@ def _updates(world: World) -> Iterator[Line]:
         else:
             run = "a run of Pulumi"
         cause = "it has done only a part of its work"
-        yield Finding(run, "unfinished", "", cause, "python -m ops repair", grave=False)
+        yield Finding(run, "unfinished", "", cause, "ops repair", grave=False)
     elif last and last.was_refreshed:
         cause = "it has read changes into the state, which no longer says what was declared"
         yield Finding("`pulumi refresh`", "not applied", "", cause, "pulumi up", unknown=True)
@@ -106,7 +106,7 @@ def _unfinished(command: Command, operation: Operation, world: World) -> Finding
     line = command.rollback if is_failing else command.line
     if line != command.rollback:
         cause += f". `{command.rollback}` takes it back"
-    fix, grave = f"python -m ops {line}", bool(world.drifts)
+    fix, grave = f"ops {line}", bool(world.drifts)
     return Finding(f"`{command.line}`", "unfinished", "", cause, fix, grave=grave)
 
 
@@ -185,9 +185,7 @@ def _nodes(world: World, _: Cluster) -> Iterator[Line]:
         yield Finding("ConfigMap node-maintenance", "invalid", "", error.what, error.fix, False)
     if plan and not at_work(world):
         cause = f"it began {ago(plan.began)}, and has not ended"
-        yield Finding(
-            f"`nodes {plan.verb}`", "unfinished", "", cause, f"python -m ops nodes {plan.verb}"
-        )
+        yield Finding(f"`nodes {plan.verb}`", "unfinished", "", cause, f"ops nodes {plan.verb}")
     for node in world.nodes:
         if node.name in (plan.steps if plan else ()):
             continue
@@ -196,7 +194,7 @@ def _nodes(world: World, _: Cluster) -> Iterator[Line]:
             yield Finding(node.name, "not healthy", node.problem, cause, "")
         elif node.problem and losses and node.name not in (*losses.lost, *losses.off):
             cause = "its server runs, but K3s does not work there"
-            fix = f"python -m ops nodes replace {node.name}"
+            fix = f"ops nodes replace {node.name}"
             yield Finding(node.name, "not healthy", node.problem, cause, fix)
         elif node.cordoned:
             fix = f"kubectl uncordon {node.name}"
@@ -243,9 +241,9 @@ def _drift(world: World, _: Cluster) -> Iterator[Line]:
     runs = operation if operation and not operation.killed else None
     if runs and runs.is_here:
         return
-    fix = f"python -m ops deploy {EVERYTHING.commit(world.stack.config())}".strip()
+    fix = f"ops deploy {EVERYTHING.commit(world.stack.config())}".strip()
     if command := Command.of(runs):
-        fix = f"wait; if it was killed: python -m ops {command.line} --break-lock"
+        fix = f"wait; if it was killed: ops {command.line} --break-lock"
     # Nobody here knows whether another machine's command, or a run of Pulumi, still works on it.
     is_unsure = bool(runs or (pending_types(world.state) and not operation))
     # A paused Deployment has a finding of its own.
@@ -308,7 +306,7 @@ def _missing_images(world: World, cluster: Cluster) -> Iterator[Line]:
 def _old_k3s(world: World, _: Cluster) -> Iterator[Line]:
     oldest = min((node.k3s for node in world.nodes if node.k3s), key=numbers, default="")
     if oldest and (cause := ended(oldest)):
-        fix = f"python -m ops nodes upgrade v1.{minor(oldest) + 1}"
+        fix = f"ops nodes upgrade v1.{minor(oldest) + 1}"
         yield Finding("K3s", "old", "", cause, fix, grave=False)
 
 
@@ -319,7 +317,7 @@ def _old_traefik(world: World, _: Cluster) -> Iterator[Line]:
         old = status.get("desiredNumberScheduled", 0) - status.get("updatedNumberScheduled", 0)
         if name_of(each) == "traefik" and old > 0:
             cause = f"{old} nodes get the new ones while Cloudflare sends users to the others"
-            fix = "python -m ops nodes upgrade"
+            fix = "ops nodes upgrade"
             yield Finding("Traefik", "old settings", "", cause, fix, grave=False)
 
 

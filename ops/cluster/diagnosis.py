@@ -57,12 +57,12 @@ class Explanation(NamedTuple):
 
 
 BUILD_AGAIN: Final = "pulumi up --replace '**Command::release*'"
-ROLL_BACK: Final = "python -m ops rollback"
+ROLL_BACK: Final = "ops rollback"
 _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
 LOGS: Final = f"{_KUBECTL} logs -l {NAME}={{service}} --prefix --tail=100"
 
 _PULL: Final = (
-    Explanation("no space left", "the node's disk is full", "python -m ops nodes replace {node}"),
+    Explanation("no space left", "the node's disk is full", "ops nodes replace {node}"),
     Explanation(
         r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
         "the registry refuses the nodes' login: their token is wrong, or has expired",
@@ -108,7 +108,7 @@ _CREATE: Final = (
     Explanation(
         "honeydue-images-",
         "the cluster runs only the images of honeydue:services, by digest",
-        "release with python -m ops deploy",
+        "release with ops deploy",
     ),
     Explanation("violates PodSecurity", "its patch asks for more than a pod may", ROLL_BACK, True),
 )

@@ -68,7 +68,7 @@ def refuse_second(plan: MaintenancePlan | None, verb: str = "") -> None:
     if plan and plan.verb != verb:
         raise OpsError(
             f"`nodes {plan.verb}`, begun {ago(plan.began)}, has not ended",
-            f"finish it first: python -m ops nodes {plan.verb}",
+            f"finish it first: ops nodes {plan.verb}",
         )
 
 

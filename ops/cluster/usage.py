@@ -29,7 +29,7 @@ def check(cluster: Cluster, nodes: Iterable[Node]) -> Iterator[Finding]:
         yield from _node(node, json.loads(summary or "{}"))
     if size := _SIZE.search(cluster.text("/metrics")):
         cause = f"at {ETCD / 1e9:.1f} GB the cluster refuses every change"
-        fix = "python -m ops nodes restart"
+        fix = "ops nodes restart"
         yield from _warning("etcd", float(size[1]), ETCD, cause, fix, early=0.5)
 
 
@@ -37,7 +37,7 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
     free, size = (dig(summary, "node", "fs", f"{each}Bytes") for each in ("available", "capacity"))
     if size:
         cause = "when it is full, Kubernetes deletes images and ends pods there"
-        fix = f"python -m ops nodes replace {name}"
+        fix = f"ops nodes replace {name}"
         yield from _warning(f"{name}'s disk", size - free, DISK * size, cause, fix)
     used, free = _memory(dig(summary, "node"))
     cause = "when it is full, Kubernetes ends pods there"

@@ -148,7 +148,7 @@ def unfinished_move(stack: Stack) -> str:
     move = stack.config().get(MOVE)
     if not move or move["users"] == move["worker"]:
         return ""
-    return "python -m ops move" + (" --back" if move["users"] == "old" else "")
+    return "ops move" + (" --back" if move["users"] == "old" else "")
 
 
 def expected_replicas(stack: Stack) -> dict[str, int | None]:

@@ -166,7 +166,7 @@ def find(found: Sequence[PastRelease], wanted: str) -> PastRelease:
     for each in sorted(found, key=lambda each: each.result != "succeeded"):
         if len(wanted) >= 7 and each.commit.startswith(wanted[:7]):
             return each
-    raise OpsError(f"no release {wanted} ever ran", "python -m ops releases lists them")
+    raise OpsError(f"no release {wanted} ever ran", "ops releases lists them")
 
 
 def way_back(found: Sequence[PastRelease], target: PastRelease, now: Config) -> Change:

@@ -122,7 +122,7 @@ class Stack:
     def addressed(self, fix: str) -> str:
         """The fix, so that its commands work on this stack, and in this folder, when pasted."""
         if self.named:
-            commands = r"(?<![`/\w-])(?=python -m ops |pulumi (up|config|refresh)\b)"
+            commands = r"(?<![`/\w-])(?=ops |pulumi (up|config|refresh)\b)"
             fix = re.sub(commands, f"PULUMI_STACK={self.name} ", fix)
         if Path.cwd() == self.folder:
             return fix
@@ -332,7 +332,7 @@ class Stack:
     def connect(self) -> Cluster:
         """The client of its cluster, with the program's own certificate."""
         if "adminKubeconfig" not in self.outputs():
-            raise OpsError(f"the state of {self.name} has no cluster", "python -m ops status")
+            raise OpsError(f"the state of {self.name} has no cluster", "ops status")
         return _connect(self.outputs()["adminKubeconfig"])
 
     def export(self) -> Exported:

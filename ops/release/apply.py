@@ -165,7 +165,7 @@ def _nothing_to_do(stack: Stack, order: Order, plan: Plan) -> Outcome:
             if plan.updates and not failing:
                 forget_errors(stack, plan.updates[0])
     if failing:
-        say("Production has this already, but users get an error: python -m ops status")
+        say("Production has this already, but users get an error: ops status")
         return Outcome.STILL_FAILING
     say("Nothing to do: production has this already.")
     return Outcome.DONE
@@ -246,7 +246,7 @@ class Attempt:
         except OpsError as error:
             return _cause(rollout, error)
         except KeyboardInterrupt:
-            other = f"python -m ops rollback{self._order.scope.option}"
+            other = f"ops rollback{self._order.scope.option}"
             say(f"Stopped half way. Run the same again, or: {other}")
             raise
         finally:
@@ -371,7 +371,7 @@ class Attempt:
             fix = self._stack.addressed("pulumi up")
             line += f" Nobody reaches {hosts} until Cloudflare has its DNS records: {fix}"
         elif outcome >= Outcome.FAILED:
-            line += self._stack.addressed(" Next: python -m ops status")
+            line += self._stack.addressed(" Next: ops status")
         say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
         return outcome
 

@@ -1,4 +1,4 @@
-"""`python -m ops deploy --canary`: the rollout stops after its first new pod and asks you.
+"""`ops deploy --canary`: the rollout stops after its first new pod and asks you.
 
 The old pods of the primary and the new one then share the requests.
 Traefik's access log has their errors.

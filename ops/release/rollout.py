@@ -82,7 +82,7 @@ class Rollout:
         self._wait_for({one.name for one in drifts if one.kind == "Deployment" and one.manifest})
         if drifts and (left := drift.compare(self._stack, self._cluster)):
             what = f"something in the cluster changes {left[0].name} again: {left[0]}"
-            raise OpsError(what, "python -m ops status")
+            raise OpsError(what, "ops status")
 
     def prepare(self, drifts: Sequence[drift.Drift]) -> None:
         """Before `pulumi up`."""
@@ -165,7 +165,7 @@ def refuse_beside_a_lost_singleton(cluster: Cluster) -> None:
             if (node := pod["spec"].get("nodeName")) in lost:
                 raise OpsError(
                     f"{node} is not Ready and still has a pod of {name}, so no new one could start",
-                    "python -m ops status\n       If you cannot wait, and that server is off or "
+                    "ops status\n       If you cannot wait, and that server is off or "
                     f"gone: kubectl -n honeydue delete pod {name_of(pod)} --force",
                 )
 

@@ -106,7 +106,7 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
         last = found[kind][0].at if found[kind] else None
         line.append(f"{verb} {ago(last)}" if last else f"no {verb} yet")
         if now - (last or since) > limit:
-            fix = f"python -m ops database {verb}"
+            fix = f"ops database {verb}"
             findings.append(Finding(f"the database's {verb}", "late", "", line[-1], fix))
     oldest = found[BACKUP][-1].at if found[BACKUP] else now
     if oldest - since > timedelta(days=2) and now - oldest < timedelta(days=12):
@@ -114,6 +114,6 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
         fix = f"bring deleted files of the bucket back: {BOOK}#deleted-backups"
         findings.append(Finding("the database's backups", "missing", "", cause, fix))
     if found[TEST] and (lost := found[TEST][0].note):
-        fix = f"restore a backup: {BOOK}; if you deleted the rows: python -m ops database verify"
+        fix = f"restore a backup: {BOOK}; if you deleted the rows: ops database verify"
         findings.append(Finding("the database", "lost rows", lost, "the last test had them", fix))
     return ", ".join(line), findings

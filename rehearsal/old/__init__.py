@@ -228,7 +228,7 @@ def next_steps(kubeconfig: Any) -> str:
 The old production runs. Now move it, as docs/moving-in.md says:
 
   eval "$(.venv/bin/python -m rehearsal env)"
-  python -m ops init --from {kubeconfig}
+  ops init --from {kubeconfig}
   pulumi up
-  python -m ops move
+  ops move
 """

@@ -157,7 +157,7 @@ class KubernetesProvider(Provider):
                 reason = "[BackoffLimitExceeded] Job has reached the specified backoff limit"
                 raise HalfMadeError(reason, id_of(step.new), live)
             if (late and waits_for != CONTROLLER) or time.monotonic() > until or step.cancelled():
-                reason = f"it is not ready: it waits for {waits_for}\n  fix: python -m ops status"
+                reason = f"it is not ready: it waits for {waits_for}\n  fix: ops status"
                 raise HalfMadeError(reason, id_of(step.new), live)
             time.sleep(LOOK_SECONDS)
             with suppress(NoAnswer):  # a node may restart meanwhile

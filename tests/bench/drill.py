@@ -28,7 +28,7 @@ TEXT: Final = """\
 
 Written by `make drill` on {date}, on {cores} processors. In a rehearsal every server, Pulumi's
 state and the database were deleted. What was left: a fresh clone of this repository, and the
-passphrase. Then `python -m ops rebuild` ran, and `python -m ops database restore`:
+passphrase. Then `ops rebuild` ran, and `ops database restore`:
 
 | minutes | began |
 |---|---|

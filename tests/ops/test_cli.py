@@ -33,7 +33,7 @@ def test_wrong_usage_and_refusals_have_their_codes(capsys: pytest.CaptureFixture
     assert cli.main(["deploy", "--no-such-option"]) == 2
     assert cli.main(["nodes", "--stack", "test", "restart"]) == 2  # it would take another stack
     assert cli.main(["rollback", "9999999", "--yes"]) == 1
-    assert "fix: python -m ops releases" in capsys.readouterr().err
+    assert "fix: ops releases" in capsys.readouterr().err
     assert cli.main(["deploy", "bbbbbbb"]) == 1  # nobody can be asked
     assert "--yes" in capsys.readouterr().err
 

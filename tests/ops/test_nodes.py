@@ -109,7 +109,7 @@ def test_after_a_kill_it_goes_on_and_reboots_no_node_twice(
         once.setattr(Maintenance, "_come_back", killed)
         with pytest.raises(KeyboardInterrupt):
             restart(lab.stack, yes=True)
-    with pytest.raises(OpsError, match="first: python -m ops nodes restart"):
+    with pytest.raises(OpsError, match="first: ops nodes restart"):
         upgrade(lab.stack, yes=True)
     assert restart(lab.stack, yes=True)
     assert lab.events == [event for name in NODES for event in one(name, "reboots")]

@@ -37,7 +37,7 @@ def test_the_one_that_it_replaces_is_deleted_by_the_next_up_if_it_is_still_there
 
 def test_users_are_not_sent_to_a_node_that_is_just_replaced(production: Production) -> None:
     production.maintain("replace honeydue-2")
-    with pytest.raises(OpsError, match="first: python -m ops nodes replace honeydue-2"):
+    with pytest.raises(OpsError, match="first: ops nodes replace honeydue-2"):
         repair(production.stack, yes=True)
 
 

@@ -54,9 +54,7 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
     for problem in ("honeydue-1: not healthy", "503", "panic"):
         assert problem in said
     assert said.replace("\n", "").isprintable(), "a log line draws on the terminal"
-    assert re.findall("fix +(.*)", said) == [
-        "PULUMI_STACK=test python -m ops nodes replace honeydue-1"
-    ]
+    assert re.findall("fix +(.*)", said) == ["PULUMI_STACK=test ops nodes replace honeydue-1"]
     assert "hunter2" not in said
 
 
@@ -67,7 +65,7 @@ def test_a_node_that_is_taken_away_on_purpose_is_no_alarm_while_the_verb_runs(
     production.maintain("upgrade", 5, **{"honeydue-1": "rebuild 1"})
     found = health.read(production.stack)
     assert found.verdict == "not well"
-    assert "python -m ops nodes upgrade" in health.screen(found)
+    assert "ops nodes upgrade" in health.screen(found)
     begun(production, title="nodes upgrade")
     assert health.read(production.stack).verdict == "well"
 
@@ -100,7 +98,7 @@ def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Produ
     production.objects(node("honeydue-1"), api(3), traefik)
     found = health.read(production.stack)
     assert found.verdict == "well"
-    assert "python -m ops nodes upgrade" in health.screen(found)
+    assert "ops nodes upgrade" in health.screen(found)
     numbers["updatedNumberScheduled"] = 3
     production.objects(node("honeydue-1"), api(3), traefik)
     assert "nodes upgrade" not in health.screen(health.read(production.stack))
@@ -126,7 +124,7 @@ def test_a_change_by_hand_is_named_with_the_way_back(
     production.objects(node("honeydue-1"), live)
     found = health.read(production.stack)
     assert found.verdict == verdict
-    assert "python -m ops deploy aaaaaaa" in health.screen(found)
+    assert "ops deploy aaaaaaa" in health.screen(found)
 
 
 def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
@@ -159,7 +157,7 @@ def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_s
         hetzner.ask("POST", "/servers", {"name": "honeydue-staging-1", "labels": others, **BASE})
         said = health.screen(health.read(production.stack))
         assert "Hetzner has no server honeydue-1" in said
-        assert "python -m ops rebuild" in said
+        assert "ops rebuild" in said
         ours = {"cluster": "honeydue-test", "stack": "test"}
         hetzner.ask("POST", "/servers", {"name": "honeydue-1", "labels": ours, **BASE})
         said = health.screen(health.read(production.stack))

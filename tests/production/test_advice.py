@@ -30,7 +30,7 @@ def follow(operator: Operator, user: User, *, for_seconds: int = 0) -> None:
         time.sleep(15)
         assert advice(operator)[0] == fix
     yes = [] if fix.startswith("kubectl") else ["--yes", "--stack=rehearsal"]
-    print(operator.must(*shlex.split(fix.replace("python", OPS[0])), *yes))
+    print(operator.must(*shlex.split(re.sub("^ops", shlex.join(OPS), fix)), *yes))
     user.soon(lambda: operator.run(*OPS, "status").code == 0)
     assert fix not in advice(operator)
 

@@ -102,7 +102,7 @@ def test_thirty_killed_moves_lose_no_request_and_no_task(mover: Operator) -> Non
             if typed == move:
                 assert answer.code == 0
             elif "pulumi" not in typed and mover.settings()["honeydue:move"]["worker"] != to:
-                assert "python -m ops move" in answer.text
+                assert "ops move" in answer.text
             if typed != move and dice.random() < 0.5:  # or the next move turns round half way
                 mover.must(*move)
         assert "www.honeydue.test" in mover.must(*MOVE)

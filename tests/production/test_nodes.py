@@ -89,7 +89,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_a_worker_after_a_failure_and_a_kill
         assert failed.code == 4, failed.text
         assert "run the same again" in failed.text
         unfinished = operator.run(*OPS, "rebuild", "--yes")
-        assert "python -m ops nodes upgrade" in unfinished.err
+        assert "ops nodes upgrade" in unfinished.err
         operator.kill_at("it is healthy again", *upgrade)
         assert "goes on with" in operator.must(*upgrade)
         assert versions(operator) == ["v1.35.7+k3s1"] * 4

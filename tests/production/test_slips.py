@@ -24,7 +24,7 @@ SECOND_STATE: Final = f"{ELSEWHERE}; pulumi stack init --no-select rehearsal"
 SLIPS: Final = {
     # The door
     '"$python" -S -m ops status': "source .venv/bin/activate",
-    "ops stauts": "there is no verb stauts",
+    "ops stauts": "Did you mean 'status'?",
     "ops status --stack production": "run the same with --stack prod",
     "ops repair --stack prd": "there is no stack prd",
     "ops rebuild --stack prod": "has no stack prod",

@@ -25,7 +25,7 @@ LINES: Final = [
     for line in (ROOT / "docs/stolen-laptop.md").read_text().splitlines()
     if line.startswith("    ")
 ]
-NEW_KEYS: Final = LINES.index("python -m ops rebuild --new-keys")
+NEW_KEYS: Final = LINES.index("ops rebuild --new-keys")
 CHANGE_PASSPHRASE: Final = re.search(
     r"To change it:\n\n```sh\n(.+?)```",
     (ROOT / "docs/book/07-configuration-and-secrets.md").read_text(),
@@ -46,7 +46,7 @@ def follow(operator: Operator, line: str, home: Path) -> None:
     words, environment = shlex.split(line), dict[str, str]()
     if line == "pulumi up":
         words += ["--yes", "--skip-preview"]
-    if line.startswith("python -m ops"):
+    if line.startswith("ops"):
         words = [*OPS, *words[3:], "--yes", "--stack=rehearsal"]
     if words[0] == "make":  # it would set up the virtualenv, when the list of packages is newer
         words += ["-o", ".venv/.set-up"]

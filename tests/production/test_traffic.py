@@ -47,7 +47,7 @@ def test_users_notice_no_change_of_traefiks_settings_not_even_a_refused_one(
         assert "must be less than or equal to memory limit" in refused.text
         assert refused.code
         file.write_text(settings.replace("256Mi", "300Mi"))
-        assert "python -m ops nodes upgrade" in operator.up()
+        assert "ops nodes upgrade" in operator.up()
         operator.must(*OPS, "nodes", "upgrade", "--yes")
     assert [each for each in answers if each[1] != 200] == []
     assert "up to date" in operator.must(*OPS, "nodes", "upgrade", "--yes")

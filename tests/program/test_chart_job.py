@@ -70,4 +70,4 @@ def test_new_settings_wait_for_the_maintenance_of_nodes_that_run(
     world = World({chart_job.TRAEFIK: daemon_set("old")}, new)
     world.wait("new")
     assert 20 <= world.clock < 25
-    assert len([line for line in lines if "python -m ops nodes upgrade" in line]) == said
+    assert len([line for line in lines if "ops nodes upgrade" in line]) == said

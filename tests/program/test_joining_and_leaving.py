@@ -113,7 +113,7 @@ def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
     check(keys_known=False)
     make(hetzner, "honeydue-2")
     check(keys_known=True)
-    with pytest.raises(NodeError, match=r"on honeydue-2,(.|\n)*fix: python -m ops status"):
+    with pytest.raises(NodeError, match=r"on honeydue-2,(.|\n)*fix: ops status"):
         check(keys_known=False)
 
 
