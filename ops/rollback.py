@@ -31,6 +31,7 @@ from ops.pulumi.history import (
 )
 from ops.pulumi.scope import Scope, source_of
 from ops.pulumi.stack import keep
+from ops.pulumi.state import pending_types
 from ops.release.apply import Order, Outcome, apply, begin
 from ops.release.exclusions import waiting_edits
 from ops.release.unfinished import unfinished_release, way_back_of
@@ -70,7 +71,12 @@ def rollback(
     is_meant = killed and unfinished and unfinished.service == service
     noted = way_back_of(killed, history) if killed and is_meant else None
     now = applied(mine, scope.releasing(commit, mine))
-    target = find(history, to) if to else noted or _target(history, now, commit)
+    # The file may have edits that never ran, or lack another clone's. Only a killed run of Pulumi,
+    # which leaves no history, can have brought them.
+    if history and history[0].commit == commit:
+        was_killed = pending_types(stack.state()) or history[0].was_refreshed
+        now = now if was_killed and history[0].result == "succeeded" else history[0].config
+    target = find(history, to) if to else noted or _target(history, now)
     change = way_back(history, target, mine)
     other_code = target.commit != commit or any(path.endswith(".image") for path in change)
     if other_code and (logins := [path for path in change if is_login(path)]):
@@ -127,8 +133,8 @@ def _usual_scope(recorded: Sequence[PastRelease], *, commit_is_named: bool) -> S
     return usual
 
 
-def _target(history: Sequence[PastRelease], now: Config, commit: str) -> PastRelease:
-    """`now`: the operator's settings, with the `commit` that runs."""
+def _target(history: Sequence[PastRelease], now: Config) -> PastRelease:
+    """`now`: the settings that production runs with."""
     failed = [release for release in history[:1] if release.result != "succeeded"]
     is_its_own = failed and _row_of(failed[0]) == failed[0].scope.row
     if (
@@ -137,8 +143,6 @@ def _target(history: Sequence[PastRelease], now: Config, commit: str) -> PastRel
         and failed[0].message.startswith((UNDO, ROLL_BACK))
     ):
         return failed[0]  # the same rollback again
-    if failed and failed[0].commit == commit:
-        now = failed[0].config  # it has brought its settings, whatever the file says by now
     if target := good_before(history, now):
         return target
     what = "there is nothing to roll back to: no release before this one was good"

@@ -246,6 +246,15 @@ def test_a_rollback_goes_to_the_last_good_release_that_nobody_left(production: P
     assert production.running == "aaaaaaa"
 
 
+def test_an_edit_that_was_never_deployed_does_not_keep_the_bad_release(
+    production: Production,
+) -> None:
+    deploy(production.stack, "bbbbbbb", yes=True)
+    production.edit(port="2525")
+    assert rollback(production.stack, yes=True) == 0
+    assert (production.running, production.port) == ("aaaaaaa", "587")
+
+
 def test_after_an_interrupted_release_a_rollback_goes_to_the_one_before(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
