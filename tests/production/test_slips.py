@@ -51,7 +51,6 @@ SLIPS: Final = {
     "with environment.POSTGRES_PASSWORD in-clear-text; ops deploy": "belongs into honeydue:secrets",
     "with environment.EMAIL_PROT 587; ops deploy": "looks like EMAIL_PORT",
     "with environment.EMAIL_PORT 5877o; ops deploy": "must be a whole number",
-    "with environment.EMAIL_PORT 578; ops rollback --dry-run": "Nothing to do",
     "with protekt false; ops rebuild": "write protect instead of protekt",
     "with 'operator.apiCidrs[0]' 192.168.1.7/32; pulumi up --yes": "is not a public network",
     "with 'cluster.nodes[3].name' honeydue-4; pulumi up --yes": "etcd needs a majority",

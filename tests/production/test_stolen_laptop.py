@@ -47,7 +47,7 @@ def follow(operator: Operator, line: str, home: Path) -> None:
     if line == "pulumi up":
         words += ["--yes", "--skip-preview"]
     if line.startswith("ops"):
-        words = [*OPS, *words[3:], "--yes", "--stack=rehearsal"]
+        words = [*OPS, *words[1:], "--yes", "--stack=rehearsal"]
     if words[0] == "make":  # it would set up the virtualenv, when the list of packages is newer
         words += ["-o", ".venv/.set-up"]
         # Not for the verbs: it would be another person's, who may not go on with a killed one.
