@@ -17,7 +17,7 @@ from honeydue.application.database_jobs import logins
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import Object, is_true, name_of
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from ops.command import Commands, Here, Yes
 from ops.pulumi.changes import ENVIRONMENT
 from ops.pulumi.stack import Stack

@@ -13,7 +13,7 @@ from typing import Final
 
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
-from honeydue.kubernetes.logs import harmless, plain
+from honeydue.kubernetes.log_lines import harmless, plain
 
 _COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
 

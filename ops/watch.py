@@ -18,7 +18,7 @@ import httpx
 import typer
 
 from honeydue.errors import OpsError
-from honeydue.kubernetes.logs import plain
+from honeydue.kubernetes.log_lines import plain
 from ops.cluster.health import read, screen
 from ops.command import Commands
 from ops.pulumi.stack import Stack, local_folder

@@ -20,7 +20,7 @@ from honeydue.config.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import jobs
-from honeydue.kubernetes.logs import last_words, masking
+from honeydue.kubernetes.log_lines import last_words, masking
 
 
 class PreDeployJob:

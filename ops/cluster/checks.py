@@ -16,7 +16,7 @@ from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.client import NAME, dig, name_of
-from honeydue.kubernetes.logs import last_words, masking
+from honeydue.kubernetes.log_lines import last_words, masking
 from ops.cluster import certificates, schedules, traffic, usage
 from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose, is_ours
 from ops.cluster.drift import Drift

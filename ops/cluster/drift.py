@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import APPLY, FIELD_OWNER, Object, dig, name_of, path
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from ops.pulumi.changes import expected_replicas
 from ops.pulumi.stack import Stack
 

@@ -10,7 +10,7 @@ from typing import Final, Literal
 
 from honeydue.errors import OpsError
 from honeydue.kubernetes.client import Object, dig, name_of
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from ops.cluster import checks, schedules, urls
 from ops.cluster.checks import Fact, Line
 from ops.cluster.diagnosis import Finding, is_ours

@@ -28,7 +28,7 @@ from typing import Final
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import NAMESPACE, Object, path
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from ops.processes import run
 from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack

@@ -15,7 +15,7 @@ from honeydue.config import digests
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import FIELD_OWNER, TAG_ANNOTATION, Object, dig
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from ops.pulumi.changes import IMAGES, RELEASE, SERVICES, Change, Config, applied, table_of
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack

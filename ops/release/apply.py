@@ -18,7 +18,7 @@ from honeydue.config import digests
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import jobs
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from ops.cluster import drift, traffic, urls
 from ops.cluster.operation import Lock, Operation, alone, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, RECORDED, RETAINED_HOSTS, Change, Config, take_back, write

@@ -8,7 +8,7 @@ from pathlib import Path
 from honeydue.config.base import INHERITED
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from ops.processes import run
 from ops.pulumi.changes import SERVICES, value
 from ops.pulumi.stack import Stack

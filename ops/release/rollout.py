@@ -15,7 +15,7 @@ from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import NAME, Object, condition, dig, is_true, name_of
 from honeydue.kubernetes.jobs import label_of
-from honeydue.kubernetes.logs import last_words, masking
+from honeydue.kubernetes.log_lines import last_words, masking
 from ops.cluster import drift
 from ops.cluster.diagnosis import KINDS, Finding, diagnose
 from ops.pulumi.stack import Stack

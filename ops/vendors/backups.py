@@ -17,7 +17,7 @@ from honeydue.config.settings import DatabaseBackups
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.kubernetes.client import Object, dig
-from honeydue.kubernetes.logs import harmless
+from honeydue.kubernetes.log_lines import harmless
 from honeydue.programs import environment, install
 from ops.cluster.diagnosis import Finding
 from ops.pulumi.stack import Stack
