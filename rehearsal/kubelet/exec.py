@@ -1,4 +1,4 @@
-"""`kubectl exec` into a pretended pod: the command runs on this machine.
+"""`kubectl exec` and `attach` to a pretended pod: the command runs on this machine.
 
 The API server asks a kubelet by SPDY/3.1, of which this is as much as one command needs
 (chromium.org/spdy/spdy-protocol/spdy-protocol-draft3-1). Its client opens the streams always in the
@@ -15,9 +15,11 @@ import struct
 import subprocess
 import threading
 import zlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from queue import SimpleQueue
 from typing import Any, Final
+
+from rehearsal.kubelet.console import PIECE, Console
 
 UPGRADE: Final = (
     b"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
@@ -25,22 +27,40 @@ UPGRADE: Final = (
 )
 SYN_STREAM, SYN_REPLY, PING = 1, 2, 6
 LAST: Final = 1  # the flag of a stream's last frame
-PIECE: Final = 1 << 16
 
 
 def run(
     client: socket.socket, command: Sequence[str], environment: Mapping[str, str], *, stdin: bool
 ) -> None:
-    """Returns when the command has ended and its output is sent. One thread reads and writes the
-    connection: two at once would break OpenSSL."""
-    client.sendall(UPGRADE)
+    """Returns when the command has ended and its output is sent."""
     process = subprocess.Popen(
         command, env=environment,
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
     )  # fmt: skip
-    typed: SimpleQueue[bytes] = SimpleQueue()
-    threading.Thread(target=_type, args=(process.stdin, typed), daemon=True).start()
     names = ["error", *(["stdin"] if stdin else []), "stdout", "stderr"]
+    outputs = {process.stdout: "stdout", process.stderr: "stderr"}
+    _connect(client, names, process.stdin, outputs, process.wait)
+
+
+def attach(client: socket.socket, console: Console, asked: Mapping[str, str]) -> None:
+    """Returns when the container has ended."""
+    streams = {"input": "stdin", "output": "stdout", "error": "stderr", "tty": "resize"}
+    names = ["error", *(name for option, name in streams.items() if option in asked)]
+    with open(console.attach(), "rb", 0) as output:
+        _connect(client, names, console.input, {output: "stdout"}, lambda: 0)
+
+
+def _connect(
+    client: socket.socket,
+    names: Sequence[str],
+    stdin: Any,
+    outputs: dict[Any, str],
+    exit_code: Callable[[], int],
+) -> None:
+    """One thread reads and writes the connection: two at once would break OpenSSL."""
+    client.sendall(UPGRADE)
+    typed: SimpleQueue[bytes] = SimpleQueue()
+    threading.Thread(target=_type, args=(stdin, typed), daemon=True).start()
     streams: dict[str, int] = {}
     headers = zlib.compressobj()
 
@@ -65,7 +85,8 @@ def run(
 
     while len(streams) < len(names):
         hear()
-    outputs: dict[Any, str] = {process.stdout: "stdout", process.stderr: "stderr"}
+    if "stderr" in streams and "stderr" not in outputs.values():
+        say("stderr", b"", LAST)
     while outputs:
         held = isinstance(client, ssl.SSLSocket) and client.pending()
         ready: list[Any] = [client] if held else select.select([client, *outputs], [], [])[0]
@@ -77,12 +98,12 @@ def run(
                 say(outputs[each], data, 0 if data else LAST)
                 if not data:
                     del outputs[each]
-    say("error", json.dumps(_status(process.wait())).encode(), LAST)
+    say("error", json.dumps(_status(exit_code())).encode(), LAST)
 
 
 def _type(stdin: Any, typed: SimpleQueue[bytes]) -> None:
     """Into the command, which may read slowly."""
-    with contextlib.suppress(OSError), stdin:
+    with contextlib.suppress(OSError, ValueError), stdin:
         while data := typed.get():
             stdin.write(data)
             stdin.flush()

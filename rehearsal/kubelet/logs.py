@@ -7,7 +7,8 @@ k8s.io/kubernetes, pkg/kubelet/server/server.go.
 import select
 import socket
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from datetime import UTC, datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -18,7 +19,7 @@ from rehearsal.kubelet import exec
 from rehearsal.kubelet.pod import Pod
 
 POLL: Final = 0.2  # seconds between two looks at a log that is followed
-KNOWN: Final = {"follow", "tailLines", "previous", "sinceSeconds"}  # the last one is ignored
+KNOWN: Final = {"follow", "tailLines", "previous", "sinceSeconds", "sinceTime", "timestamps"}
 
 
 def serving(find: Callable[[str, str], Pod | None]) -> Any:
@@ -36,6 +37,11 @@ def serving(find: Callable[[str, str], Pod | None]) -> Any:
                 )
                 exec.run(request.environ["werkzeug.socket"], words, asked.environment, stdin=stdin)
                 raise ConnectionAbortedError  # it was answered, in another protocol
+            case ["", "attach", namespace, name, _] if (asked := find(namespace, name)) and (
+                asked.console
+            ):
+                exec.attach(request.environ["werkzeug.socket"], asked.console, request.args)
+                raise ConnectionAbortedError
             case _:
                 return Response("a pretended container has nothing but a log", 404)
         if unknown := request.args.keys() - KNOWN:
@@ -45,9 +51,20 @@ def serving(find: Callable[[str, str], Pod | None]) -> Any:
             return Response("there is no such log (yet)", 400)
         follow = request.environ["werkzeug.socket"] if "follow" in request.args else None
         tail = request.args.get("tailLines", type=int)
-        return Response(_read(partial(pod.log, container, previous=previous), tail, follow))
+        lines = _read(partial(pod.log, container, previous=previous), tail, follow)
+        return Response(_chosen(lines, request.args))
 
     return answer
+
+
+def _chosen(lines: Iterable[bytes], options: Mapping[str, str]) -> Iterator[bytes]:
+    since = datetime.fromisoformat(options.get("sinceTime", "1970-01-01T00:00:00Z"))
+    if seconds := options.get("sinceSeconds"):
+        since = datetime.now(UTC) - timedelta(seconds=int(seconds))
+    first = since.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S").encode()
+    for line in lines:
+        if not line or line >= first:
+            yield line if options.get("timestamps") == "true" else line.partition(b" ")[2]
 
 
 def _read(

@@ -23,6 +23,7 @@ from rehearsal.cluster.clients import Api, NoAnswer, Refused, now
 from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
+from rehearsal.kubelet.console import Console, stamped
 from rehearsal.kubelet.invocation import given, here
 from rehearsal.kubelet.trouble import ImageFault, trouble_of
 from rehearsal.tools.system import dying_with_parent
@@ -98,6 +99,7 @@ class Pod:
         self._gone = False
         self._changed = threading.Event()
         self._process: subprocess.Popen[bytes] | None = None
+        self.console: Console | None = None
         self.environment = {"PATH": os.environ.get("PATH", os.defpath)}
         """Of the program in its place."""
         self._paths: Mapping[str, str] = {}
@@ -211,24 +213,24 @@ class Pod:
             container.becomes(runs, started=True, ready=ready)
             self._wait(LOOK)
         self._process = None
+        assert self.console  # of the program
+        self.console.end()
         return code if code >= 0 else 128 - code
 
     def _pretend(self, container: _Container, trouble: ImageFault, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
-        log.write_text("this container is pretended, so it writes no log\n")
-        owners = self.pod["metadata"].get("ownerReferences") or ()
-        is_job = any(owner["kind"] == "Job" for owner in owners)
+        log.write_bytes(stamped(b"this container is pretended, so it writes no log\n"))
+        is_job = self.pod["spec"].get("restartPolicy", "Always") != "Always"
         match trouble.kind:
             case "job-fails" if is_job:
-                log.write_text('ERROR: relation "reminders" already exists\n')
+                log.write_bytes(stamped(b'ERROR: relation "reminders" already exists\n'))
                 return 1
             case "slow" if is_job:
                 container.becomes(runs, started=True, ready=True)
                 self._wait(trouble.seconds)
             case "crashes":
-                log.write_text(
-                    "panic: this commit crashes\n\ngoroutine 1 [running]:\nmain.main()\n"
-                )
+                panic = b"panic: this commit crashes\n\ngoroutine 1 [running]:\nmain.main()\n"
+                log.write_bytes(stamped(panic))
                 self._wait(CRASH_SECONDS)
                 return 1
             case "never-ready" if not is_job:
@@ -264,13 +266,13 @@ class Pod:
         name = self.pod["metadata"]["name"]
         kubelets.pods[self.address] = Known(name, container.spec["image"], ports=program.ports)
         self.environment |= {**asked.environment, **program.environment}
-        with self._log(container, container.restarts).open("wb") as log:
-            self._process = subprocess.Popen(
-                dying_with_parent(program.command),
-                env=self.environment,
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                cwd=self.folder, start_new_session=True,
-            )  # fmt: skip
+        self.console = console = Console(self._log(container, container.restarts), container.spec)
+        streams: dict[str, Any] = console.streams
+        self._process = subprocess.Popen(
+            dying_with_parent(program.command),
+            env=self.environment, cwd=self.folder, start_new_session=True, **streams,
+        )  # fmt: skip
+        console.begin()
         return program
 
     def _end(self) -> None:
@@ -283,6 +285,8 @@ class Pod:
                 time.sleep(LOOK)
             _signal(process, signal.SIGKILL)
             process.wait()
+            assert self.console  # of the program
+            self.console.end()
         if self._phase not in ("Succeeded", "Failed"):
             self._phase = "Succeeded"  # its Job waits for a last word
         self._main.ready = False
