@@ -20,6 +20,7 @@ PROJECT: Final = Path(__file__).parents[1] / "pyproject.toml"
 HELP: Final = ("-h", "--help")
 COMMANDS: Final = {
     "status": "Is production well? If not: the cause, and the line that fixes it.",
+    "logs": "Show the logs of a service, or follow them.",
     "deploy": "Bring a commit and your settings to production.",
     "rollback": "Go back to the good release before this one.",
     "releases": "List the releases, and how each ended.",

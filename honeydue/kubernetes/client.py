@@ -12,7 +12,7 @@ import re
 import ssl
 from base64 import b64decode, b64encode
 from collections import defaultdict
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 from urllib.parse import urlencode, urlsplit
@@ -108,6 +108,31 @@ class Kubernetes:
     def log(self, pod: str, namespace: str = NAMESPACE, **options: object) -> str:
         return self.text(f"{path('Pod', pod, namespace)}/log?{urlencode(options)}")
 
+    def lines(self, where: str, *, silence: float) -> Iterator[bytes]:
+        """The lines of an answer, as they arrive. Raises NoAnswerError when it breaks off, or when
+        nothing has come for `silence` seconds. The next request then asks another manager first."""
+        name = self.answering
+        host = urlsplit(self.servers[name]).netloc
+        connection = http.client.HTTPSConnection(host, timeout=TIMEOUT, context=self._context)
+        try:
+            connection.connect()
+            connection.sock.settimeout(silence)
+            connection.request("GET", where)
+            response, rest = connection.getresponse(), b""
+            if response.status != 200:
+                said = _message(Answer(response.status, response.read().decode(errors="replace")))
+                raise (NoAnswerError if response.status >= 429 else OpsError)(said, "ops status")
+            while data := response.read1():
+                *whole, rest = (rest + data).split(b"\n")
+                yield from (line + b"\n" for line in whole)
+            yield from filter(None, [rest])
+        except (OSError, http.client.HTTPException) as error:
+            names = [*self.servers]
+            self.answering = names[names.index(name) - 1]
+            raise NoAnswerError(f"{name}: {error}", "ops status") from None
+        finally:
+            connection.close()
+
     def text(self, where: str) -> str:
         """Returns "" instead of an error."""
         answer = self.ask("GET", where)
@@ -121,11 +146,7 @@ class Kubernetes:
             return answer
         if not answer.status:
             raise NoAnswerError(f"no API server answers ({answer.text})", "ops status")
-        said = answer.json["message"] if answer.text.startswith("{") else answer.status
-        said = " ".join(
-            str(said).split()
-        )  # A webhook writes it, and it must not add a `fix:` line.
-        raise OpsError(f"the cluster refuses {method} {where}: {said}", "ops status")
+        raise OpsError(f"the cluster refuses {method} {where}: {_message(answer)}", "ops status")
 
     def ask(self, method: str, where: str, body: Any = None) -> Answer:
         """Asks one manager after the other. Raises nothing."""
@@ -161,6 +182,12 @@ class Kubernetes:
             return Answer(0, getattr(error, "strerror", "") or str(error))
         finally:
             connection.close()
+
+
+def _message(answer: Answer) -> str:
+    """One line: a webhook may write it, and it must not add a `fix:` line."""
+    said = answer.json["message"] if answer.text.startswith("{") else answer.status
+    return " ".join(str(said).split())
 
 
 def _trust(cluster: Mapping[str, str], user: Mapping[str, str]) -> ssl.SSLContext:

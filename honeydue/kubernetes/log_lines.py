@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from honeydue.kubernetes.client import Kubernetes
+from honeydue.kubernetes.client import Kubernetes, name_of
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret
@@ -43,7 +43,9 @@ def masking(cluster: Kubernetes) -> Mask:
     values = {
         line.strip()
         for secret in cluster.all("Secret")
-        for value in (secret.get("data") or {}).values()
+        for key, value in (secret.get("data") or {}).items()
+        # The backups' Secrets also have plain names, such as that of the database.
+        if not name_of(secret).startswith("database-") or re.search("PASSWORD|KEY", key)
         for line in base64.b64decode(value).decode(errors="replace").splitlines()
         if len(line.strip()) >= _SHORTEST and not line.startswith("-----")
     }

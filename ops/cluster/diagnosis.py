@@ -59,7 +59,7 @@ class Explanation(NamedTuple):
 BUILD_AGAIN: Final = "pulumi up --replace '**Command::release*'"
 ROLL_BACK: Final = "ops rollback"
 _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
-LOGS: Final = f"{_KUBECTL} logs -l {NAME}={{service}} --prefix --tail=100"
+LOGS: Final = "ops logs {service}"
 
 _PULL: Final = (
     Explanation("no space left", "the node's disk is full", "ops nodes replace {node}"),

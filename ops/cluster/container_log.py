@@ -1,0 +1,53 @@
+"""Reads the log of one container, and goes on where it has stopped."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from datetime import UTC, datetime
+from typing import Final, NamedTuple
+from urllib.parse import urlencode
+
+from honeydue.errors import NoAnswerError
+from honeydue.kubernetes.client import Kubernetes, Object, dig, name_of, path
+
+_SILENCE: Final = 30.0  # seconds, after which a connection may be dead, and is made again
+
+
+class LogLine(NamedTuple):
+    at: datetime
+    text: bytes  # with its line break
+
+
+class ContainerLog:
+    def __init__(
+        self, cluster: Kubernetes, pod: Object, container: str, since: datetime | None = None
+    ) -> None:
+        self._cluster, self._container = cluster, container
+        self._path = f"{path('Pod', name_of(pod), pod['metadata']['namespace'])}/log"
+        self._since = since.replace(microsecond=0) if since else None
+        self._seen: set[bytes] = set()  # Kubernetes repeats the whole second of `_since`.
+
+    def read(self, **options: object) -> Iterator[LogLine]:
+        """The lines that no earlier call has returned. `options` are Kubernetes' own.
+        Raises NoAnswerError when it breaks off, and OpsError when there is no such log."""
+        options |= {"container": self._container, "timestamps": "true"}
+        if self._since:
+            options["sinceTime"] = f"{self._since.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
+        repeated = set(self._seen)
+        for line in self._cluster.lines(f"{self._path}?{urlencode(options)}", silence=_SILENCE):
+            time, _, text = line.partition(b" ")
+            try:
+                at = datetime.fromisoformat(time.decode())
+            except ValueError:  # The kubelet writes its own errors into the answer.
+                raise NoAnswerError(line.decode(errors="replace").strip()) from None
+            if not self._since or at.replace(microsecond=0) > self._since:
+                self._since, self._seen = at.replace(microsecond=0), set()
+            self._seen.add(line)
+            if line not in repeated:
+                yield LogLine(at, text)
+
+
+def statuses(pod: Object) -> list[Object]:
+    """Those of its containers, in the order in which they start."""
+    lists = (dig(pod, "status", key) for key in ("initContainerStatuses", "containerStatuses"))
+    return [status for found in lists for status in found or ()]
