@@ -1,23 +1,32 @@
-"""`ops database`: the backups of the users' data.
+"""`ops database`: psql, and the backups of the users' data.
 
-restic lists them from here. Everything else is a job in the cluster, beside the database and the
-bucket (honeydue/application/database_jobs.py): no user's data comes to this machine. A job goes on
-when the command is killed, and the same command then waits for it.
+restic lists the backups from here. They are made and restored by jobs in the cluster
+(honeydue/application/database_jobs.py), so no user's data comes to this machine. A job goes on when
+the command is killed, and the same command then waits for it.
 """
 
 from __future__ import annotations
 
+import re
 import shlex
 import time
+from collections.abc import Mapping
+from contextlib import suppress
 from typing import Annotated, Final
 
 import typer
+from pydantic.alias_generators import to_camel
 
-from honeydue.application.database_jobs import logins
+from honeydue.application.database_jobs import USER, libpq_variables, logins
+from honeydue.application.manifests import DATABASE, SERVING, container_security, pod_security
+from honeydue.config.settings import Settings
+from honeydue.config.table import filled
+from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import Object, is_true, name_of
 from honeydue.kubernetes.log_lines import harmless
+from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, Here, Yes
 from ops.pulumi.changes import ENVIRONMENT
 from ops.pulumi.stack import Stack
@@ -46,6 +55,53 @@ def list_(stack: Here) -> None:
     found = snapshots(stack)[BACKUP]
     rows = [(each.id, ago(each.at), each.note) for each in found]
     print(table(("Backup", "Age", "Database"), rows) if rows else "There is no backup yet.")
+
+
+@app.add
+def psql(
+    stack: Here,
+    options: Annotated[list[str] | None, typer.Argument(metavar="[-- OPTIONS OF PSQL]")] = None,
+) -> int:
+    """Open psql as the application's user, in a pod of its own."""
+    variables = _psql_variables(stack.settings())
+    script = 'cd && printf %s "$CA" > ca.pem && exec psql --dbname="${URL:-$PGDATABASE}" "$@"'
+    container = {
+        "name": "psql",
+        "image": DATABASE_IMAGES["postgres"],
+        "command": verbatim(["sh", "-c", script, "sh", *(options or ())]),
+        "env": [{"name": "HOME", "value": "/tmp"}],
+        "resources": {"limits": {"memory": "256Mi"}},
+        "securityContext": _as_json(container_security()),
+        "volumeMounts": [{"name": "tmp", "mountPath": "/tmp"}],
+    }
+    spec = {
+        "automountServiceAccountToken": False,
+        "priorityClassName": SERVING,
+        "securityContext": _as_json(pod_security(user=USER, group=USER)),
+        "containers": [container],
+        "volumes": [{"name": "tmp", "emptyDir": {"sizeLimit": "1Gi"}}],
+    }
+    return run_once(stack.connect(), DATABASE, spec, variables)
+
+
+def _psql_variables(settings: Settings) -> dict[str, str]:
+    """The login by honeyDue's variables, or else the first URL of a PostgreSQL in a row."""
+    with suppress(KeyError):
+        return libpq_variables(settings)
+    for row in settings.services.values():
+        values = settings.values_of(row)
+        for text in values.values():
+            if found := re.fullmatch(r"postgres(?:ql)?[\w+]*(://.+)", filled(text, values)):
+                authority = {"PGSSLROOTCERT": "ca.pem", "CA": settings.database.ca or ""}
+                return {"URL": f"postgresql{found[1]}", **(authority if authority["CA"] else {})}
+    raise OpsError(
+        "the settings name no database: no DB_HOST with its login, and no postgres:// URL",
+        "pulumi config set --secret --path honeydue:secrets.DATABASE_URL, and give it to a row",
+    )
+
+
+def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
+    return {to_camel(name): value for name, value in fields.items()}
 
 
 @app.add

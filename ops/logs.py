@@ -24,7 +24,7 @@ from honeydue.kubernetes.log_lines import masking
 from ops.cluster.container_log import ContainerLog, LogLine, statuses
 from ops.command import Commands, Here
 from ops.pulumi.changes import table_of
-from ops.terminal import paint
+from ops.terminal import note, paint
 
 TRAEFIK: Final = "traefik"
 TAIL: Final = 100  # lines
@@ -101,11 +101,11 @@ def logs(
         return True
     if not containers:
         what = "no container has restarted" if previous else "there is no pod that has started"
-        _note(f"Nothing to show: {what}.")
+        note(f"Nothing to show: {what}.")
     elif is_cut:
-        _note(f"These are the last {TAIL} lines. --since 1h shows more.")
+        note(f"These are the last {TAIL} lines. --since 1h shows more.")
     elif not shown and reader.is_complete:
-        _note("The pods of today have no such line. Those of earlier releases are gone.")
+        note("The pods of today have no such line. Those of earlier releases are gone.")
     return reader.is_complete
 
 
@@ -161,7 +161,7 @@ class Reader:
             entries.extend((container, line) for line in container.log.read(**options))
         except OpsError as error:
             self.is_complete = False
-            _note(self._mask(f"The log of {container.label} is missing: {error.what}"))
+            note(self._mask(f"The log of {container.label} is missing: {error.what}"))
         return entries
 
     def show(self, entries: Iterable[Entry]) -> int:
@@ -193,7 +193,7 @@ class Reader:
                     containers, self._mask, is_silent = self.new_containers(), mask, False
                 except NoAnswerError:
                     if not is_silent:
-                        _note("The cluster does not answer. The lines come when it does.")
+                        note("The cluster does not answer. The lines come when it does.")
                     is_silent = True
                 looked = time.monotonic()
             self.show(sorted((arrived.get() for _ in range(arrived.qsize())), key=_at))
@@ -228,7 +228,3 @@ def _as_request(text: str) -> str:
         answer = f"{entry['DownstreamStatus']} {entry['Duration'] / 1e6:5.0f} ms"
         return f"{answer}  {user:<15}  {entry['RequestMethod']} {url}"
     return text
-
-
-def _note(text: str) -> None:
-    print(text, file=sys.stderr)

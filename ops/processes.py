@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 import tempfile
 from base64 import b64decode
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from honeydue.errors import OpsError
@@ -20,15 +23,29 @@ def run(
     for this program only."""
     command, variables = [program, *arguments], environment(program, **secret)
     piped: Any = {"input": content, "text": content is None, "capture_output": True}
-    try:
-        return subprocess.run(command, env=variables, check=False, **piped)
-    except FileNotFoundError:
-        raise OpsError(f"the program `{program}` is not on the PATH", install(program)) from None
+    require(program)
+    return subprocess.run(command, env=variables, check=False, **piped)
 
 
 def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.CompletedProcess[bytes]:
-    """Runs kubectl, for `exec`. The key is passed in an environment variable, because a
-    killed verb would leave a file behind."""
+    """Runs kubectl, for `exec`."""
+    with started_kubectl(cluster, *words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        output, errors = process.communicate(typed)
+    return subprocess.CompletedProcess(words, process.returncode, output, errors)
+
+
+def require(program: str) -> None:
+    if not shutil.which(program):
+        raise OpsError(f"the program `{program}` is not on the PATH", install(program))
+
+
+@contextmanager
+def started_kubectl(
+    cluster: Kubernetes, *words: str, **streams: Any
+) -> Iterator[subprocess.Popen[bytes]]:
+    """It ends with the block. The key is passed in an environment variable, because a killed
+    command would leave a file behind."""
+    require("kubectl")
     (user,), version = cluster.config["users"], {"apiVersion": "client.authentication.k8s.io/v1"}
     pair = {
         f"client{each.title()}Data": b64decode(user["user"][f"client-{each}-data"]).decode()
@@ -39,5 +56,10 @@ def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.Comple
     with tempfile.NamedTemporaryFile("w") as file:
         json.dump({**cluster.config, "users": [{**user, "user": {"exec": plugin}}]}, file)
         file.flush()
-        where = (f"--kubeconfig={file.name}", f"--cluster={cluster.answering}")
-        return run("kubectl", *where, *words, content=typed, LOGIN=login)
+        command = ["kubectl", f"--kubeconfig={file.name}", f"--cluster={cluster.answering}", *words]
+        variables = environment("kubectl", LOGIN=login)
+        with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, **streams) as process:
+            try:
+                yield process
+            finally:
+                process.terminate()

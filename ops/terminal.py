@@ -7,7 +7,7 @@ import os
 import sys
 import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Final
 
@@ -47,6 +47,12 @@ def say(text: str, color: str = "") -> None:
     except OSError:
         for stream in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
+
+
+def note(text: str) -> None:
+    """Prints beside the output of a command, which may go to a file or a pipe."""
+    with suppress(OSError):
+        print(text, file=sys.stderr, flush=True)
 
 
 def report(error: Exception) -> None:

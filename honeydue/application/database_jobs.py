@@ -94,14 +94,21 @@ class Database(pulumi.ComponentResource):
 
 
 def logins(settings: Settings) -> Logins:
-    database = {"DB_PORT": "5432", "DB_SSLMODE": "verify-full", **settings.environment}
     backups = settings.database.backups
     if not backups:
         return {}
-    host, _, port = (backups.host or database["DB_HOST"]).partition(":")
+    bucket = backups.restic(settings.cluster_identifier)
+    return {"database-login": libpq_variables(settings), "database-bucket": bucket}
+
+
+def libpq_variables(settings: Settings) -> dict[str, str]:
+    """They lead to the database's direct host. Raises KeyError when it has other variables."""
+    database = {"DB_PORT": "5432", "DB_SSLMODE": "verify-full", **settings.environment}
+    backups = settings.database.backups
+    host, _, port = ((backups and backups.host) or database["DB_HOST"]).partition(":")
     # PostgreSQL's image has the public authorities. With `require`, libpq would check them too.
     public = "/etc/ssl/certs/ca-certificates.crt" if database["DB_SSLMODE"] != "require" else ""
-    login = {
+    return {
         "PGHOST": host,
         "PGPORT": port or database["DB_PORT"],
         "PGDATABASE": database["POSTGRES_DB"],
@@ -111,9 +118,8 @@ def logins(settings: Settings) -> Logins:
         "PGSSLROOTCERT": "ca.pem" if settings.database.ca else public,
         "PGCONNECT_TIMEOUT": "10",
         "CA": settings.database.ca or "",
-        "SESSION_POOLER": "true" if backups.session_pooler else "",
+        "SESSION_POOLER": "true" if backups and backups.session_pooler else "",
     }
-    return {"database-login": login, "database-bucket": backups.restic(settings.cluster_identifier)}
 
 
 def _container(step: str) -> core.ContainerArgsDict:

@@ -18,8 +18,9 @@ from pulumi_kubernetes.networking import v1 as networking
 from honeydue.application.manifests import DATABASE
 from honeydue.application.redis_manifests import REDIS
 from honeydue.config import networks, services
-from honeydue.config.services import ALL, Service, Table
+from honeydue.config.services import ALL, PRE_DEPLOY, RUN, Service, Table
 from honeydue.config.settings import Settings
+from honeydue.config.table import filled
 from honeydue.kubernetes.client import NAME
 
 Policy = networking.NetworkPolicySpecArgsDict
@@ -58,16 +59,12 @@ def external_ports(settings: Settings, service: Service) -> set[int]:
     """The TCP ports outside of the cluster that a row may reach: HTTPS, the value of each of its
     variables and secrets whose name ends with `_PORT`, and the port of each address in them."""
     values = settings.values_of(service)
-
-    def filled(text: str) -> str:
-        return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
-
     ports = [HTTPS, *([APNS] if service.secrets == ALL else ())]
     for name, value in values.items():
-        if re.search("(_|^PG)PORT$", name) and filled(value).isdecimal():
-            ports.append(int(filled(value)))
+        if re.search("(_|^PG)PORT$", name) and filled(value, values).isdecimal():
+            ports.append(int(filled(value, values)))
     texts = [*values.values(), *service.command, *(f.text or "" for f in service.files.values())]
-    for text in map(filled, texts):
+    for text in (filled(text, values) for text in texts):
         ports += [int(one or other) for one, other in _WITH_PORT.findall(text)]
         ports += [_SCHEMES.get(scheme, HTTPS) for scheme in _WITHOUT_PORT.findall(text)]
         if re.search(r"\bhost=", text) and "port=" not in text:  # libpq's other form
@@ -167,7 +164,10 @@ def _ingress(name: str, peers: Sequence[Peer], port: int) -> Policy:
 
 
 def _any_of(names: Iterable[str]) -> LabelSelectorArgsDict:
-    return {"match_expressions": [{"key": NAME, "operator": "In", "values": list(names)}]}
+    """Also the pods of `ops run` for these rows."""
+    values = list(names)
+    values += [name + RUN for name in values if not name.endswith(PRE_DEPLOY)]
+    return {"match_expressions": [{"key": NAME, "operator": "In", "values": values}]}
 
 
 def _ports(*ports: int, udp: bool = False) -> list[networking.NetworkPolicyPortArgsDict]:

@@ -6,7 +6,7 @@ import pulumi
 from pulumi_kubernetes.networking import v1 as networking
 from pulumi_kubernetes.policy import v1 as policy
 
-from honeydue.application.manifests import metadata
+from honeydue.application.manifests import DATABASE, metadata
 from honeydue.application.network_rules import network_policies
 from honeydue.config import services
 from honeydue.config.services import Table
@@ -42,7 +42,7 @@ def disruption_budgets(table: Table) -> dict[str, policy.PodDisruptionBudgetSpec
     """Workload → spec of its PodDisruptionBudget.
 
     `maxUnavailable` stays right when the number of replicas changes. A drain may take a singleton,
-    and must not hang on it. It waits for a `preDeploy`, which may be a migration.
+    and must not hang on it. It waits for a `preDeploy` and for `ops run`, which may migrate.
     """
     budgets: dict[str, policy.PodDisruptionBudgetSpecArgsDict] = {
         service.name: {"min_available": 0} if service.singleton else {"max_unavailable": 1}
@@ -57,4 +57,10 @@ def disruption_budgets(table: Table) -> dict[str, policy.PodDisruptionBudgetSpec
         budget["selector"] = {"match_labels": {NAME: name}}
         # A pod that never gets ready protects nobody and must not block a drain.
         budget["unhealthy_pod_eviction_policy"] = "AlwaysAllow"
+    # Nothing would start the pod of an `ops run` again, and `maxUnavailable` needs a controller.
+    runs = [name + services.RUN for name in (*table, DATABASE)]
+    budgets[f"ops{services.RUN}"] = {
+        "min_available": 1000,
+        "selector": {"match_expressions": [{"key": NAME, "operator": "In", "values": runs}]},
+    }
     return budgets

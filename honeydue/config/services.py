@@ -26,6 +26,8 @@ from honeydue.config.hashing import content_hash
 REDIS: Final = "redis"
 PRE_DEPLOY: Final = "-pre-deploy"
 """Ends the name of the pods that run a row's `preDeploy`."""
+RUN: Final = ".run"
+"""Ends the name of the pods of `ops run`. No Service selects them."""
 ROW_NAME: Final = r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?"
 """With PRE_DEPLOY and a hash, it fits into the 63 characters of a label."""
 IMAGE: Final = r"[a-z0-9][\w.:/-]*@sha256:[0-9a-f]{64}"

@@ -223,6 +223,10 @@ def references(value: str) -> list[str]:
     return [name for name in re.findall(r"\$\$|\$\(([^)]+)\)", value) if name]
 
 
+def filled(text: str, values: Mapping[str, str]) -> str:
+    return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
+
+
 def in_order(environment: Mapping[str, str]) -> list[str]:
     """The names, each after those that its value names: Kubernetes knows only earlier ones."""
     needs = {

@@ -18,7 +18,15 @@ from honeydue.k3s.upgrade import ended, minor, numbers
 from honeydue.kubernetes.client import NAME, dig, name_of
 from honeydue.kubernetes.log_lines import last_words, masking
 from ops.cluster import certificates, schedules, traffic, usage
-from ops.cluster.diagnosis import BUILD_AGAIN, LOGS, ROLL_BACK, Finding, diagnose, is_ours
+from ops.cluster.diagnosis import (
+    BUILD_AGAIN,
+    LOGS,
+    ROLL_BACK,
+    Finding,
+    diagnose,
+    is_one_off,
+    is_ours,
+)
 from ops.cluster.drift import Drift
 from ops.cluster.operation import Operation
 from ops.cluster.world import World
@@ -210,6 +218,10 @@ def at_work(world: World) -> bool:
 
 
 def _pods(world: World, cluster: Cluster) -> Iterator[Line]:
+    for pod in filter(is_one_off, world.objects["Pod"]):
+        if dig(pod, "status", "phase") in ("Pending", "Running"):
+            began = datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
+            yield Fact("under way", f"the pod {name_of(pod)}, begun {ago(began)}")
     findings = diagnose(world.objects)
     mask = masking(cluster) if findings else str
     for each in findings:

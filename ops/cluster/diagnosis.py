@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from honeydue.config.services import RUN
 from honeydue.kubernetes.client import NAME, NAMESPACE, Object, condition, dig, is_true, name_of
 from ops.terminal import duration
 
@@ -128,11 +129,20 @@ def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = Non
     return sorted(merged, key=lambda each: (not each.grave, each.about, each.symptom))
 
 
+def diagnose_pod(pod: Object, events: Sequence[Object]) -> Finding | None:
+    return _Pod(pod, events, datetime.now(UTC)).diagnose()
+
+
+def is_one_off(pod: Object) -> bool:
+    """True for a pod of `ops run`, which reports its own problems."""
+    return str(dig(pod, "metadata", "labels", NAME)).endswith(RUN)
+
+
 def _lives(pod: Object, lost: set[str]) -> bool:
     """True when the pod should be ready. A lost node's pods are left to the node's own finding."""
     ended = dig(pod, "status", "phase") in ("Succeeded", "Failed")
     ending = dig(pod, "metadata", "deletionTimestamp")
-    return not (ended or ending or dig(pod, "spec", "nodeName") in lost)
+    return not (ended or ending or is_one_off(pod) or dig(pod, "spec", "nodeName") in lost)
 
 
 def _merged(found: Iterable[Finding]) -> list[Finding]:

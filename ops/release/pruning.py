@@ -11,6 +11,7 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import jobs
 from honeydue.kubernetes.client import dig, name_of
 from ops.cluster.diagnosis import moment
+from ops.cluster.one_off import delete_ended
 from ops.pulumi.stack import Stack
 
 _HASHED: Final = re.compile(r"honeydue-(config|files|secrets)(-[a-z0-9-]+)?-[0-9a-f]{10}")
@@ -21,6 +22,7 @@ def prune(stack: Stack, cluster: Cluster) -> None:
     """Deletes old ConfigMaps and Secrets. Keeps those that Pulumi's state or a workload names, also
     an old ReplicaSet for `kubectl rollout undo`. Keeps those of the last hour, which may belong to
     a running update."""
+    delete_ended(cluster)
     objects = cluster.get("ConfigMap", "Secret", *_USERS)
     in_use = json.dumps([objects[kind] for kind in _USERS])
     unused = [

@@ -19,7 +19,7 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
     known = {"KUBERNETES_PORT": "tcp://10.43.0.1:443", "HOSTNAME": pod["metadata"]["name"]}
 
     def expanded(text: str) -> str:
-        return re.sub(r"\$\(([^()]+)\)", lambda found: known.get(found[1], found[0]), text)
+        return re.sub(r"\$(\$)|\$\(([^()]+)\)", lambda it: it[1] or known.get(it[2], it[0]), text)
 
     for source in spec.get("envFrom") or ():
         for name, content in _named(source, data)[1].items():

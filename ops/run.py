@@ -1,0 +1,72 @@
+"""`ops run SERVICE -- COMMAND`: a command with that row's image, variables and secrets."""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Sequence
+from typing import Annotated
+
+import typer
+
+from honeydue.application.manifests import SERVING
+from honeydue.errors import OpsError
+from honeydue.kubernetes.client import Object, dig, name_of
+from ops.cluster.drift import WORKLOADS
+from ops.cluster.one_off import run_once, verbatim
+from ops.command import Commands, Here
+from ops.pulumi.changes import table_of
+from ops.pulumi.stack import Stack
+
+app = Commands()
+
+
+@app.add
+def run(
+    stack: Here,
+    service: Annotated[str, typer.Argument(help="A row of honeydue:services.")],
+    command: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="-- COMMAND...", help="It replaces the image's CMD."),
+    ] = None,
+    *,
+    entrypoint: Annotated[
+        str, typer.Option(metavar="PROGRAM", help="In place of the image's ENTRYPOINT.")
+    ] = "",
+) -> int:
+    """Run a command once, in a pod of its own with the image, variables, secrets and network rules
+    of a service. It gets no users. The exit code is the command's."""
+    if not command and not entrypoint:
+        raise OpsError("the command is missing", f"ops run {service} -- COMMAND")
+    spec = pod_for(_declared(stack, service), command or (), entrypoint)
+    return run_once(stack.connect(), service, spec)
+
+
+def _declared(stack: Stack, service: str) -> Object:
+    """The spec of its pods, as the last release has declared it."""
+    specs = {
+        name_of(manifest): dig(manifest, "spec", "jobTemplate") or manifest
+        for entry in stack.state()["resources"]
+        if (manifest := entry.get("inputs") or {}).get("kind") in WORKLOADS
+        and "Workloads$" in entry["urn"]
+        and not entry.get("delete")
+    }
+    if service in specs:
+        return specs[service]["spec"]["template"]["spec"]
+    if service in table_of(stack.config()):
+        raise OpsError(f"{service} has not been deployed yet", "ops deploy")
+    raise OpsError(f"there is no service {service}", f"take one of {', '.join(sorted(specs))}")
+
+
+def pod_for(template: Object, command: Sequence[str], entrypoint: str = "") -> Object:
+    """Without what serves users. A sidecar would keep it from ending, and a probe would kill it."""
+    spec = copy.deepcopy(template)
+    own = spec["containers"][0]
+    container = {key: own[key] for key in own if not re.search("Probe$|^lifecycle$|^ports$", key)}
+    container["args"] = verbatim(command)
+    if entrypoint:
+        container["command"] = verbatim([entrypoint])
+    for key in ("tolerations", "topologySpreadConstraints"):
+        spec.pop(key, None)
+    # No pod of ours has a higher priority, so no rollout takes its place.
+    return {**spec, "containers": [container], "priorityClassName": SERVING}
