@@ -50,7 +50,16 @@ class Fact(NamedTuple):
     text: str
 
 
-Line = Fact | Finding
+class Traffic(NamedTuple):
+    """A line of the table of the last five minutes."""
+
+    row: str
+    requests: str
+    errors: str
+    percentile_95: str
+
+
+Line = Fact | Finding | Traffic
 
 
 def no_answer(whom: str, error: OpsError, *, grave: bool = True) -> Finding:
@@ -234,9 +243,13 @@ def _pods(world: World, cluster: Cluster) -> Iterator[Line]:
         )
 
 
-def _errors_of_users(world: World, cluster: Cluster) -> Iterator[Line]:
+def _requests(world: World, cluster: Cluster) -> Iterator[Line]:
     """An application can be broken behind its health check."""
     found = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
+    at_least = "+" * (len(found) >= traffic.MOST)
+    for row, own in traffic.by_row(found, world.table).items():
+        errors = sum(request.failed for request in own)
+        yield Traffic(row, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
     living = [pod for pod in world.objects["Pod"] if "deletionTimestamp" not in pod["metadata"]]
     for service in (name for name, row in world.table.items() if row.hosts):
         pods = [pod for pod in living if dig(pod, "metadata", "labels", NAME) == service]
@@ -348,7 +361,7 @@ OF_THE_CLUSTER: Final[Mapping[str, Callable[[World, Cluster], Iterable[Line]]]] 
     "objects": _drift,
     "pods": _pods,
     "jobs": lambda world, cluster: schedules.check(world.table, world.objects, cluster),
-    "requests": _errors_of_users,
+    "requests": _requests,
     "disks and memory": lambda world, cluster: usage.check(cluster, world.nodes),
     "certificates": lambda _, cluster: certificates.check(cluster),
     "images": _missing_images,

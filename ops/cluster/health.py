@@ -12,12 +12,12 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.client import Object, dig, name_of
 from honeydue.kubernetes.log_lines import harmless
 from ops.cluster import checks, schedules, urls
-from ops.cluster.checks import Fact, Line
+from ops.cluster.checks import Fact, Line, Traffic
 from ops.cluster.diagnosis import Finding, is_ours
 from ops.cluster.world import World, look
 from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack
-from ops.terminal import aligned, paint
+from ops.terminal import aligned, paint, table
 
 _BESIDE_THE_TABLE: Final = ("redis", "traefik")
 
@@ -28,6 +28,7 @@ class Status:
     findings: Sequence[Finding]
     facts: Sequence[Fact]
     urls: Sequence[urls.UrlAnswer]
+    traffic: Sequence[Traffic] = ()
 
     @property
     def verdict(self) -> Literal["well", "not well", "unknown"]:
@@ -44,7 +45,8 @@ def read(stack: Stack) -> Status:
     findings = sorted((each for each in lines if isinstance(each, Finding)), key=_urgency)
     findings = [replace(each, fix=stack.addressed(each.fix)) for each in _one_fix(findings, world)]
     facts = [each for each in lines if isinstance(each, Fact)]
-    return Status(stack.name, findings, [*facts, *_overview(world)], world.answers)
+    traffic = [each for each in lines if isinstance(each, Traffic)]
+    return Status(stack.name, findings, [*facts, *_overview(world)], world.answers, traffic)
 
 
 def _run_checks(world: World) -> list[Line]:
@@ -119,7 +121,10 @@ def screen(status: Status) -> str:
     color = {"well": "green", "not well": "red", "unknown": "yellow"}[status.verdict]
     parts = [f"honeyDue {status.stack}: {paint(status.verdict, color)}"]
     parts += map(explain, status.findings)
-    parts += ["\n".join(aligned(status.facts)), urls.as_table(status.urls)]
+    parts.append("\n".join(aligned(status.facts)))
+    if status.traffic:
+        parts.append(table(("Last 5 min", "Requests", "Errors", "95 % within"), status.traffic))
+    parts.append(urls.as_table(status.urls))
     return "\n\n".join(filter(None, parts))
 
 

@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping
+import math
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 
+from honeydue.config import services
+from honeydue.config.services import Table
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAME, Object, dig, is_true, name_of
+from honeydue.kubernetes.client import NAME, NAMESPACE, Object, dig, is_true, name_of
+
+MOST: Final = 10_000
+"""So many of the newest requests are read from each node."""
 
 
 @dataclass(frozen=True)
@@ -19,15 +25,18 @@ class Request:
     address: str  # of the pod that has answered; "" when there was none
     seconds: float
     failed: bool
+    host: str = ""
+    path: str = "/"
+    backend: str = ""  # Traefik's name of the Service; "" when the request has reached none
 
 
 def requests(cluster: Cluster, since: datetime) -> list[Request]:
-    """At most the last 10,000 of each node that answers."""
+    """Of each node that answers."""
     seconds = round((datetime.now(UTC) - since).total_seconds()) + 1
     found: list[Request] = []
     for pod in cluster.all("Pod", "kube-system", labelSelector=f"{NAME}=traefik"):
         if is_true(pod, "Ready"):
-            log = cluster.log(name_of(pod), "kube-system", tailLines=10_000, sinceSeconds=seconds)
+            log = cluster.log(name_of(pod), "kube-system", tailLines=MOST, sinceSeconds=seconds)
             found += read(log)
     return [each for each in found if each.at >= since]
 
@@ -41,6 +50,9 @@ def read(log: str) -> Iterator[Request]:
                 address=entry.get("ServiceAddr", "").rpartition(":")[0],
                 seconds=entry["Duration"] / 1e9,
                 failed=entry["DownstreamStatus"] >= 500 and not _is_caused_by_the_client(entry),
+                host=entry.get("RequestHost", ""),
+                path=entry.get("RequestPath", "/"),
+                backend=entry.get("ServiceName", ""),
             )
 
 
@@ -66,3 +78,21 @@ def answered_by(pods: Iterable[Object], found: Iterable[Request]) -> list[Reques
         for each in found
         if each.address in born and each.at >= datetime.fromisoformat(born[each.address])
     ]
+
+
+def by_row(found: Iterable[Request], table: Table) -> dict[str, list[Request]]:
+    """Each row with a host → its requests, also those that Traefik has answered in its place."""
+    routes = sorted(services.routes(table.values()), key=lambda route: -len(route.path))
+    rows: dict[str, list[Request]] = {name: [] for name in table if table[name].hosts}
+    backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in rows}
+    for request in found:
+        own = (r.row for r in routes if r.host == request.host and request.path.startswith(r.path))
+        if row := backends.get(request.backend) or next(own, ""):
+            rows[row].append(request)
+    return rows
+
+
+def percentile(found: Sequence[Request], part: float) -> str:
+    """The time within which this part of the requests was answered: `87 ms`."""
+    seconds = sorted(request.seconds for request in found)
+    return f"{seconds[math.ceil(len(seconds) * part) - 1] * 1000:,.0f} ms" if found else "-"

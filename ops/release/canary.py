@@ -79,6 +79,5 @@ def _row(side: str, requests: Sequence[traffic.Request]) -> tuple[str, ...]:
     if not requests:
         return side, "0", "-", "-", "-"
     errors = sum(each.failed for each in requests) / len(requests)
-    seconds = sorted(each.seconds for each in requests)
-    times = [f"{seconds[int(part * (len(seconds) - 1))] * 1000:.0f} ms" for part in (0.5, 0.95)]
+    times = [traffic.percentile(requests, part) for part in (0.5, 0.95)]
     return side, str(len(requests)), f"{errors:.1%}", *times
