@@ -16,6 +16,7 @@ from honeydue.hetzner.addresses import NodeAddress
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.k3s.pki import Pki
+from honeydue.kubernetes.client import NAMESPACE
 
 
 @dataclass(frozen=True)
@@ -56,7 +57,7 @@ class Access:
 
     def kubeconfig(self, user: User) -> pulumi.Output[str]:
         """A person's kubeconfig. It opens a healthy manager."""
-        return self._kubeconfig(user, opens=self._entry)
+        return self._kubeconfig(user, opens=self._entry, namespace=NAMESPACE)
 
     def _kubeconfig(self, user: User, **options: Any) -> pulumi.Output[str]:
         arguments = pulumi.Output.all(

@@ -28,6 +28,7 @@ def kubeconfig(
     certificate: str,
     key: str,
     password: str = "",
+    namespace: str = "",
 ) -> str:
     """One cluster and context for each manager. Certificates and key are PEM.
 
@@ -40,6 +41,7 @@ def kubeconfig(
     login = {"client-certificate-data": _base64(certificate), "client-key-data": _base64(key)}
     if password:
         login |= {"username": "server", "password": password}
+    context = {"user": user, **({"namespace": namespace} if namespace else {})}
     document: dict[str, Any] = {
         "apiVersion": "v1",
         "kind": "Config",
@@ -47,9 +49,7 @@ def kubeconfig(
             {"name": node, "cluster": {"server": f"https://{address}:6443", **authority}}
             for node, address in servers.items()
         ],
-        "contexts": [
-            {"name": node, "context": {"cluster": node, "user": user}} for node in servers
-        ],
+        "contexts": [{"name": node, "context": {"cluster": node, **context}} for node in servers],
         "current-context": opens,
         "users": [{"name": user, "user": login}],
     }
