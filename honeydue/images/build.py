@@ -13,6 +13,8 @@ So no secret is on a command line or on the disk.
 from __future__ import annotations
 
 import fcntl
+import hashlib
+import io
 import json
 import os
 import re
@@ -38,12 +40,14 @@ from honeydue.registry import Login, LoginError, RegistryError
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
 READER: Final = "READER_AUTH_CONFIG"  # the login that only reads, as DOCKER_AUTH_CONFIG has one
+LINK, SUBMODULE, EXECUTABLE = "120000", "160000", "100755"  # git's modes
+LFS_POINTER: Final = rb"version https://git-lfs\S+\n(?:ext-.*\n)*oid sha256:(\w+)\nsize \d+\n"
 
 # A pattern of a program's output in lower case, its cause, and the fix. The first that fits counts.
 # The fields of the BuildRequest are filled in.
 CAUSES: Final = (
     (
-        "not a valid object name",
+        "not a valid object name|not a tree object",
         "the checkout {checkout} does not have the commit {commit}",
         "git -C {checkout} fetch",
     ),
@@ -233,13 +237,65 @@ def choose_builder() -> None:
 
 
 def export(app: str, release: str, folder: Path) -> Path:
-    """The commit's own files, with the same modes on every machine. Nothing else can get into an
-    image: no `.env` that lies in the checkout, and no change that is not committed."""
-    archive = folder / "context.tar"
-    run("git", "-C", app, "-c", "tar.umask=0022",
-        "archive", "--prefix=context/", f"--output={archive}", release)  # fmt: skip
-    run("tar", "-xpf", str(archive), "-C", str(folder))
-    return folder / "context"
+    """The commit's own files, with the same bytes and modes on every machine. Nothing else can get
+    into an image: no `.env` that lies in the checkout, and no change that is not committed.
+
+    `git archive` would drop and change files as .gitattributes and git's settings say.
+    """
+    context = folder.resolve() / "context"
+    context.mkdir()
+    for name, mode, content in committed(app, release):
+        path = context / name
+        if os.path.lexists(path) or path.resolve() != path:
+            raise Failed(
+                f"this disk cannot hold {name} beside the commit's other files",
+                "rename one of two files that differ only in case, and deploy that commit",
+            )
+        path.parent.mkdir(parents=True, exist_ok=True)
+        if mode == SUBMODULE:
+            path.mkdir()
+        elif mode == LINK:
+            path.symlink_to(os.fsdecode(content))
+        else:
+            path.write_bytes(from_lfs(app, name, content))
+            path.chmod(0o755 if mode == EXECUTABLE else 0o644)
+    for directory, _, _ in os.walk(context):
+        Path(directory).chmod(0o755)
+    return context
+
+
+def committed(app: str, release: str) -> Iterator[tuple[str, str, bytes]]:
+    """The path, mode and content of each file in a commit. A submodule has no content."""
+    git = ("git", "-C", app, "--no-replace-objects")
+    listing = os.fsdecode(run_binary([*git, "ls-tree", "-r", "-z", release]))
+    entries = re.findall(r"(\d+) \w+ (\w+)\t([^\0]+)\0", listing)
+    wanted = "".join(f"{blob}\n" for mode, blob, _ in entries if mode != SUBMODULE)
+    blobs = io.BytesIO(run_binary([*git, "cat-file", "--batch"], stdin=wanted.encode()))
+    for mode, _, name in entries:
+        if mode == SUBMODULE:
+            yield name, mode, b""
+        elif (size := blobs.readline().split()[-1]).isdigit():
+            yield name, mode, blobs.read(int(size) + 1)[:-1]
+        else:
+            raise Failed(f"the checkout {app} has lost {name} of {release}", "clone it again")
+
+
+def from_lfs(app: str, name: str, content: bytes) -> bytes:
+    """The file that a pointer of Git LFS stands for. Any other content stays as it is."""
+    if not (pointer := re.fullmatch(LFS_POINTER, content)):
+        return content
+    output = ""
+    try:
+        content = run_binary(["git", "-C", app, "lfs", "smudge", "--", name], stdin=content)
+    except Failed as failed:
+        output = failed.output
+    if hashlib.sha256(content).hexdigest() != pointer[1].decode():
+        raise Failed(
+            f"{name} is stored in Git LFS, and the checkout {app} has only its pointer",
+            f"install git-lfs ({install('git-lfs')}), then: git -C {app} lfs fetch --all",
+            output,
+        )
+    return content
 
 
 def left_out(app: str) -> list[str]:
@@ -249,9 +305,15 @@ def left_out(app: str) -> list[str]:
     changed = [line[3:] for line in lines if not line.startswith("!!")]
     # Ignored folders, such as node_modules/, are made by the build.
     ignored = [line[3:] for line in lines if re.fullmatch(r"!! .*(?<!/)(?<!\.DS_Store)", line)]
+    submodules = re.findall(rf"(?m)^{SUBMODULE} .*\t(.*)", run(*git, "ls-files", "--stage"))
+    reasons = {
+        "it is in no commit": changed,
+        "git ignores it": ignored,
+        "it is a submodule": submodules,
+    }
     return [
         f"not in the images, because {why}: {', '.join(files[:8])}{' …' if files[8:] else ''}"
-        for why, files in (("it is in no commit", changed), ("git ignores it", ignored))
+        for why, files in reasons.items()
         if files
     ]
 
@@ -327,14 +389,20 @@ def buildx(*arguments: str) -> None:
 
 def run(*command: str, **secret: str) -> str:
     """Returns its output. `secret`: variables that this program alone gets. Raises Failed."""
+    return run_binary(command, secret).decode(errors="replace")
+
+
+def run_binary(
+    command: Sequence[str], secret: Mapping[str, str] | None = None, stdin: bytes | None = None
+) -> bytes:
     try:
-        variables = environment(command[0], **secret)
-        done = subprocess.run(command, env=variables, capture_output=True, text=True, check=False)
+        variables = environment(command[0], **secret or {})
+        done = subprocess.run(command, input=stdin, env=variables, capture_output=True, check=False)
     except FileNotFoundError:
         raise Failed(f"{command[0]} is not on the PATH", install(command[0])) from None
     if done.returncode == 0:
         return done.stdout
-    output = done.stdout + done.stderr
+    output = (done.stdout + done.stderr).decode(errors="replace")
     if command[0] == "trivy" and done.returncode == VULNERABLE:
         raise Failed(
             f"{command[-1]} has critical vulnerabilities, and is not released",

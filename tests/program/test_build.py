@@ -4,6 +4,7 @@ Each program writes down how it was called, and fails when the test says so."""
 
 from __future__ import annotations
 
+import hashlib
 import json
 import os
 import re
@@ -19,6 +20,7 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.images import build
 from honeydue.images.build import BuildRequest, Image
 from honeydue.registry import Login
 from rehearsal.clouds.http import Listener
@@ -210,6 +212,56 @@ def test_what_is_not_committed_is_not_in_the_image(world: World) -> None:
     (world.app / "Dockerfile").write_text("FROM somewhere-else AS api\n")
     assert world.images() == before
     assert (world.folder / "context").read_text() == "Dockerfile"
+
+
+def test_the_context_is_the_commit_byte_for_byte(world: World, tmp_path: Path) -> None:
+    files = {
+        ".gitattributes": b".dockerignore export-ignore\nversion export-subst ident\n",
+        ".dockerignore": b"docs\n",
+        "version": b"$Format:%H$ $Id$\n",
+        "bin/start": b"#!/bin/sh\n",
+        "bin/a\tb\n\u00e4": b"\0\xff\n\n",
+        "empty": b"",
+    }
+    (world.app / "bin").mkdir()
+    for name, content in files.items():
+        (world.app / name).write_bytes(content)
+    (world.app / "bin/start").chmod(0o700)
+    (world.app / "link").symlink_to("bin/start")
+    commit = world.commit()
+    world.git("config", "core.autocrlf", "true")
+    umask = os.umask(0o077)
+    try:
+        context = build.export(str(world.app), commit, tmp_path)
+    finally:
+        os.umask(umask)
+    assert {name: (context / name).read_bytes() for name in files} == files
+    modes = [(context / name).stat().st_mode & 0o777 for name in ("bin", "bin/start", "version")]
+    assert modes == [0o755, 0o755, 0o644]
+    assert (context / "link").readlink() == Path("bin/start")
+    part = build.export(str(world.app / "bin"), commit, world.folder)
+    assert (part / "start").exists(), "a folder of a repository is built by itself"
+
+
+def test_a_submodule_is_not_left_out_silently(world: World) -> None:
+    (world.app / "theme").mkdir()
+    world.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},theme")
+    done = world.run(world.commit())
+    assert done.returncode == 0
+    assert "because it is a submodule: theme" in done.stderr
+
+
+def test_a_pointer_of_git_lfs_is_never_built_in_place_of_its_file(world: World) -> None:
+    before = world.images(world.commit("a film"))
+    oid = hashlib.sha256(b"a film").hexdigest()
+    commit = world.commit(f"version https://git-lfs.github.com/spec/v1\noid sha256:{oid}\nsize 6\n")
+    lfs = world.folder / "bin/git-lfs"
+    lfs.touch(0o755)
+    for script in ("exit 1", "cat"):
+        lfs.write_text(f"#!/bin/sh\n{script}\n")
+        assert "error: content is stored in Git LFS" in world.run(commit).stderr
+    lfs.write_text("#!/bin/sh\nprintf 'a film'\n")
+    assert world.images(commit) == before
 
 
 def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
