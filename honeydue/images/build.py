@@ -33,6 +33,7 @@ from typing import Any, Final
 
 from honeydue.config.base import INHERITED
 from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.images import dockerfile
 from honeydue.mode import is_rollback
 from honeydue.programs import environment, install
 from honeydue.registry import Login, LoginError, RegistryError
@@ -88,6 +89,10 @@ class Image:
     target: str | None = None
     dockerfile: str = "Dockerfile"
     arguments: Mapping[str, str] = field(default_factory=dict)
+    shared: Sequence[str] = ()
+    """The arguments that come from honeydue:environment. Every image gets them, needed or not."""
+    has_pages: bool = False
+    """The shared arguments are meant for such an image."""
     serves_browsers: bool = False
     digest: str = ""
     """Empty when this commit was never built that way."""
@@ -194,7 +199,7 @@ def build_and_scan(request: BuildRequest, images: Sequence[Image]) -> dict[str, 
     choose_builder()
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
         context = export(request.checkout, request.commit, Path(folder))
-        check_dockerfiles(context, images)
+        check_dockerfiles(context, request, images)
         tags = [f"{request.name(image)}:{request.commit}" for image in images]
         digests = list(pool.map(partial(build, context), images, tags))
     pushed = {
@@ -318,27 +323,39 @@ def left_out(app: str) -> list[str]:
     ]
 
 
-def check_dockerfiles(context: Path, images: Sequence[Image]) -> None:
-    """Docker drops a build argument that the Dockerfile does not declare. A page would then have
-    no API, or another stack's."""
-    files = {file: file.read_bytes() for file in context.rglob("*") if file.is_file()}
-    declared: dict[str, str] = {}
-    for image in images:
-        if not (context / image.dockerfile).is_file():
+def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Image]) -> None:
+    """Docker drops a build argument that no stage of the image declares. A page would then have no
+    API, or another stack's."""
+    dropped: dict[str, list[str]] = {}
+    for image in request.images:
+        if not (file := context / image.dockerfile).is_file():
             raise Failed(
                 f"the commit has no file {image.dockerfile}, from which {image.row} is built",
                 f"pulumi config set --path honeydue:services.{image.row}.build.dockerfile FILE",
             )
-        for name in image.arguments:
-            declared[name] = declared.get(name, "") + (context / image.dockerfile).read_text()
-    for name, dockerfiles in declared.items():
-        used = any(f"process.env.{name}".encode() in text for text in files.values())
-        if used and not re.search(rf"(?im)^\s*ARG\b.*\s{name}\b", dockerfiles):
-            raise Failed(
-                f"the application reads {name} when it is built, and the Dockerfile does not "
-                "pass it on",
-                f"write `ARG {name}` before the line that builds it, and deploy that commit",
-            )
+        text = file.read_text("utf-8-sig", errors="replace")
+        dropped[image.row] = dockerfile.dropped(text, image.target, image.arguments)
+    with_pages = [image for image in request.images if image.has_pages]
+    for image in missing:
+        for name in dropped[image.row]:
+            stage = f"the stage {image.target}" if image.target else "the last stage"
+            cause = f"does not reach {stage} of {image.dockerfile}, from which {image.row} is built"
+            fix = f"write `ARG {name}` in the stage that uses it, after FROM; deploy that commit"
+            if name not in image.shared:
+                setting = f"honeydue:services.{image.row}.build.args"
+                raise Failed(
+                    f"{name} of {setting} {cause}",
+                    f"{fix}. If nothing uses it: pulumi config rm --path '{setting}[\"{name}\"]'",
+                )
+            reaches_no_page = all(name in dropped[other.row] for other in with_pages)
+            if image.has_pages and reaches_no_page and is_read(context, name):
+                raise Failed(f"the application reads honeydue:environment.{name}. It {cause}", fix)
+
+
+def is_read(context: Path, variable: str) -> bool:
+    """True when Next.js would compile the variable into a page."""
+    use = re.compile(rf"process\.env\.{variable}\b".encode())
+    return any(use.search(file.read_bytes()) for file in context.rglob("*") if file.is_file())
 
 
 def build(context: Path, image: Image, tag: str) -> str:

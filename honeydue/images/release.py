@@ -128,12 +128,26 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
                 target=source.target,
                 dockerfile=source.dockerfile,
                 arguments=source.args,
+                shared=sorted(source.args.keys() - _own_arguments(settings, row)),
+                has_pages=_has_pages(settings, row, serves_browsers=row in with_hosts),
                 serves_browsers=row in with_hosts,
                 digest=known.get(digests.key(row, source), ""),
             )
             for row, source in builds.items()
         ],
     )
+
+
+def _own_arguments(settings: Settings, row: str) -> set[str]:
+    written = settings.services[row].build
+    return {*written.args} if written else set()
+
+
+def _has_pages(settings: Settings, row: str, *, serves_browsers: bool) -> bool:
+    """honeyDue's api has hosts, too, but its pages are in admin."""
+    target = variables.target_of(settings.services[row])
+    is_known = target and variables.is_honeydue(settings.services)
+    return target == "admin" if is_known else serves_browsers
 
 
 def credentials(settings: Settings) -> dict[str, str]:

@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.images import build
+from honeydue.images import build, dockerfile
 from honeydue.images.build import BuildRequest, Image
 from honeydue.registry import Login
 from rehearsal.clouds.http import Listener
@@ -30,6 +30,7 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 READER: Final = Login("gitea.treytartt.com", "a", "reads")
 READ: Final = "YTpyZWFkcw=="  # a:reads
 PREFIX: Final = "gitea.treytartt.com/admin/honeydue"
+STAGES: Final = "FROM scratch AS api\nFROM scratch AS worker\nFROM scratch AS admin\n"
 STANDIN: Final = """\
     #!{python} -IS
     import hashlib, json, os, pathlib, re, sys
@@ -66,7 +67,13 @@ def request(
     """For honeyDue's three rows. `known`: their digests, or none."""
     images = [
         Image(
-            row=row, target=row, arguments=arguments, serves_browsers=row == "admin", digest=digest
+            row=row,
+            target=row,
+            arguments=arguments,
+            shared=[name for name in arguments if name.startswith("NEXT_PUBLIC_")],
+            has_pages=row == "admin",
+            serves_browsers=row == "admin",
+            digest=digest,
         )
         for row, digest in zip_longest(("api", "worker", "admin"), known, fillvalue="")
     ]
@@ -84,7 +91,7 @@ class World:
         self.app = folder / "app"
         self.app.mkdir(parents=True)
         self.git("init", "--quiet")
-        (self.app / "Dockerfile").write_text("FROM scratch AS api\n")
+        (self.app / "Dockerfile").write_text(STAGES)
         self.release = self.commit()
         self.arguments: dict[str, str] = {}
         self.fails: dict[str, tuple[int, str]] = {}
@@ -310,9 +317,55 @@ def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(world: World) 
     said = world.run(world.commit("fetch(process.env.NEXT_PUBLIC_API_URL)")).stderr
     assert "git ignores it: .env.production" in said
     assert "write `ARG NEXT_PUBLIC_API_URL`" in said
-    (world.app / "Dockerfile").write_text("FROM scratch AS admin\nARG NEXT_PUBLIC_API_URL\n")
+    line = "ARG NEXT_PUBLIC_API_URL\n"
+    for elsewhere in (line + STAGES, STAGES.replace("api\n", f"api\n{line}")):
+        (world.app / "Dockerfile").write_text(elsewhere)
+        assert "does not reach the stage admin" in world.run(world.commit()).stderr
+    (world.app / "Dockerfile").write_text(STAGES + line)
     world.images(world.commit())
     assert "--build-arg=NEXT_PUBLIC_API_URL=https://api-staging.test" in world.calls[-4]
+
+
+def test_an_argument_that_nothing_uses_is_refused_only_when_the_row_names_it(world: World) -> None:
+    world.arguments = {"NEXT_PUBLIC_API_URL": "https://api.test"}
+    world.images()
+    world.arguments = {"VERSION": "1"}
+    said = world.run().stderr
+    assert "VERSION of honeydue:services.api.build.args does not reach the stage api" in said
+    assert "pulumi config rm" in said
+    assert not [call for call in world.calls if "buildx build" in call]
+
+
+@pytest.mark.parametrize(
+    ("text", "reaches"),
+    [
+        ("ARG X\nFROM a AS app", False),
+        ("ARG X\nFROM a AS app\nARG X", True),
+        ("ARG X\nFROM a:${X} AS app", True),
+        ("ARG X\nFROM a:$X AS other\nFROM a AS app", False),
+        ("ARG X\nARG IMAGE=a:$X\nFROM $IMAGE AS app", True),
+        ("FROM a AS app\nFROM a AS other\nARG X", False),
+        ("FROM a AS b\nARG X\nFROM a AS app", False),
+        ("from a as B\narg Y=1 X\nfrom --platform=linux b as App", True),
+        ("FROM a AS b\nARG X\nFROM b AS c\nFROM a AS app\nCOPY --link --from=c / /", True),
+        ("FROM a\nARG X\nFROM a AS app\nCOPY --from=0 / /", True),
+        ("FROM a AS b\nARG X\nFROM a AS app\nRUN --mount=type=bind,from=b,target=/b ls", True),
+        ("FROM a AS b-amd64\nARG X\nFROM b-$TARGETARCH AS app", True),
+        ("ARG BASE=a\nFROM a AS b\nARG X\nFROM $BASE AS app", False),
+        ("FROM a AS app\r\nARG Y \\\r\n# why\r\n\r\n  X\r\n", True),
+        ("# escape=`\nFROM a AS app\nARG Y `\n X", True),
+        ('FROM a AS app\n# ARG X\nARG XY Y="a X"\nRUN echo \\\n ARG X', False),
+        ("FROM a AS app\nCOPY <<-'END' /file\nARG X\n\tEND", False),
+        ("FROM a AS app\nRUN cat <<END\nFROM b\nEND\nRUN echo 'a <<b'\nARG X", True),
+    ],
+)
+def test_an_argument_reaches_the_stages_that_docker_gives_it_to(text: str, reaches: bool) -> None:
+    arguments = {"X": "1", "https_proxy": "needs no ARG"}
+    assert dockerfile.dropped(text, "app", arguments) == ([] if reaches else ["X"])
+
+
+def test_without_a_target_the_last_stage_counts() -> None:
+    assert dockerfile.dropped("FROM a\nARG X\nFROM a\nARG Y", None, {"X": "", "Y": ""}) == ["X"]
 
 
 def test_a_build_waits_for_the_one_that_a_killed_run_has_left(world: World) -> None:

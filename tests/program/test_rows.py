@@ -9,6 +9,7 @@ import pulumi_kubernetes as k8s
 import pytest
 
 from honeydue.config import services
+from honeydue.images import release
 from honeydue.kubernetes import provider
 from honeydue.kubernetes.client import FIELD_OWNER
 from tests.settings import sample
@@ -62,6 +63,13 @@ def test_another_repository_does_not_build_the_application_again() -> None:
     assert before.inputs["triggers"] == after.inputs["triggers"]
     policy = declared(GROWN).one("ValidatingAdmissionPolicy")
     assert sample.FOREIGN in str(policy.inputs)
+
+
+def test_the_shared_build_arguments_are_meant_for_the_panel() -> None:
+    settings = sample.settings(row("worker", build={"target": "worker", "args": {"OWN": "1"}}))
+    images = release.request(settings, settings.builds, {}).images
+    assert [image.row for image in images if image.has_pages] == ["admin"]
+    assert [image.shared for image in images] == [["NEXT_PUBLIC_API_URL"]] * 3
 
 
 def test_a_row_with_a_list_is_not_restarted_by_another_secret() -> None:
