@@ -29,6 +29,7 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from textwrap import shorten
 from typing import Any, Final
 
 from honeydue.config.base import INHERITED
@@ -44,35 +45,44 @@ READER: Final = "READER_AUTH_CONFIG"  # the login that only reads, as DOCKER_AUT
 LINK, SUBMODULE, EXECUTABLE = "120000", "160000", "100755"  # git's modes
 LFS_POINTER: Final = rb"version https://git-lfs\S+\n(?:ext-.*\n)*oid sha256:(\w+)\nsize \d+\n"
 
-# A pattern of a program's output in lower case, its cause, and the fix. The first that fits counts.
-# The fields of the BuildRequest are filled in.
+# How buildx sums up a step that failed: its name, and its last lines. FROM only pulls an image.
+FAILED_STEP: Final = r"(?m)^------\n > (\[[^]\n]*\d+/\d+\] (?!FROM ).*):\n((?:.*\n)*?)------$"
+
+# A program, a pattern of its own error in lower case, the cause, and the fix. The first that fits
+# counts. The fields of the BuildRequest are filled in.
 CAUSES: Final = (
     (
+        "git",
         "not a valid object name|not a tree object",
         "the checkout {checkout} does not have the commit {commit}",
         "git -C {checkout} fetch",
     ),
     (
+        "git",
         "not a git repository|cannot change to",
         "{setting} names {checkout}, which is no git checkout",
         "clone the repository there, or: pulumi config set --path {setting} FOLDER",
     ),
     (
+        "docker",
         "connect to the docker ",  # daemon, or API: the newer form
         "Docker is not running, and a new release has to be built",
         "start Docker, or name your own builder: export BUILDX_BUILDER=<name>",
     ),
     (
+        "docker",
         "target stage",
         "the Dockerfile in {checkout} does not have the stage that a row's build.target names",
         "correct the row; or write `FROM … AS <target>`, commit, and deploy that commit",
     ),
     (
+        "docker",
         r"docker\.io.*(unauthorized|incorrect username)",
         "Docker Hub refuses your login, and the build needs an image from there",
         "docker login",
     ),
     (
+        "docker",
         "failed to push.*(unauthorized|denied)",
         "the registry refuses honeydue:registry.token",
         "make a token with write:package, then: pulumi config set --secret --path "
@@ -136,10 +146,17 @@ def credentials(*, reader: Login, writer: Login) -> dict[str, str]:
 class Failed(Exception):  # noqa: N818 - reads as what it says
     """The last lines of the program that failed, then what is wrong and how to fix it."""
 
-    def __init__(self, cause: str, fix: str, output: str = "") -> None:
+    def __init__(self, cause: str, fix: str, output: str = "", *, program: str = "") -> None:
         lines = [line for line in output.splitlines() if line.strip()][-40:]
         super().__init__("\n".join([*lines, f"error: {cause}", f"  fix: {fix}"]))
         self.output = output
+        self.program = program
+        """The one that failed, as long as the cause is not known."""
+
+    @property
+    def last_error(self) -> str:
+        """The program's own words. Before them, docker repeats what the build's steps print."""
+        return "".join(f"\n{self.output}".rpartition("\nERROR: ")[1:]).strip()
 
 
 def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
@@ -175,11 +192,27 @@ def explained(request: BuildRequest) -> Iterator[None]:
     try:
         yield
     except Failed as failed:
-        for words, *texts in CAUSES:
-            if re.search(words, failed.output.lower()):
+        for program, words, *texts in CAUSES:
+            if program == failed.program and re.search(words, failed.last_error.lower()):
                 cause, fix = (text.format_map(vars(request)) for text in texts)
                 raise Failed(cause, fix, failed.output) from None
         raise
+
+
+@contextmanager
+def naming_the_step(image: Image) -> Iterator[None]:
+    """A step of the Dockerfile that fails is the cause, whatever it prints."""
+    try:
+        yield
+    except Failed as failed:
+        if not (step := re.search(FAILED_STEP, failed.output)):
+            raise
+        raise Failed(
+            f"the build of {image.row} failed in {image.dockerfile}, at {shorten(step[1], 200)}",
+            "correct what that step says above, and deploy again: "
+            "docs/book/08-registry-and-images.md",
+            step[2] + failed.last_error.partition("\n")[0],
+        ) from None
 
 
 @contextmanager
@@ -366,11 +399,12 @@ def build(context: Path, image: Image, tag: str) -> str:
     from its content, because web servers tell them by date and size whether a file has changed.
     """
     push = f"name={tag},push=true"
-    if not image.serves_browsers:
-        return export_image(image, context, push)
-    content = export_image(image, context, "push=false").removeprefix("sha256:")
-    date = int(content[:7], 16)  # 28 bits: before August 1978
-    return export_image(image, context, f"{push},source-date-epoch={date}")
+    with naming_the_step(image):
+        if not image.serves_browsers:
+            return export_image(image, context, push)
+        content = export_image(image, context, "push=false").removeprefix("sha256:")
+        date = int(content[:7], 16)  # 28 bits: before August 1978
+        return export_image(image, context, f"{push},source-date-epoch={date}")
 
 
 def export_image(image: Image, context: Path, output: str) -> str:
@@ -386,7 +420,7 @@ def export_image(image: Image, context: Path, output: str) -> str:
         # and on the nodes, and there is less to push.
         "--output", f"type=image,{output},"
         "oci-mediatypes=true,rewrite-timestamp=true,compression=zstd",
-        "--metadata-file", str(metadata),
+        "--progress=plain", "--metadata-file", str(metadata),
     )  # fmt: skip
     digest: str = json.loads(metadata.read_text())["containerimage.digest"]
     return digest
@@ -426,7 +460,8 @@ def run_binary(
             "update the package; or ignore it, with an expiry date, in honeydue/trivyignore.yaml",
             output,
         )
-    raise Failed(f"{' '.join(command[:3])} failed", "read what it says above", output)
+    what = " ".join(command[:3])
+    raise Failed(f"{what} failed", "read what it says above", output, program=command[0])
 
 
 if __name__ == "__main__":

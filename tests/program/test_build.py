@@ -302,6 +302,48 @@ def test_a_release_that_stops_half_way_names_the_way_out_and_the_next_run_makes_
     assert len(world.images()) == 3
 
 
+def failed_step(says: str) -> str:
+    """As buildx prints it."""
+    return (
+        f"#7 [api 2/3] RUN make\n#7 0.1 {says}\n#8 [other 2/2] RUN sleep 9\n#8 CANCELED\n"
+        f"------\n > [api 2/3] RUN make:\n0.1 {says}\n------\n"
+        + "Dockerfile:2\n" * 10
+        + 'ERROR: failed to solve: process "/bin/sh -c make" did not complete successfully'
+    )
+
+
+@pytest.mark.parametrize(
+    "says",
+    ["fatal: not a git repository", "failed to push: denied", "docker.io: unauthorized", "oops"],
+)
+def test_a_step_that_fails_is_named_whatever_it_prints(world: World, says: str) -> None:
+    world.fails = {"buildx build": (1, failed_step(says))}
+    *_, printed, _, error, _ = world.run().stderr.splitlines()
+    assert printed == f"0.1 {says}"
+    assert error == "error: the build of api failed in Dockerfile, at [api 2/3] RUN make"
+
+
+@pytest.mark.parametrize(
+    ("program", "says"),
+    [
+        ("buildx build", "#7 0.1 no target stage, not a git repository\nERROR: something new"),
+        ("trivy", "not a git repository"),
+    ],
+)
+def test_no_setting_is_blamed_for_the_words_of_another_program(
+    world: World, program: str, says: str
+) -> None:
+    world.fails = {program: (1, says)}
+    assert world.run().stderr.endswith("failed\n  fix: read what it says above\n")
+
+
+def test_a_wrong_commit_and_a_wrong_checkout_are_named(world: World) -> None:
+    for commit in ("1234567", "1" * 40):
+        assert f"does not have the commit {commit}" in world.run(commit).stderr
+    shutil.rmtree(world.app)
+    assert "error: honeydue:app.path names" in world.run().stderr
+
+
 def test_a_registry_that_does_not_answer_is_no_reason_to_build(world: World) -> None:
     world.environment["HONEYDUE_REGISTRY"] = "http://127.0.0.1:9"
     done = world.run("", *["sha256:" + "0" * 64] * 3)
