@@ -213,7 +213,7 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
     needed: digests.Digests = {}
     for builds in release.by_command(settings).values():
         try:
-            with variables(**release.credentials(settings)), chdir(stack.folder):
+            with variables(**release.credentials(settings, builds)), chdir(stack.folder):
                 request = release.request(settings, builds, known)
                 images = build.main(request, must_answer=must_answer)["images"]
         except RegistryError as error:

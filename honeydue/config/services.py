@@ -94,14 +94,17 @@ class Build(Section):
     target: Annotated[str, _pattern(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
     dockerfile: Annotated[str, _pattern(r"[^/~].*", "a path in the repository")] = "Dockerfile"
     args: Variables = {}
+    secrets: Annotated[tuple[VariableName, ...], _LIST] = ()
     path: Folder | None = Field(default=None, examples=["../web"])
     commit: Commit | None = None
 
     def fingerprint(self, row: str) -> str:
-        """With another one, the same commit has another image."""
+        """With another one, the same commit has another image. A new token gives the same one, so
+        only the names of the secrets count."""
         stage = {} if self.target == row else {"--target": self.target or ""}
         file = {} if self.dockerfile == "Dockerfile" else {"--file": self.dockerfile}
-        return content_hash(self.args | stage | file)
+        secrets = {f"--secret {name}": "" for name in self.secrets}
+        return content_hash(self.args | stage | file | secrets)
 
 
 class PreDeploy(Section):
@@ -217,7 +220,16 @@ class Service(Row):
 
     @property
     def named_secrets(self) -> set[str]:
-        """Those that it asks for by name, in `secrets` or in `files`."""
+        """Those that it asks for by name, for its pods or for its build."""
+        return self.pod_secrets | self.build_secrets
+
+    @property
+    def build_secrets(self) -> set[str]:
+        return {*self.build.secrets} if self.build else set()
+
+    @property
+    def pod_secrets(self) -> set[str]:
+        """Those that it names in `secrets` or in `files`."""
         listed = () if self.secrets == ALL else self.secrets
         return {*listed, *(file.secret for file in self.files.values() if file.secret)}
 

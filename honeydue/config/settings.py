@@ -474,7 +474,7 @@ class Settings(Section):
         """The names of a row's secrets, sorted."""
         names = {*self.secrets} if service.secrets == ALL else set()
         of_redis = variables.OF_REDIS if REDIS in service.calls else ()
-        return sorted(names.union(service.named_secrets, of_redis))
+        return sorted(names.union(service.pod_secrets, of_redis))
 
     def secret_variables_of(self, service: Service) -> list[str]:
         """Those of its secrets that are no files."""

@@ -197,7 +197,7 @@ def secret_errors(values: Mapping[str, object], table: Table) -> Iterator[Error]
     yield from _errors(SECRETS if is_honeydue(table) else (), values, table)
     for service in sorted(table.values(), key=lambda row: bool(row.extends)):
         made = OF_REDIS if services.REDIS in service.calls else ()
-        for name in service.named_secrets.difference(values, made):
+        for name in (service.pod_secrets.difference(made) | service.build_secrets) - {*values}:
             yield (name,), f"is missing: the row {service.name} names it", ""
 
 

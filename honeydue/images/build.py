@@ -42,6 +42,7 @@ from honeydue.registry import Login, LoginError, RegistryError
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
 READER: Final = "READER_AUTH_CONFIG"  # the login that only reads, as DOCKER_AUTH_CONFIG has one
+SECRET: Final = "BUILD_SECRET_"  # begins the variable of a build secret, which may be called PATH
 LINK, SUBMODULE, EXECUTABLE = "120000", "160000", "100755"  # git's modes
 LFS_POINTER: Final = rb"version https://git-lfs\S+\n(?:ext-.*\n)*oid sha256:(\w+)\nsize \d+\n"
 
@@ -101,6 +102,8 @@ class Image:
     arguments: Mapping[str, str] = field(default_factory=dict)
     shared: Sequence[str] = ()
     """The arguments that come from honeydue:environment. Every image gets them, needed or not."""
+    secrets: Sequence[str] = ()
+    """Their names. The values are in the environment."""
     has_pages: bool = False
     """The shared arguments are meant for such an image."""
     serves_browsers: bool = False
@@ -132,9 +135,10 @@ class BuildRequest:
         return f"{self.prefix}-{image.row}"
 
 
-def credentials(*, reader: Login, writer: Login) -> dict[str, str]:
-    """The environment of a build: what docker and trivy log in with."""
+def credentials(*, reader: Login, writer: Login, secrets: Mapping[str, str]) -> dict[str, str]:
+    """The environment of a build: what docker and trivy log in with, and the build secrets."""
     return {
+        **{SECRET + name: value for name, value in secrets.items()},
         "DOCKER_AUTH_CONFIG": writer.docker_config,
         READER: reader.docker_config,
         # Where there is no ~/.docker/config.json, trivy looks at the variable above only if this
@@ -414,6 +418,7 @@ def export_image(image: Image, context: Path, output: str) -> str:
         "build", str(context), *(("--target", image.target) if image.target else ()),
         "--file", str(context / image.dockerfile), "--platform", "linux/amd64",
         *(f"--build-arg={name}={value}" for name, value in image.arguments.items()),
+        *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),
         # No provenance, which would say when it was built.
         "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
         # Most of a small change's build is to compress the layers: zstd is faster than gzip here
@@ -421,6 +426,7 @@ def export_image(image: Image, context: Path, output: str) -> str:
         "--output", f"type=image,{output},"
         "oci-mediatypes=true,rewrite-timestamp=true,compression=zstd",
         "--progress=plain", "--metadata-file", str(metadata),
+        **{SECRET + name: os.environ[SECRET + name] for name in image.secrets},
     )  # fmt: skip
     digest: str = json.loads(metadata.read_text())["containerimage.digest"]
     return digest
@@ -434,8 +440,8 @@ def scan(image: str) -> None:
         DOCKER_AUTH_CONFIG=os.environ[READER])  # fmt: skip
 
 
-def buildx(*arguments: str) -> None:
-    run("docker", "buildx", *arguments)
+def buildx(*arguments: str, **secret: str) -> None:
+    run("docker", "buildx", *arguments, **secret)
 
 
 def run(*command: str, **secret: str) -> str:
@@ -453,7 +459,7 @@ def run_binary(
         raise Failed(f"{command[0]} is not on the PATH", install(command[0])) from None
     if done.returncode == 0:
         return done.stdout
-    output = (done.stdout + done.stderr).decode(errors="replace")
+    output = masked((done.stdout + done.stderr).decode(errors="replace"), secret or {})
     if command[0] == "trivy" and done.returncode == VULNERABLE:
         raise Failed(
             f"{command[-1]} has critical vulnerabilities, and is not released",
@@ -462,6 +468,16 @@ def run_binary(
         )
     what = " ".join(command[:3])
     raise Failed(f"{what} failed", "read what it says above", output, program=command[0])
+
+
+def masked(output: str, secret: Mapping[str, str]) -> str:
+    """Hides each line of a secret, because docker puts the time before it. And each long word,
+    because a step may print only the token of an .npmrc. A line such as `}` tells nothing."""
+    values = "\n".join(secret.values())
+    parts = {*re.findall(r"\S.{2,}\S", values), *re.findall(r"[\w+/-]{16,}", values)}
+    for part in sorted(parts, key=len, reverse=True):
+        output = output.replace(part, "[secret]")
+    return output
 
 
 if __name__ == "__main__":

@@ -59,7 +59,7 @@ class Release(pulumi.ComponentResource):
             run = command.local.Command(
                 name + suffix,
                 create=known.apply(partial(_command_line, settings, builds)),
-                environment=pulumi.Output.secret(credentials(settings)),
+                environment=pulumi.Output.secret(credentials(settings, builds)),
                 triggers=_triggers(settings, builds),
                 opts=pulumi.ResourceOptions(
                     parent=self,
@@ -129,6 +129,7 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
                 dockerfile=source.dockerfile,
                 arguments=source.args,
                 shared=sorted(source.args.keys() - _own_arguments(settings, row)),
+                secrets=source.secrets,
                 has_pages=_has_pages(settings, row, serves_browsers=row in with_hosts),
                 serves_browsers=row in with_hosts,
                 digest=known.get(digests.key(row, source), ""),
@@ -150,12 +151,14 @@ def _has_pages(settings: Settings, row: str, *, serves_browsers: bool) -> bool:
     return target == "admin" if is_known else serves_browsers
 
 
-def credentials(settings: Settings) -> dict[str, str]:
+def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, str]:
     """The environment of a build."""
     assert settings.reader  # a table that builds has both
     assert settings.registry
     writer = replace(settings.reader, token=settings.registry.token.get_secret_value())
-    return build.credentials(reader=settings.reader, writer=writer)
+    values = settings.secret_values
+    secrets = {name: values[name] for source in builds.values() for name in source.secrets}
+    return build.credentials(reader=settings.reader, writer=writer, secrets=secrets)
 
 
 async def _known_digests(settings: Settings) -> Digests:

@@ -25,6 +25,12 @@ def test_an_edit_of_another_row_waits_and_a_new_path_of_its_own_does_not() -> No
     assert postponed(edited, "aaaaaaa") == {"honeydue:services.api.replicas": 3}
 
 
+def test_a_new_build_secret_is_released_with_its_row() -> None:
+    edited = settings("aaaaaaa") | {"honeydue:secrets": {"NPM_TOKEN": "new", "OTHER": "new"}}
+    edited["honeydue:services"]["web"]["build"]["secrets"] = ["NPM_TOKEN"]
+    assert postponed(edited, "aaaaaaa") == {"honeydue:secrets.OTHER": None}
+
+
 def test_the_application_stays_as_a_failed_release_has_left_it() -> None:
     assert postponed(settings("bbbbbbb"), "bbbbbbb") == {}, "it runs, by --no-rollback"
     assert postponed(settings("aaaaaaa"), "bbbbbbb") == {}, "its build has failed"

@@ -14,6 +14,7 @@ import sys
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 from itertools import zip_longest
 from pathlib import Path
 from typing import Any, Final
@@ -94,6 +95,7 @@ class World:
         (self.app / "Dockerfile").write_text(STAGES)
         self.release = self.commit()
         self.arguments: dict[str, str] = {}
+        self.rows: list[Image] = []  # in place of honeyDue's three
         self.fails: dict[str, tuple[int, str]] = {}
         programs = folder / "bin"
         programs.mkdir()
@@ -126,6 +128,8 @@ class World:
         (self.folder / "fails.json").write_text(json.dumps(self.fails))
         (self.folder / "calls").write_text("")
         wanted = request(release or self.release, PREFIX, str(self.app), digests, self.arguments)
+        if self.rows:
+            wanted = replace(BuildRequest.read(wanted), images=self.rows).as_json()
         words = ["-m", "honeydue.images.build", wanted]
         return subprocess.run(
             [sys.executable, *words], cwd=ROOT, env=self.environment,
@@ -204,6 +208,20 @@ def test_each_program_sees_its_own_secrets_and_no_other_one(world: World) -> Non
     for secret in (*own, *(f"canary of {name}" for name in others)):
         who = {program for program, variables in seen.items() if secret in variables}
         assert who == own.get(secret, set()), secret
+
+
+def test_a_build_secret_reaches_docker_alone_and_is_never_shown(world: World) -> None:
+    value = "user canary\ntoken=canary-0123456789abcdef\n"
+    world.environment |= {"BUILD_SECRET_NPMRC": value, "BUILD_SECRET_OTHER": "of another row"}
+    world.rows = [Image(row="api", target="api", secrets=["NPMRC"])]
+    world.images()
+    assert "--secret=id=NPMRC,env=BUILD_SECRET_NPMRC" in world.calls[-2]
+    docker, trivy = ((world.folder / f"{name}.env").read_text() for name in ("docker", "trivy"))
+    assert json.loads(docker)["BUILD_SECRET_NPMRC"] == value
+    assert "of another row" not in docker
+    assert "canary" not in trivy + str(world.calls)
+    world.fails = {"buildx build": (1, failed_step("user canary\n0.2 no canary-0123456789abcdef"))}
+    assert "0.1 [secret]\n0.2 no [secret]\n" in world.run().stderr
 
 
 def test_a_login_is_in_the_one_form_that_docker_takes_from_the_environment() -> None:

@@ -72,6 +72,31 @@ def test_the_shared_build_arguments_are_meant_for_the_panel() -> None:
     assert [image.shared for image in images] == [["NEXT_PUBLIC_API_URL"]] * 3
 
 
+PRIVATE = row(
+    "web",
+    build={"path": "../web", "commit": "9f3c2ab", "secrets": ["NPM_TOKEN"]},
+    secrets=["B2_KEY_ID"],
+)
+
+
+def test_a_build_secret_goes_to_its_build_and_a_new_value_builds_nothing() -> None:
+    old, new = (declared(PRIVATE, config("secrets.NPM_TOKEN", f"npm-canary-{n}")) for n in (1, 2))
+    build = new.named("release-web")
+    assert build.inputs["environment"]["BUILD_SECRET_NPM_TOKEN"] == "npm-canary-2"
+    assert "environment" in build.secrets
+    assert '"secrets": ["NPM_TOKEN"]' in build.inputs["create"]
+    assert "npm-canary" not in build.inputs["create"] + str(new.named("release").inputs)
+    assert build.inputs["triggers"] == old.named("release-web").inputs["triggers"]
+    assert new.named("configuration-secrets-web").inputs["data"].keys() == {"B2_KEY_ID"}
+
+
+def test_a_build_secret_must_exist() -> None:
+    redis = row("worker", build={"target": "worker", "secrets": ["REDIS_URL"]}, calls=["redis"])
+    for change, name in ((PRIVATE, "NPM_TOKEN"), (redis, "REDIS_URL")):
+        (problem,) = sample.problems(change)
+        assert f"secrets.{name}" in str(problem)
+
+
 def test_a_row_with_a_list_is_not_restarted_by_another_secret() -> None:
     more = config("secrets.STRIPE_KEY", "sample-stripe-key")
     assert container("agent", GROWN) == container("agent", GROWN, more)

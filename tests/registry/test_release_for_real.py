@@ -6,14 +6,14 @@ import json
 import os
 import subprocess
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
 import pytest
 
 from honeydue import registry
-from honeydue.images.build import READER
+from honeydue.images.build import READER, SECRET, BuildRequest, Image
 from honeydue.registry import Login
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
@@ -143,3 +143,32 @@ def test_a_wrong_token_is_named(operator: Operator) -> None:
         operator.app, operator.prefix, operator.environment | {"DOCKER_AUTH_CONFIG": wrong}
     )
     assert "honeydue:registry.token" in stranger.try_release(operator.commit()).stderr
+
+
+def test_a_step_reads_a_build_secret_and_its_failure_is_named_without_it(
+    operator: Operator,
+) -> None:
+    (operator.app / "Dockerfile.private").write_text(
+        "ARG GO_IMAGE\nFROM $GO_IMAGE AS private\n"
+        "RUN --mount=type=secret,id=TOKEN,env=TOKEN,required "
+        'echo "fatal: not a git repository: $TOKEN"; exit 128\n'
+        "FROM scratch AS incomplete\nCOPY nothing /\n"
+    )
+    operator.run("git", "-C", str(operator.app), "add", "--all")
+    commit = operator.commit("--allow-empty")
+    with_token = replace(operator, environment=operator.environment | {SECRET + "TOKEN": "canary"})
+
+    def said(target: str) -> str:
+        image = Image(row="web", target=target, dockerfile="Dockerfile.private", secrets=["TOKEN"])
+        wanted = BuildRequest(
+            commit=commit, prefix=operator.prefix, checkout=str(operator.app), setting="",
+            images=[image],
+        )  # fmt: skip
+        module = (sys.executable, "-m", "honeydue.images.build")
+        return with_token.run(*module, wanted.as_json()).stderr
+
+    private = said("private")
+    assert "not a git repository: [secret]" in private
+    assert "canary" not in private
+    assert "the build of web failed in Dockerfile.private, at [private 2/2] RUN" in private
+    assert "at [incomplete 1/1] COPY nothing /" in said("incomplete")
