@@ -18,6 +18,7 @@ from honeydue.config import services
 from honeydue.config.settings import Settings
 from honeydue.images.release import Release
 from honeydue.k3s.cluster import Cluster
+from honeydue.k3s.upgrade import K3s
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
@@ -51,7 +52,12 @@ class Application(pulumi.ComponentResource):
         table = settings.services
         namespace = Namespace(name, NamespaceArgs(), child)
         policies = Policies("policies", namespace, settings, child)
-        traefik_args = TraefikArgs(namespace=namespace, cidrs=args.cloudflare_cidrs, api=args.api)
+        traefik_args = TraefikArgs(
+            namespace=namespace,
+            cidrs=args.cloudflare_cidrs,
+            api=args.api,
+            k3s=K3s.read(settings.k3s).version,
+        )
         traefik = Traefik("traefik", traefik_args, child)
         admission_args = AdmissionArgs(
             prefix=settings.image_prefix, others=services.foreign_images(table)

@@ -10,7 +10,7 @@ K3S: Final = "v1.36.6+k3s1@sha256:66ceb8e67edfa547195135d74783bfadc2ecc04a91059e
 K3S_NEWEST_ON: Final = date(2026, 12, 22)
 
 # The minor versions that this program was tried with, and until when Kubernetes fixes each
-# (kubernetes.io/releases). Their Traefik gets the same arguments from our values in all of them.
+# (kubernetes.io/releases).
 SUPPORTED_UNTIL: Final = {
     "v1.34": date(2026, 10, 27),
     "v1.35": date(2027, 2, 28),
@@ -22,6 +22,9 @@ NODE_IMAGE: Final = "ubuntu-24.04"
 # The chart that this K3s carries: chart 40.1.0 of
 # traefik/traefik-helm-chart. The rehearsal knows which values production uses of it.
 TRAEFIK_CHART: Final = "40.1.7+up40.1.0"  # Traefik v3.7.15
+
+# The first patch of K3s that is known to bring Traefik 3.7.3 or newer.
+TRAEFIK_DROPS_QUERIES_SINCE: Final = {"v1.34": 10, "v1.35": 8, "v1.36": 4}
 
 # uid 999, gid 1000 (the image's own `redis` user). The digest is the multi-platform index. Docker
 # publishes its images at Amazon, too, with the same digests, and Docker Hub itself refuses some of

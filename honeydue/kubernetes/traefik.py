@@ -32,11 +32,12 @@ READS: Final = {
 @dataclass(frozen=True, kw_only=True)
 class TraefikArgs:
     """`namespace`: the only one that Traefik reads. `cidrs`: Cloudflare's own, which alone are
-    believed about the client."""
+    believed about the client. `k3s`: its version."""
 
     namespace: Namespace
     cidrs: pulumi.Input[Sequence[str]]
     api: pulumi.Output[Cluster]
+    k3s: str
 
 
 class Traefik(pulumi.ComponentResource):
@@ -52,7 +53,7 @@ class Traefik(pulumi.ComponentResource):
         super().__init__("honeydue:kubernetes:Traefik", name, None, opts)
         values = pulumi.Output.all(
             namespace=args.namespace.namespace, trusted_ips=args.cidrs
-        ).apply(lambda inputs: traefik_values(**inputs))
+        ).apply(lambda inputs: traefik_values(**inputs, k3s=args.k3s))
         dynamic = KubernetesObject(
             "core/v1:ConfigMap",
             name,

@@ -12,6 +12,7 @@ from typing import Any, Final
 import yaml
 
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
+from honeydue.config import versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.timeouts import (
     POD_IDLE_SECONDS,
@@ -19,6 +20,7 @@ from honeydue.config.timeouts import (
     TRAEFIK_IDLE_SECONDS,
     UPLOAD_SECONDS,
 )
+from honeydue.k3s.upgrade import numbers
 
 VALUES: Final = "honeydue/values"
 """An annotation of Traefik's DaemonSet: the hash of the values that it was made with."""
@@ -27,13 +29,13 @@ DYNAMIC: Final = "traefik-file-provider"
 _DYNAMIC_FOLDER: Final = "/etc/traefik/dynamic"
 
 
-def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, Any]:
+def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> dict[str, Any]:
     """Values for a Traefik on each node that answers on the node's own 80 and 443.
 
     `namespace`: where it reads Ingresses. `trusted_ips`: Cloudflare's ranges; only from them are
-    X-Forwarded-* headers believed. There is no redirect to https here: with Cloudflare's flexible
-    mode the origin is asked over http, and a redirect would loop for ever (Cloudflare's "always use
-    https" does it at the edge).
+    X-Forwarded-* headers believed. `k3s`: its version. There is no redirect to https here: with
+    Cloudflare's flexible mode the origin is asked over http, and a redirect would loop for ever
+    (Cloudflare's "always use https" does it at the edge).
     """
 
     def public(port: int) -> dict[str, Any]:  # anew for each: a shared one becomes a YAML anchor
@@ -68,6 +70,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
             "--accesslog.format=json",
             "--accesslog.fields.defaultmode=keep",
             "--accesslog.fields.headers.defaultmode=drop",
+            _without_queries(k3s),
             # By these two, `status` tells an application's error from a broken-off upload.
             "--accesslog.fields.headers.names.Content-Length=keep",
             "--accesslog.fields.headers.names.Content-Type=keep",
@@ -122,6 +125,15 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str]) -> dict[str, A
     }
     values["deployment"]["annotations"] = {VALUES: content_hash(values)}
     return values
+
+
+def _without_queries(k3s: str) -> str:
+    """A query may have a token. Before 3.7.3, Traefik can only leave out the path with it, and does
+    not start with the newer argument."""
+    _, minor, patch, *_ = numbers(k3s)
+    if minor >= 34 and patch >= versions.TRAEFIK_DROPS_QUERIES_SINCE.get(f"v1.{minor}", 0):
+        return "--accesslog.fields.queryparameters.defaultmode=drop"
+    return "--accesslog.fields.names.RequestPath=drop"
 
 
 def dynamic_configuration() -> dict[str, str]:

@@ -11,6 +11,7 @@ from cryptography import x509
 
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
 from honeydue.config.versions import TRAEFIK_CHART
+from honeydue.k3s.upgrade import CARRIED
 from honeydue.kubernetes import admission
 from honeydue.kubernetes.client import FIELD_OWNER, dig
 from honeydue.kubernetes.provider import never_empty
@@ -48,7 +49,9 @@ def test_every_object_has_a_name_that_somebody_finds_and_goes_with_the_namespace
 
 def test_traefiks_chart_reads_every_value_and_opens_two_ports() -> None:
     assert chart.VERSION == TRAEFIK_CHART, "the rehearsal has another one"
-    values = traefik_values(namespace="honeydue", trusted_ips=["173.245.48.0/20"])
+    values = traefik_values(
+        namespace="honeydue", trusted_ips=["173.245.48.0/20"], k3s=CARRIED.version
+    )
     assert chart.render(values)
     closed = {name for name, port in values["ports"].items() if port.get("hostIP") == "127.0.0.1"}
     assert values["ports"].keys() - closed == {"web", "websecure"}
@@ -66,7 +69,9 @@ def test_traefiks_chart_reads_every_value_and_opens_two_ports() -> None:
 )
 def test_traefiks_values_avoid_what_differs_between_the_charts_40_and_41(path: str) -> None:
     """By their values.schema.json, only one of both charts has these, or they differ in type."""
-    values = traefik_values(namespace="honeydue", trusted_ips=["173.245.48.0/20"])
+    values = traefik_values(
+        namespace="honeydue", trusted_ips=["173.245.48.0/20"], k3s=CARRIED.version
+    )
     assert dig(values, *path.split(".")) is None
 
 

@@ -20,6 +20,7 @@ import httpx
 import pytest
 import yaml
 
+from honeydue.k3s.upgrade import CARRIED
 from honeydue.kubernetes import traefik_values as kubernetes_values
 from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
 from ops.cluster import traffic
@@ -160,12 +161,14 @@ def write_routes(folder: Path) -> None:
 
 
 @contextmanager
-def running(folder: Path, pod: Pod, old: str = "", new: str = "") -> Iterator[Traefik]:
+def running(
+    folder: Path, pod: Pod, old: str = "", new: str = "", k3s: str = CARRIED.version
+) -> Iterator[Traefik]:
     """`old` and `new`: part of an argument, and what stands there instead."""
     address, edge = (f"127.36.{os.getpid() % 250}.{last}" for last in (1, 254))
     at = {POD[1]: ("127.0.0.1", pod.server_port)}
     kubelets = Kubelets(Home(folder), pods={POD[0]: Known("api", "", ports=at)})
-    values = traefik_values(namespace="honeydue", trusted_ips=[CLOUDFLARE])
+    values = traefik_values(namespace="honeydue", trusted_ips=[CLOUDFLARE], k3s=k3s)
     dynamic = folder / "dynamic"
     dynamic.mkdir()
     (dynamic / "config.yml").write_text(dynamic_configuration()["config.yml"])
@@ -253,6 +256,19 @@ def test_only_errors_of_the_application_count_and_no_upload_that_its_sender_brea
             httpx.put(url, headers={"Host": HOST}, content=b"12", trust_env=False)
         soon(lambda: len(logged()) == len(broken) + 2)
         assert sum(request.failed for request in logged()) == 2
+
+
+@pytest.mark.parametrize(("k3s", "has_paths"), [(CARRIED.version, True), ("v1.34.6+k3s1", False)])
+def test_no_token_of_a_query_stands_in_the_access_log(
+    tmp_path: Path, k3s: str, has_paths: bool
+) -> None:
+    log = tmp_path / "access.log"
+    with running(tmp_path, Pod(), k3s=k3s) as traefik:
+        url = "http://{}:{}/reset?token=s3cret".format(*traefik.web)
+        httpx.post(url, headers={"Host": HOST, "Referer": url}, content=b"12", trust_env=False)
+        soon(lambda: '"POST"' in log.read_text())
+    assert "s3cret" not in log.read_text()
+    assert ('"/reset"' in log.read_text()) == has_paths
 
 
 def test_only_cloudflare_is_believed_about_the_client(tmp_path: Path) -> None:
