@@ -17,6 +17,7 @@ from typing import Any, Final
 import yaml
 
 from rehearsal.cluster.clients import Api, Refused
+from rehearsal.traffic.definitions import definitions
 
 Object = dict[str, Any]
 
@@ -25,6 +26,7 @@ IMAGE: Final = "rancher/mirrored-library-traefik"
 TAG: Final = "3.7.15"
 NAMESPACE: Final = "kube-system"
 DAEMON_SET: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/traefik"
+DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 FILE_PROVIDER: Final = f"/api/v1/namespaces/{NAMESPACE}/configmaps/traefik-file-provider"
 """The chart makes it for `providers.file`, which no value of production enables any more."""
 PORTS: Final = {"metrics": 9100, "traefik": 8080, "web": 8000, "websecure": 8443}
@@ -39,7 +41,6 @@ NEEDED: Final = {
     "deployment.kind": "DaemonSet",
     "hostNetwork": True,
     "ingressClass.enabled": False,
-    "providers.kubernetesCRD.enabled": False,
     "providers.kubernetesIngress.publishedService.enabled": False,
     "rbac.enabled": False,
     "service.enabled": False,
@@ -114,6 +115,11 @@ def _arguments(left: _Values) -> Iterator[str]:
     yield from ARGUMENTS
     namespaces = left.take("providers.kubernetesIngress.namespaces", [])
     yield f"--providers.kubernetesingress.namespaces={','.join(namespaces)}"
+    if left.take("providers.kubernetesCRD.enabled", True):
+        namespaces = left.take("providers.kubernetesCRD.namespaces", [])
+        yield "--providers.kubernetescrd"
+        yield "--providers.kubernetescrd.allowEmptyServices=true"
+        yield f"--providers.kubernetescrd.namespaces={','.join(namespaces)}"
     yield from left.take("additionalArguments", [])
 
 
@@ -167,6 +173,8 @@ def main() -> int:
     failure policy is `retry`."""
     api = Api.of(Path(os.environ["KUBECONFIG"]).read_text())
     try:
+        for definition in definitions():  # In K3s, the job of the chart traefik-crd comes first.
+            api.apply(f"{DEFINITIONS}/{definition['metadata']['name']}", definition)
         for path, wanted in render(yaml.safe_load(os.environ["VALUES"])).items():
             api.apply(path, wanted)
         # Helm deletes what an earlier release had, unless the object itself asks to be kept.

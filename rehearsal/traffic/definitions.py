@@ -1,0 +1,97 @@
+"""The custom resources that K3s defines for Traefik. Its provider waits until it can list all.
+
+Only Middleware has a schema here: the names and types of doc.traefik.io, reference/routing-
+configuration/http/middlewares, for 3.7. What the rehearsal cannot play is left open.
+"""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+Schema = dict[str, Any]
+
+KINDS: Final = (
+    *("IngressRoute", "IngressRouteTCP", "IngressRouteUDP", "Middleware", "MiddlewareTCP"),
+    *("ServersTransport", "ServersTransportTCP", "TLSOption", "TLSStore", "TraefikService"),
+)
+_OPEN: Final = {"type": "object", "x-kubernetes-preserve-unknown-fields": True}
+_TYPES: Final[dict[str, Schema]] = {
+    "texts": {"type": "string"},
+    "numbers": {"type": "integer"},
+    "flags": {"type": "boolean"},
+    "lists": {"type": "array", "items": {"type": "string"}},
+    "maps": {"type": "object", "additionalProperties": {"type": "string"}},
+    "durations": {"x-kubernetes-int-or-string": True},
+}
+
+
+def _object(**fields: str | Schema) -> Schema:
+    """A keyword of _TYPES has the names of such fields. Any other is a field with its schema."""
+    properties: Schema = {}
+    for key, value in fields.items():
+        is_a_type = isinstance(value, str)
+        properties |= dict.fromkeys(str(value).split(), _TYPES[key]) if is_a_type else {key: value}
+    return {"type": "object", "properties": properties}
+
+
+_ADDRESS: Final = _object(numbers="depth ipv6Subnet", lists="excludedIPs")
+_SOURCE: Final = _object(ipStrategy=_ADDRESS, texts="requestHeaderName", flags="requestHost")
+_LOGIN: Final = _object(texts="secret realm headerField", flags="removeHeader")
+_MIDDLEWARE: Final = _object(
+    addPrefix=_object(texts="prefix"),
+    basicAuth=_LOGIN,
+    buffering=_object(
+        numbers="maxRequestBodyBytes memRequestBodyBytes maxResponseBodyBytes memResponseBodyBytes",
+        texts="retryExpression",
+    ),
+    compress=_object(
+        lists="encodings includedContentTypes excludedContentTypes",
+        texts="defaultEncoding",
+        numbers="minResponseBodyBytes",
+    ),
+    digestAuth=_LOGIN,
+    headers=_object(
+        texts="contentSecurityPolicy contentSecurityPolicyReportOnly customBrowserXSSValue"
+        " customFrameOptionsValue permissionsPolicy publicKey referrerPolicy featurePolicy sslHost",
+        numbers="stsSeconds accessControlMaxAge",
+        flags="stsIncludeSubdomains stsPreload forceSTSHeader frameDeny contentTypeNosniff"
+        " browserXssFilter addVaryHeader accessControlAllowCredentials isDevelopment sslRedirect"
+        " sslTemporaryRedirect sslForceHost",
+        lists="accessControlAllowHeaders accessControlAllowMethods accessControlAllowOriginList"
+        " accessControlAllowOriginListRegex accessControlExposeHeaders allowedHosts"
+        " hostsProxyHeaders",
+        maps="customRequestHeaders customResponseHeaders sslProxyHeaders",
+    ),
+    inFlightReq=_object(numbers="amount", sourceCriterion=_SOURCE),
+    ipAllowList=_object(lists="sourceRange", numbers="rejectStatusCode", ipStrategy=_ADDRESS),
+    ipWhiteList=_object(lists="sourceRange", ipStrategy=_ADDRESS),
+    rateLimit=_object(
+        numbers="average burst", durations="period", sourceCriterion=_SOURCE, redis=_OPEN
+    ),
+    redirectRegex=_object(texts="regex replacement", flags="permanent"),
+    redirectScheme=_object(texts="scheme port", flags="permanent"),
+    replacePath=_object(texts="path"),
+    replacePathRegex=_object(texts="regex replacement"),
+    stripPrefix=_object(lists="prefixes", flags="forceSlash"),
+    stripPrefixRegex=_object(lists="regex"),
+    **dict.fromkeys(("chain", "circuitBreaker", "contentType", "encodedCharacters"), _OPEN),
+    **dict.fromkeys(("errors", "forwardAuth", "grpcWeb", "passTLSClientCert"), _OPEN),
+    **dict.fromkeys(("plugin", "retry"), _OPEN),
+)
+
+
+def definitions() -> Iterator[Schema]:
+    for kind in KINDS:
+        plural = f"{kind.lower()}s"
+        schema = _object(spec=_MIDDLEWARE if kind == "Middleware" else _OPEN)
+        version = {"name": "v1alpha1", "served": True, "storage": True}
+        yield {
+            "apiVersion": "apiextensions.k8s.io/v1",
+            "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{plural}.traefik.io"},
+            "spec": {
+                "group": "traefik.io",
+                "scope": "Namespaced",
+                "names": {"kind": kind, "plural": plural},
+                "versions": [{**version, "schema": {"openAPIV3Schema": schema}}],
+            },
+        }
