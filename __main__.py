@@ -6,6 +6,7 @@ from honeydue import providers
 from honeydue.application.application import Application, ApplicationArgs
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.ranges import ranges
+from honeydue.config.middlewares import expected_statuses
 from honeydue.config.services import gates, urls
 from honeydue.config.settings import load
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
@@ -85,6 +86,7 @@ pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the verbs
 for user in kubeconfigs.users:
     pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
 pulumi.export("urls", urls(settings.services))
+pulumi.export("expectedStatuses", expected_statuses(settings.services))
 pulumi.export("release", settings.release)
 pulumi.export("images", release.images)
 pulumi.export("digests", release.digests)

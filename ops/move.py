@@ -69,7 +69,7 @@ def move(
         _hand_over(stack, source, target)
         if not new.problems:
             _update_state(stack)
-    answers = urls.check(stack.outputs()["urls"], patience=urls.PATIENCE)
+    answers = urls.check_outputs(stack.outputs(), patience=urls.PATIENCE)
     print(f"\n{urls.as_table(answers)}\n")
     print(f"Users and the worker are at the {target.name} cluster. Commit {stack.file.name}.")
     if not (source.queue and target.queue):

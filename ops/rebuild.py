@@ -16,6 +16,7 @@ import typer
 from pulumi.automation.events import EngineEvent
 
 from honeydue.config import digests, services
+from honeydue.config.middlewares import expected_statuses
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.client import Hetzner
@@ -133,7 +134,8 @@ def _check_stock(settings: Settings, hetzner: Hetzner) -> None:
 
 
 def _show(stack: Stack, settings: Settings, losses: Losses, doomed: Sequence[str]) -> None:
-    answers = urls.check({row: own[:1] for row, own in services.urls(settings.services).items()})
+    first = {row: own[:1] for row, own in services.urls(settings.services).items()}
+    answers = urls.check(first, expected_statuses(settings.services))
     rows = [
         ("backend", stack.backend()),
         ("stack", f"{stack.name}, with {len(stack.export()['resources'])} resources in its state"),
@@ -241,7 +243,7 @@ def _bring_back(stack: Stack) -> None:
     except UpdateError as error:
         raise OpsError(error.what, error.fix or "ops status") from None
     clock.say_once("the public URLs")
-    answers = urls.check(stack.outputs()["urls"], patience=_PATIENCE)
+    answers = urls.check_outputs(stack.outputs(), patience=_PATIENCE)
     print(urls.as_table(answers))
     ill = stack.connect().missing(stack.outputs()["nodes"])
     if left := ill + [f"{each.url}: {each.wrong}" for each in answers if each.wrong]:

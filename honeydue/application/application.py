@@ -13,6 +13,7 @@ from honeydue.application.database_jobs import Database, logins
 from honeydue.application.ingress import Ingress, IngressArgs, Origin
 from honeydue.application.policies import Policies
 from honeydue.application.redis import Redis, RedisArgs
+from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArgs
 from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.config import services
 from honeydue.config.settings import Settings
@@ -59,6 +60,11 @@ class Application(pulumi.ComponentResource):
             k3s=K3s.read(settings.k3s).version,
         )
         traefik = Traefik("traefik", traefik_args, child)
+        running = [] if is_rollback() else [traefik.applied]
+        middlewares_args = MiddlewaresArgs(
+            namespace=namespace, settings=settings, api=args.api, after=running
+        )
+        middlewares = Middlewares(middlewares_args, self)
         admission_args = AdmissionArgs(
             prefix=settings.image_prefix, others=services.foreign_images(table)
         )
@@ -78,15 +84,21 @@ class Application(pulumi.ComponentResource):
             images=args.release.images,
             configuration=configuration,
             api=args.api,
-            after=[args.release, policies, admission, *([redis] if redis else ())],
+            after=[
+                args.release,
+                policies,
+                admission,
+                *([redis] if redis else ()),
+                *middlewares.loaded,
+            ],
         )
         workloads = Workloads("workloads", workloads_args, child)
         ingress_args = IngressArgs(
             namespace=namespace,
-            routes=services.routes(table.values()),
+            routes=middlewares.chains,
             services=workloads.services,
             origin=args.origin,
-            after=[] if is_rollback() else [traefik.applied],
+            after=[*running, *middlewares.loaded],
         )
         self.answers = Ingress("ingress", ingress_args, child).answers
         self.namespace, self.gates = namespace.namespace, pulumi.Output.secret(workloads.gates)

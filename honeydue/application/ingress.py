@@ -1,4 +1,4 @@
-"""The Ingress, which leads each public host to its Service."""
+"""The Ingresses, which lead each public host to its Service: one for each chain of middlewares."""
 
 from __future__ import annotations
 
@@ -12,9 +12,11 @@ from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.networking import v1 as networking
 
 from honeydue.application.manifests import encoded, metadata
+from honeydue.application.traefik_middlewares import ANNOTATION
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Route
+from honeydue.kubernetes.client import NAMESPACE
 from honeydue.kubernetes.namespace import Namespace
 
 TLS_SECRET: Final = "honeydue-origin-tls"
@@ -34,10 +36,11 @@ class Origin(Protocol):
 @dataclass(frozen=True, kw_only=True)
 class IngressArgs:
     """`origin`: the nodes' certificate in `strict` mode; without it the origin speaks http.
-    `services`: by their rows. `after`: once Traefik runs."""
+    `routes`: with the names of their middlewares. `services`: by their rows. `after`: once Traefik
+    runs, and has loaded these middlewares."""
 
     namespace: Namespace
-    routes: Sequence[Route]
+    routes: Mapping[Route, tuple[str, ...]]
     services: Mapping[str, pulumi.Resource]
     origin: Origin | None
     after: Sequence[pulumi.Input[pulumi.Resource]]
@@ -66,32 +69,34 @@ class Ingress(pulumi.ComponentResource):
         )
         # A host goes to a row only when that row runs.
         first = [*args.after, *(args.services[route.row] for route in args.routes)]
-        tls, title = args.origin is not None, name_of(args.routes, tls=args.origin is not None)
+        tls = args.origin is not None
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))
             name = f"{name}-https"
-        if args.routes:
+        titles, ingresses = [], []
+        for chain in sorted({*args.routes.values()}):
+            routes = [route for route in args.routes if args.routes[route] == chain]
+            titles.append(title := name_of(routes, chain, tls=tls))
+            # An older production has it by this name.
+            aliases = [] if any(args.routes.values()) else [pulumi.Alias(name=name)]
             ingress = networking.Ingress(
                 title,
                 metadata={
                     **metadata(title, args.namespace.namespace, "ingress"),
-                    "annotations": _annotations(tls=tls),
+                    "annotations": _annotations(chain, tls=tls),
                 },
-                spec=spec(args.routes, tls=tls),
-                opts=child.merge(
-                    # An older production has it by this name.
-                    pulumi.ResourceOptions(depends_on=first, aliases=[pulumi.Alias(name=name)])
-                ),
+                spec=spec(routes, tls=tls),
+                opts=child.merge(pulumi.ResourceOptions(depends_on=first, aliases=aliases)),
             )
-            first = [ingress]
+            ingresses.append(ingress)
         self.answers = command.local.Command(
             f"{name}-answers",
             create=f"sleep {TRAEFIK_SECONDS}",
             # This is deleted after the records that lead to its Ingress, and before the Ingress and
             # its certificate: some of Cloudflare's machines still use them for a while.
             delete=f"sleep {EDGE_SECONDS}",
-            triggers=[title],
-            opts=child.merge(pulumi.ResourceOptions(depends_on=first)),
+            triggers=titles or [name_of([], (), tls=tls)],
+            opts=child.merge(pulumi.ResourceOptions(depends_on=ingresses or first)),
         )
         self.register_outputs({})
 
@@ -111,17 +116,21 @@ class Ingress(pulumi.ComponentResource):
         )
 
 
-def name_of(routes: Sequence[Route], *, tls: bool) -> str:
+def name_of(routes: Sequence[Route], chain: Sequence[str], *, tls: bool) -> str:
     """The name has a hash of the routes: Pulumi replaces an object with another name, and updates
     one with the same name in place. Then a renamed host would answer 404 while users ask for it."""
     rows = {route.host + route.path.rstrip("/"): route.row for route in routes}
+    if chain:
+        rows = {route.host + route.path: " ".join([route.row, *chain]) for route in routes}
     return f"honeydue-{'https-' if tls else ''}{content_hash(rows)}"
 
 
-def _annotations(*, tls: bool) -> dict[str, str]:
+def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
     """The routers live on port 443 alone with `tls`, else on 80 alone. There is no redirect to
     https: at the origin it would loop for ever under Cloudflare's flexible mode."""
+    names = ",".join(f"{NAMESPACE}-{name}@kubernetescrd" for name in chain)
     return {
+        **({ANNOTATION: names} if chain else {}),
         "traefik.ingress.kubernetes.io/router.entrypoints": "websecure" if tls else "web",
         # Pulumi would wait for a load balancer's address, which Traefik in the host's network,
         # without a Service, never publishes; the records in DNS point at the nodes themselves.

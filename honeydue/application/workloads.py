@@ -24,6 +24,8 @@ from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import NAME, TAG_ANNOTATION
 from honeydue.kubernetes.namespace import Namespace
 
+After = Sequence[pulumi.Input[pulumi.Resource]]
+
 
 @dataclass(frozen=True, kw_only=True)
 class WorkloadsArgs:
@@ -33,7 +35,7 @@ class WorkloadsArgs:
     """Built row → its image, by digest."""
     configuration: Configuration
     api: pulumi.Output[Cluster]
-    after: Sequence[pulumi.Resource]
+    after: After
     """What must work before the first pod starts."""
 
 
@@ -55,7 +57,11 @@ class Workloads(pulumi.ComponentResource):
         # During a move, what must not run twice stays in the old cluster.
         self._standby = bool(settings.move and settings.move.worker != "new")
         # As a whole, since pull secret and PriorityClass are used by name only.
-        before: list[pulumi.Resource] = [args.namespace, args.configuration, *args.after]
+        before: list[pulumi.Input[pulumi.Resource]] = [
+            args.namespace,
+            args.configuration,
+            *args.after,
+        ]
         for service in settings.services.values():
             before += self._let_read_pods(service) if service.reads_pods else ()
         skipped = settings.skip_pre_deploy.get_secret_value().split()
@@ -75,7 +81,7 @@ class Workloads(pulumi.ComponentResource):
                 before.append(deployment)
         self.register_outputs({})
 
-    def _options(self, after: Sequence[pulumi.Resource]) -> pulumi.ResourceOptions:
+    def _options(self, after: After) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(
             parent=self,
             depends_on=list(after),
@@ -101,7 +107,7 @@ class Workloads(pulumi.ComponentResource):
     def _replicas(self, service: Service) -> int:
         return 0 if service.singleton and self._standby else service.replicas
 
-    def _deployment(self, service: Service, after: Sequence[pulumi.Resource]) -> apps.Deployment:
+    def _deployment(self, service: Service, after: After) -> apps.Deployment:
         deadline = rollout_seconds(service.start_seconds)
         timeout = f"{deadline + WAIT_LONGER_SECONDS}s"
         return apps.Deployment(
@@ -142,7 +148,7 @@ class Workloads(pulumi.ComponentResource):
             opts=self._options([deployment]),
         )
 
-    def _cron_job(self, service: Service, schedule: str, after: Sequence[pulumi.Resource]) -> None:
+    def _cron_job(self, service: Service, schedule: str, after: After) -> None:
         batch.CronJob(
             f"{self._name}-{service.name}",
             metadata=self._metadata(service),

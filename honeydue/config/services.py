@@ -134,6 +134,35 @@ class MountedFile(Section):
         return given
 
 
+class Middleware(Section):
+    """One of Traefik's, written as `{ rateLimit: { average: 5 } }`. `host` and `path` narrow the
+    requests that it gets."""
+
+    kind: str
+    options: dict[str, Any] = {}
+    host: HostAndPath | None = None
+    path: Annotated[str, _pattern(r"(/[\w.~-]+)*/?", "a path such as /login")] = "/"
+
+    @model_validator(mode="before")
+    @classmethod
+    def _one_kind(cls, given: object) -> object:
+        fields = given if isinstance(given, dict) else {}
+        where = {key: fields[key] for key in fields.keys() & {"host", "path"}}
+        kinds = [key for key in fields if key not in where]
+        if len(kinds) != 1 or not isinstance(fields[kinds[0]] or {}, dict):
+            raise ValueError(
+                "must be one of Traefik's middlewares with its options, such as"
+                " { headers: { frameDeny: true } }, and beside it only host and path"
+            )
+        return {"kind": kinds[0], "options": fields[kinds[0]] or {}, **where}
+
+    @property
+    def secret(self) -> str | None:
+        """The name of its list of users in honeydue:secrets."""
+        name = self.options.get("secret") if self.kind in ("basicAuth", "digestAuth") else None
+        return name if isinstance(name, str) and re.fullmatch(validators.VARIABLE, name) else None
+
+
 class Row(Section):
     """One row, as the operator writes it."""
 
@@ -154,6 +183,7 @@ class Row(Section):
     port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
     healthcheck: Annotated[str, _pattern(r"/\S*", "a path that begins with /")] = "/"
     hosts: Annotated[tuple[HostAndPath, ...], _LIST] = ()
+    middlewares: Annotated[tuple[Middleware, ...], _LIST] = ()
     calls: Annotated[tuple[RowName, ...], _LIST] = ()
     reads_pods: YesOrNo = False
     # What it gets.
@@ -220,8 +250,12 @@ class Service(Row):
 
     @property
     def named_secrets(self) -> set[str]:
-        """Those that it asks for by name, for its pods or for its build."""
-        return self.pod_secrets | self.build_secrets
+        """Those that it asks for by name, for its pods, its build or its middlewares."""
+        return self.pod_secrets | self.build_secrets | self.middleware_secrets
+
+    @property
+    def middleware_secrets(self) -> set[str]:
+        return {middleware.secret for middleware in self.middlewares if middleware.secret}
 
     @property
     def build_secrets(self) -> set[str]:
@@ -292,20 +326,20 @@ def has_redis(table: Table) -> bool:
     return any(REDIS in service.calls for service in table.values())
 
 
+def row_of(table: Table, host: str, path: str) -> str:
+    """The row that answers this request, by the longest path that fits. Empty when none does."""
+    fitting = [r for r in routes(table.values()) if r.host == host and path.startswith(r.path)]
+    return max(fitting, key=lambda route: len(route.path)).row if fitting else ""
+
+
 def urls(table: Table) -> dict[str, list[str]]:
     """Row → the public URLs of its health check. A route that leads only to another part of the
     row, such as `@/ingest`, has none: nobody knows what it answers when it is well."""
-    longest_first = sorted(routes(table.values()), key=lambda route: -len(route.path))
-
-    def answered_by(host: str, path: str) -> str:
-        matching = (r.row for r in longest_first if r.host == host and path.startswith(r.path))
-        return next(matching, "")
-
     return {
         name: [
             f"https://{host}{service.healthcheck}"
             for host in hosts([service])
-            if answered_by(host, service.healthcheck) == name
+            if row_of(table, host, service.healthcheck) == name
         ]
         for name, service in table.items()
         if service.hosts and service.replicas

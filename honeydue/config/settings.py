@@ -495,7 +495,7 @@ class Settings(Section):
         build = self.builds.get(gate.image_row)
         image = digests.key(gate.image_row, build) if build else gate.image
         fields = gate.model_dump(
-            mode="json", exclude={"build", "calls", "healthcheck", "start_seconds"}
+            mode="json", exclude={"build", "calls", "healthcheck", "middlewares", "start_seconds"}
         )
         pod = json.dumps([image, fields, self.secrets_of(gate), self.database.ca], sort_keys=True)
         return content_hash({**self.values_of(gate), "": pod})

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from pydantic import ValidationError
 
-from honeydue.config import stacks
+from honeydue.config import middlewares, stacks
 from honeydue.config.base import REMOVE, Advice, Error, Place, errors_of
 from honeydue.config.services import IMAGE, PRE_DEPLOY, REDIS, ROW_NAME, Row, Service, Table
 
@@ -80,6 +80,7 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
             _contradictions(rows[name], written),
             _calls(rows[name], given),
             _hosts(service, table, zone),
+            middlewares.errors(service, table),
             _files(service),
             _variables(service),
             _patch(service.patch, ("patch",)),
@@ -114,6 +115,8 @@ _ALIASES: Final = {field.alias for field in Row.model_fields.values()}
 def _explained(place: Place, cause: str, right: str) -> Error:
     if place[0] in _NOT_OFFERED:
         return place, *_NOT_OFFERED[str(place[0])]
+    if place[0] == "middlewares":
+        right = middlewares.CORRECT_IT
     if place == ("image",):
         right = Advice("add the digest that this prints: docker buildx imagetools inspect IMAGE")
     return tuple(part for part in place if part != "[key]"), cause, right
@@ -127,6 +130,10 @@ def _complete(name: str, rows: Mapping[str, Row], zone: str, suffix: str) -> Ser
         fields["environment"] = base.environment | row.environment
         fields["files"] = base.files | row.files
     fields["hosts"] = tuple(stacks.host(entry, zone, suffix) for entry in row.hosts)
+    fields["middlewares"] = tuple(
+        entry.model_copy(update={"host": entry.host and stacks.host(entry.host, zone, suffix)})
+        for entry in row.middlewares
+    )
     return Service.model_construct(**fields, name=name, row=name, image_row=row.extends or name)
 
 

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final, Literal
 
-from honeydue.config import services, validators
+from honeydue.config import middlewares, services, validators
 from honeydue.config.base import REMOVE, Advice, Error, as_text
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import ALL, Service, Table
@@ -197,8 +197,10 @@ def secret_errors(values: Mapping[str, object], table: Table) -> Iterator[Error]
     yield from _errors(SECRETS if is_honeydue(table) else (), values, table)
     for service in sorted(table.values(), key=lambda row: bool(row.extends)):
         made = OF_REDIS if services.REDIS in service.calls else ()
-        for name in (service.pod_secrets.difference(made) | service.build_secrets) - {*values}:
+        needed = service.build_secrets | service.middleware_secrets
+        for name in (needed | service.pod_secrets.difference(made)) - {*values}:
             yield (name,), f"is missing: the row {service.name} names it", ""
+        yield from middlewares.user_errors(service, values)
 
 
 def _errors(

@@ -24,9 +24,10 @@ from honeydue.mode import is_rollback
 SYSTEM: Final = "kube-system"
 READS: Final = {
     "apiGroups": ["", "discovery.k8s.io", "networking.k8s.io"],
-    "resources": ["endpointslices", "ingresses", "secrets", "services"],
+    "resources": ["configmaps", "endpointslices", "ingresses", "secrets", "services"],
     "verbs": ["get", "list", "watch"],
 }
+READS_ITS_OWN: Final = {**READS, "apiGroups": ["traefik.io"], "resources": ["*"]}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -90,8 +91,8 @@ class Traefik(pulumi.ComponentResource):
         self.register_outputs({})
 
     def _let_it_read(self, name: str, args: TraefikArgs) -> list[pulumi.Resource]:
-        """Services, and the Ingresses with their certificates. Kubernetes cannot allow a watch of
-        some Secrets only, so Traefik can read all of this namespace."""
+        """Services, middlewares, and the Ingresses with their certificates. Kubernetes cannot
+        allow a watch of some Secrets only, so Traefik can read all of this namespace."""
         group = "rbac.authorization.k8s.io"
         inside: dict[str, Any] = {
             "metadata": {"name": "traefik", "namespace": args.namespace.namespace},
@@ -100,7 +101,7 @@ class Traefik(pulumi.ComponentResource):
         account = {"kind": "ServiceAccount", "name": "traefik", "namespace": SYSTEM}
         role = {"apiGroup": group, "kind": "Role", "name": "traefik"}
         return [
-            KubernetesObject(f"{group}/v1:Role", name, rules=[READS], **inside),
+            KubernetesObject(f"{group}/v1:Role", name, rules=[READS, READS_ITS_OWN], **inside),
             KubernetesObject(
                 f"{group}/v1:RoleBinding", name, roleRef=role, subjects=[account], **inside
             ),

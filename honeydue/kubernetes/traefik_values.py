@@ -76,6 +76,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
             "--accesslog.fields.headers.names.Content-Type=keep",
             f"--serversTransport.forwardingTimeouts.idleConnTimeout={POD_IDLE_SECONDS}s",
             "--providers.kubernetesIngress.disableClusterScopeResources=true",
+            "--providers.kubernetesCRD.disableClusterScopeResources=true",
             f"--providers.file.directory={_DYNAMIC_FOLDER}",
         ],
         # `providers.file.content` is a string in chart 40 and an object in 41.
@@ -95,7 +96,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
                 # There is no LoadBalancer whose address it could publish.
                 "publishedService": {"enabled": False},
             },
-            "kubernetesCRD": {"enabled": False},
+            "kubernetesCRD": {"enabled": True, "namespaces": [namespace]},  # for middlewares
         },
         # The chart's role reads every Secret of the cluster. Traefik has one of ours (traefik.py).
         # It has no right to look up an IngressClass, and takes every Ingress that names none.

@@ -10,8 +10,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from honeydue.config import services
-from honeydue.config.services import Table
+from honeydue.config.services import Table, row_of
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import NAME, NAMESPACE, Object, dig, is_true, name_of
 
@@ -82,12 +81,10 @@ def answered_by(pods: Iterable[Object], found: Iterable[Request]) -> list[Reques
 
 def by_row(found: Iterable[Request], table: Table) -> dict[str, list[Request]]:
     """Each row with a host → its requests, also those that Traefik has answered in its place."""
-    routes = sorted(services.routes(table.values()), key=lambda route: -len(route.path))
     rows: dict[str, list[Request]] = {name: [] for name in table if table[name].hosts}
     backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in rows}
     for request in found:
-        own = (r.row for r in routes if r.host == request.host and request.path.startswith(r.path))
-        if row := backends.get(request.backend) or next(own, ""):
+        if row := backends.get(request.backend) or row_of(table, request.host, request.path):
             rows[row].append(request)
     return rows
 

@@ -12,12 +12,14 @@ import time
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import Final
+from typing import Any, Final
 
 import httpx
 
 from honeydue.https import HEADERS, stopped_by_cloudflare
 from ops.terminal import aligned, paint
+
+Statuses = Mapping[str, Sequence[int]]
 
 PATIENCE: Final = 30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
 _PAUSE: Final = 3.0
@@ -46,6 +48,7 @@ class UrlAnswer:
     wrong: str = ""
     blocked: str = ""
     """Why Cloudflare has stopped this request. That says nothing about production."""
+    by_middleware: bool = False  # then its status is meant
 
     @property
     def by_application(self) -> bool:
@@ -53,12 +56,15 @@ class UrlAnswer:
         return 0 < self.status < 520 or self.status == 524
 
 
-def check(urls: Mapping[str, Sequence[str]], *, patience: float = 0) -> list[UrlAnswer]:
-    """Asks each URL of the stack's output `urls`, all at once, for at most `patience` seconds."""
+def check(
+    urls: Mapping[str, Sequence[str]], expected: Statuses | None = None, *, patience: float = 0
+) -> list[UrlAnswer]:
+    """Asks each URL of the stack's output `urls`, all at once, for at most `patience` seconds.
+    `expected`: its output `expectedStatuses`."""
 
     def one(row: str, url: str) -> UrlAnswer:
-        limit = time.monotonic() + patience
-        while (answer := _ask(row, url)).wrong and time.monotonic() < limit:
+        limit, meant = time.monotonic() + patience, (expected or {}).get(url, ())
+        while (answer := _ask(row, url, meant)).wrong and time.monotonic() < limit:
             time.sleep(_PAUSE)
         return answer
 
@@ -68,12 +74,16 @@ def check(urls: Mapping[str, Sequence[str]], *, patience: float = 0) -> list[Url
         return sorted((answer.result() for answer in answers), key=lambda answer: answer.row)
 
 
+def check_outputs(outputs: Mapping[str, Any], *, patience: float = 0) -> list[UrlAnswer]:
+    return check(outputs["urls"], outputs.get("expectedStatuses"), patience=patience)
+
+
 def by_row(urls: Mapping[str, Sequence[str]]) -> dict[str, Sequence[str]]:
     """The state of version 1.0 has one URL in place of each list."""
     return {row: [own] if isinstance(own, str) else own for row, own in urls.items()}
 
 
-def _ask(row: str, url: str) -> UrlAnswer:
+def _ask(row: str, url: str, meant: Sequence[int]) -> UrlAnswer:
     began = time.monotonic()
     client = httpx.Client(
         transport=_Transport(), headers=HEADERS, timeout=10, follow_redirects=True
@@ -88,6 +98,8 @@ def _ask(row: str, url: str) -> UrlAnswer:
         return replace(answer, blocked=blocked)
     if response.is_success:
         return answer
+    if (first := [*response.history, response][0].status_code) in meant:
+        return replace(answer, status=first, by_middleware=True)
     wrong = _ERRORS.get(answer.status, "the application answers with an error")
     return replace(answer, wrong=f"{answer.status}: {wrong}")
 
@@ -114,4 +126,6 @@ def as_table(answers: Iterable[UrlAnswer]) -> str:
 
 def _said(answer: UrlAnswer) -> str:
     said = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
+    if answer.by_middleware:
+        return f"{said}, by its middleware"
     return paint(said, "red") if answer.wrong else said

@@ -11,6 +11,7 @@ from functools import cached_property
 from typing import Any
 
 from honeydue.config import services
+from honeydue.config.middlewares import expected_statuses
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster, Node
 from honeydue.kubernetes.client import Object
@@ -72,7 +73,10 @@ def look(stack: Stack) -> World:
             history = pool.submit(updates, stack, secrets=True)
             outputs = stack.outputs()
             world.state, world.updates = stack.state(), history.result()
-        answers = pool.submit(urls.check, outputs.get("urls") or services.urls(world.table))
+        if not outputs.get("urls"):
+            meant = expected_statuses(world.table)
+            outputs = {"urls": services.urls(world.table), "expectedStatuses": meant}
+        answers = pool.submit(urls.check_outputs, outputs)
         if world.state:
             losses = pool.submit(Losses.of, stack)
             with world.asking("the cluster"):

@@ -489,7 +489,7 @@ def _revealed(value: Any) -> Any:
 
 def _change_in(event: events.EngineEvent) -> list[str]:
     """The name of the resource that this event says is changed. Pods change as soon as their step
-    begins. A configuration changes nothing until a pod names it."""
+    begins. A configuration changes nothing until a pod or a route names it."""
     begun, done = event.resource_pre_event, event.res_outputs_event
     if begun and begun.metadata.type.endswith((":Deployment", ":Job")):
         step = begun.metadata
@@ -497,7 +497,9 @@ def _change_in(event: events.EngineEvent) -> list[str]:
         step = done.metadata
     else:
         return []
-    is_unused = step.type.endswith((":ConfigMap", ":Secret")) and step.op.value != "update"
+    is_unused = (
+        step.type.endswith((":ConfigMap", ":Secret", ":Middleware")) and step.op.value != "update"
+    )
     return [] if step.op.value == "same" or is_unused else [step.urn.rpartition("::")[2]]
 
 

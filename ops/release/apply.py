@@ -288,7 +288,9 @@ class Attempt:
             row: [url for url in own if urlsplit(url).hostname not in self._without_records]
             for row, own in urls.by_row(self._draft.outputs()["urls"]).items()
         }
-        answers = urls.check(reachable, patience=urls.PATIENCE)
+        answers = urls.check_outputs(
+            {**self._draft.outputs(), "urls": reachable}, patience=urls.PATIENCE
+        )
         for each in answers:
             if each.blocked:
                 self._clock.say_once(f"{each.url} was not checked: {each.blocked}", "yellow")
@@ -398,7 +400,7 @@ def _failing(stack: Stack, patience: float | None = None) -> list[urls.UrlAnswer
     """One error may be an accident, so each URL gets some time to answer well."""
     patience = urls.PATIENCE / 3 if patience is None else patience
     return [
-        answer for answer in urls.check(stack.outputs()["urls"], patience=patience) if answer.wrong
+        answer for answer in urls.check_outputs(stack.outputs(), patience=patience) if answer.wrong
     ]
 
 

@@ -1,0 +1,122 @@
+"""Traefik's Middleware objects for the rows' `middlewares`, each named by its content."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
+
+import pulumi
+from pulumi_kubernetes.core import v1 as core
+
+from honeydue.application.manifests import encoded, metadata
+from honeydue.config import middlewares
+from honeydue.config.hashing import content_hash
+from honeydue.config.services import Middleware, Route
+from honeydue.config.settings import Settings
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes import middleware_trial
+from honeydue.kubernetes.client import dig
+from honeydue.kubernetes.namespace import Namespace
+from honeydue.kubernetes.objects import KubernetesObject
+from honeydue.patience import Patience
+
+ANNOTATION: Final = "traefik.ingress.kubernetes.io/router.middlewares"
+
+
+@dataclass(frozen=True, kw_only=True)
+class MiddlewaresArgs:
+    namespace: Namespace
+    settings: Settings
+    api: pulumi.Output[Cluster]
+    after: Sequence[pulumi.Input[pulumi.Resource]]
+    """Once Traefik runs."""
+
+
+class Middlewares:
+    """A changed middleware is a new object, and its routes get a new Ingress. So no route in use
+    has one that Traefik has not tried."""
+
+    chains: dict[Route, tuple[str, ...]]
+    """Every route, with the names of its Middleware objects."""
+    loaded: list[pulumi.Input[pulumi.Resource]]
+    """`up` has them when every Traefik has taken them."""
+
+    def __init__(self, args: MiddlewaresArgs, parent: pulumi.Resource) -> None:
+        self._args, table = args, args.settings.services
+        self._options = pulumi.ResourceOptions(parent=parent, deleted_with=args.namespace.resource)
+        self._secrets: dict[str, core.Secret] = {}
+        self._objects: dict[str, KubernetesObject] = {}
+        self._settings: dict[str, str] = {}
+        for row in table.values():
+            for index, entry in enumerate(row.middlewares):
+                self._declare(row.name, entry, f"honeydue:services.{row.name}.middlewares[{index}]")
+        self.chains = {
+            route: tuple(_name(route.row, entry) for entry in chain)
+            for route, chain in middlewares.chains(table).items()
+        }
+        self.loaded = [*self._objects.values()]
+        if self._objects and not pulumi.runtime.is_dry_run():
+            made = pulumi.Output.all(args.api, *(made.id for made in self._objects.values()))
+            tried: pulumi.Output[Any] = made.apply(lambda known: self._try_out(known[0]))
+            self.loaded.append(tried.apply(lambda _: self.loaded[0]))
+
+    def _declare(self, row: str, entry: Middleware, setting: str) -> None:
+        name, spec = _name(row, entry), _spec(entry)
+        if name in self._objects:
+            return
+        after = [*self._args.after, *([self._secret(entry.secret)] if entry.secret else ())]
+        if pulumi.runtime.is_dry_run():
+            self._args.api.apply(
+                lambda api: middleware_trial.check_schema(api, setting, name, spec)
+            )
+        self._settings[name] = setting
+        self._objects[name] = KubernetesObject(
+            f"{middleware_trial.VERSION}:Middleware",
+            name,
+            metadata=metadata(name, self._args.namespace.namespace, row),
+            spec=spec,
+            opts=self._options.merge(pulumi.ResourceOptions(depends_on=after)),
+        )
+
+    def _secret(self, name: str) -> core.Secret:
+        """Its name stays, so a new password needs no new route."""
+        if name not in self._secrets:
+            users = self._args.settings.secret_values[name]
+            self._secrets[name] = core.Secret(
+                _secret_name(name),
+                metadata=metadata(_secret_name(name), self._args.namespace.namespace, "ingress"),
+                type="Opaque",
+                data={"users": encoded(users)},
+                opts=self._options,
+            )
+        return self._secrets[name]
+
+    async def _try_out(self, cluster: Cluster) -> None:
+        """Those that no Ingress names yet."""
+        ingresses = await asyncio.to_thread(cluster.all, "Ingress")
+        in_use = " ".join(str(dig(one, "metadata", "annotations", ANNOTATION)) for one in ingresses)
+        if new := {name: place for name, place in self._settings.items() if name not in in_use}:
+            patience = Patience(middleware_trial.SECONDS, _say)
+            await asyncio.to_thread(middleware_trial.try_out, cluster, new, patience)
+
+
+def _say(line: str) -> None:
+    pulumi.log.info(line, ephemeral=True)
+
+
+def _name(row: str, middleware: Middleware) -> str:
+    digest = content_hash({"spec": json.dumps(_spec(middleware), sort_keys=True)})
+    return re.sub("-+", "-", f"{row}-{middleware.kind.lower()}-{digest}")  # as Traefik writes it
+
+
+def _spec(middleware: Middleware) -> Mapping[str, Any]:
+    secret = {"secret": _secret_name(middleware.secret)} if middleware.secret else {}
+    return {middleware.kind: {**middlewares.spec(middleware), **secret}}
+
+
+def _secret_name(name: str) -> str:
+    return f"users-{content_hash({'secret': name})}"

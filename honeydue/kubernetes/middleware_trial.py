@@ -1,0 +1,111 @@
+"""Asks the cluster and each Traefik whether they take a middleware, before a route names it.
+
+Traefik drops a route whose middleware is wrong or not loaded, and says so only in its log. So each
+middleware first gets a route that no user reaches. One more route names a middleware that does not
+exist: when a Traefik has logged that error, it has also judged the others.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import time
+from collections.abc import Mapping
+from typing import Any, Final
+
+from honeydue.errors import OpsError
+from honeydue.kubernetes.client import NAME, NAMESPACE, Kubernetes, dig, is_true, name_of
+from honeydue.kubernetes.log_lines import harmless
+from honeydue.patience import Patience
+
+VERSION: Final = "traefik.io/v1alpha1"
+BOOK: Final = "docs/book/05-traefik.md#middlewares"
+SECONDS: Final = 90
+_PATH: Final = f"/apis/{VERSION}/namespaces/{NAMESPACE}"
+_TRIALS: Final = f"{_PATH}/ingressroutes?labelSelector={NAME}%3Dmiddleware-trial"
+
+
+def check_schema(cluster: Kubernetes, setting: str, name: str, spec: Mapping[str, Any]) -> None:
+    """A dry run. A cluster that is silent, or has no Traefik yet, is asked by the real one."""
+    body = {"apiVersion": VERSION, "kind": "Middleware", "metadata": {"name": name}, "spec": spec}
+    answer = cluster.ask("POST", f"{_PATH}/middlewares?dryRun=All&fieldValidation=Strict", body)
+    if answer.status in (400, 422):
+        said = re.sub(r".*?(strict decoding error|is invalid): ", "", answer.json["message"])
+        raise _wrong(setting, said.replace('"spec.', '"').replace("spec.", ""))
+
+
+def try_out(cluster: Kubernetes, settings: Mapping[str, str], patience: Patience) -> None:
+    """`settings`: name of a Middleware → its place in the settings. Raises OpsError."""
+    for _ in range(2):  # At the first time, a Traefik may have seen a route before its middleware.
+        if not (errors := _trial(cluster, [*settings], patience)):
+            return
+    name, said = errors[0]
+    raise _wrong(settings[name], said)
+
+
+def _wrong(setting: str, said: str) -> OpsError:
+    what = f"Traefik does not take {setting}: {harmless(said)[:300]}"
+    return OpsError(what, f"correct it in the settings ({BOOK})")
+
+
+def _trial(cluster: Kubernetes, names: list[str], patience: Patience) -> list[tuple[str, str]]:
+    """The names of those that a Traefik refuses, each with its words."""
+    trial, began, logs = f"trial-{secrets.token_hex(4)}", time.monotonic(), dict[str, str]()
+
+    def problems() -> list[str]:
+        for pod in (pods := _traefiks(cluster)):
+            seconds = round(time.monotonic() - began) + 5
+            logs[pod] = cluster.log(pod, "kube-system", sinceSeconds=seconds)
+        late = [pod for pod in pods if f"{trial}-{len(names)}-" not in logs[pod]]
+        return [f"{pod} has not loaded them" for pod in late] if pods else ["no Traefik is ready"]
+
+    _traefiks(cluster)
+    try:
+        for number, name in enumerate([*names, "none"]):
+            cluster.must("POST", f"{_PATH}/ingressroutes", _route(f"{trial}-{number}", name))
+        if left := patience.until(problems):
+            raise OpsError(f"the middlewares are not in use, because {left[0]}", "ops status")
+        patience.sleep(0.5)  # It logs the errors of one configuration in any order.
+        problems()
+    finally:
+        cluster.ask("DELETE", _TRIALS)
+    lines = [harmless(line) for log in logs.values() for line in log.splitlines()]
+    return [
+        (name, _reason(line))
+        for number, name in enumerate(names)
+        # The first kind of line says why a middleware "does not exist".
+        for sign in (f"middlewareName={NAMESPACE}-{name}", f"{trial}-{number}-")
+        for line in lines
+        if " ERR " in line and sign in line and (sign[0] == "t" or "reading" in line)
+    ]
+
+
+def _traefiks(cluster: Kubernetes) -> list[str]:
+    """The pods that users reach."""
+    pods = cluster.all("Pod", "kube-system", labelSelector=f"{NAME}=traefik")
+    pods = [p for p in pods if is_true(p, "Ready") and "deletionTimestamp" not in p["metadata"]]
+    for pod in pods:
+        if "--providers.kubernetescrd" not in dig(pod, "spec", "containers", 0, "args"):
+            what = "the Traefik that runs has older settings, and reads no middlewares"
+            raise OpsError(what, "ops nodes upgrade; then run the same again")
+    return [*map(name_of, pods)]
+
+
+def _route(name: str, middleware: str) -> dict[str, Any]:
+    route = {
+        "kind": "Rule",
+        "match": f"Host(`{name}.invalid`)",
+        "middlewares": [{"name": middleware}],
+        "services": [{"kind": "TraefikService", "name": "noop@internal"}],
+    }
+    return {
+        "apiVersion": VERSION,
+        "kind": "IngressRoute",
+        "metadata": {"name": name, "labels": {NAME: "middleware-trial"}},
+        "spec": {"entryPoints": ["web"], "routes": [route]},
+    }
+
+
+def _reason(line: str) -> str:
+    found = re.search(r'error="((?:[^"\\]|\\.)*)"', line)
+    return found[1].replace('\\"', '"') if found else line
