@@ -25,13 +25,15 @@ PACKAGES: Final = {
         "redis-server": "redis-server",
     },
     "tests": {"shellcheck": "shellcheck", "pgbouncer": "pgbouncer"},
-    # The first four run build steps and containers, and Gitea's database is in C.
+    # The first four run build steps and containers, Gitea's database is in C, and a test runs the
+    # book's metrics agent.
     "images": {
         "runc": "runc",
         "containerd": "containerd",
         "ip": "iproute2",
         "/usr/lib/cni/bridge": "containernetworking-plugins",
         "gcc": "gcc libc6-dev",
+        "vmagent": "victoria-metrics",
     },
 }
 """Program → Debian's packages, by what uses it."""
