@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import subprocess
+import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,7 +16,6 @@ from honeydue.kubernetes.client import name_of
 from ops.cluster import drift
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
-from rehearsal.tools import programs
 from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner
 
@@ -30,8 +30,7 @@ class Production:
     def __init__(self, kubeconfig: str, folder: Path) -> None:
         self.cluster, self._api, self._file = Cluster(kubeconfig), Api.of(kubeconfig), folder / "k"
         self._file.write_text(kubeconfig)
-        self._kubectl = folder / "kubectl"
-        self._kubectl.symlink_to(programs.KUBERNETES.path)
+        self._kubectl = Path(sys.executable).with_name("kubectl")
         # The rule which images may run would refuse those of the other tests.
         self.entries: list[dict[str, Any]] = [
             {"type": resource.type, "inputs": resource.inputs}
