@@ -19,6 +19,7 @@ from rehearsal.registry.service import why_not
 from rehearsal.tools import cache
 from rehearsal.tools.go import WRAPPERS, GoProgram
 from tests.production.operator import OPS, ROOT, Operator
+from tests.production.test_everyday import USERS, set_secret
 from tests.production.test_table import DEPLOY, SERVICES, change, said, templates
 from tests.production.user import User
 
@@ -101,7 +102,44 @@ def test_miniflux_starts_only_behind_its_migration(
     (container,) = templates(operator)["miniflux"]["spec"]["containers"]
     assert "Ref" not in json.dumps([container["env"], container.get("envFrom")]), "only the file"
 
+    use_it(operator)
+
     kubectl = ("kubectl", "-n", "honeydue")
     operator.must(*kubectl, "create", "job", "now", "--from=cronjob/cleanup")
     operator.must(*kubectl, "wait", "job/now", "--for=condition=Complete", "--timeout=5m")
     assert re.search("cleanup +succeeded", said(operator, *OPS, "status"))
+
+
+def use_it(operator: Operator) -> None:
+    """An ordinary day: its first user, its log, a password before its API, and a limit."""
+    user, host, run = User(operator), "news.honeydue.test", (*OPS, "run", "miniflux", "--")
+    with operator.terminal(*run, "/usr/bin/miniflux", "-create-admin") as terminal:
+        terminal.wait_for("type your answer")
+        terminal.wait_for("Password", typed="anna\r")
+        text = terminal.wait_for("Created new admin user", typed="her-password\r")
+        assert terminal.process.wait() == 0
+    assert "her-password" not in text
+    answer = operator.run(*run, "/usr/bin/miniflux", "-no-such-flag")
+    assert (answer.code, answer.out.count("not defined: -no-such-flag")) == (2, 1), answer.text
+    with operator.terminal(*run, "/usr/bin/miniflux", "-version") as terminal:
+        assert terminal.wait_for("\n").strip()
+        assert terminal.process.wait() == 0
+    assert "cannot be started" in said(operator, *run, "/bin/nothing", code=1)
+
+    with user.browser(host) as browser:
+        form = re.findall(r'name="(csrf)" value="(.*?)"', browser.get("/").text)
+        login = {"username": "anna", "password": "her-password", **dict(form)}
+        assert browser.post("/login", data=login).status_code == 302
+    lines = said(operator, *OPS, "logs", "miniflux", "--grep", "authenticated successfully")
+    assert "username=anna" in lines
+
+    set_secret(operator, "API_USERS", USERS)
+    middlewares = [
+        {"path": "/v1", "basicAuth": {"secret": "API_USERS"}},
+        {"path": "/login", "rateLimit": {"average": 1, "period": "1h", "burst": 1}},
+    ]
+    change(operator, {"miniflux": {"middlewares": middlewares}})
+    said(operator, *DEPLOY)
+    assert 'realm="traefik"' in user.ask(host, path="/v1/me").headers["WWW-Authenticate"]
+    assert [user.ask(host, "POST", "/login").status_code for _ in range(12)][-1] == 429
+    assert user.statuses(12, host) == {200}

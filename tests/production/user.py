@@ -29,14 +29,31 @@ class User:
         self.reminders: list[str] = []
         """The ids of those that the API has taken."""
 
-    def ask(self, host: str, method: str = "GET", path: str = "/") -> httpx.Response:
+    def ask(
+        self, host: str, method: str = "GET", path: str = "/", **headers: str
+    ) -> httpx.Response:
         with httpx.Client(verify=self._trusting, trust_env=False, timeout=PATIENCE) as client:
             return client.request(
                 method,
                 f"https://{self.address}{path}",
-                headers={"Host": host},
+                headers={"Host": host, **headers},
                 extensions={"sni_hostname": host},
             )
+
+    def browser(self, host: str) -> httpx.Client:
+        """It keeps cookies."""
+
+        def name(request: httpx.Request) -> None:
+            request.extensions = {**request.extensions, "sni_hostname": host}
+
+        return httpx.Client(
+            base_url=f"https://{self.address}",
+            headers={"Host": host},
+            event_hooks={"request": [name]},
+            verify=self._trusting,
+            trust_env=False,
+            timeout=PATIENCE,
+        )
 
     @contextmanager
     def asking_all_the_time(self) -> Iterator[list[tuple[str, int]]]:

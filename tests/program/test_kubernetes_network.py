@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ipaddress import IPv4Address, IPv4Network
+from itertools import product
 from typing import Any
 
 import pytest
@@ -139,3 +140,15 @@ def test_the_port_of_an_address_in_a_variable_is_open(value: str, ports: set[int
     environment = {"HOST": "db.vendor.net", "ADDRESS": value}
     settings = sample.settings(sample.row("admin", environment=environment))
     assert external_ports(settings, settings.services["admin"]) == {443, *ports}
+
+
+@pytest.mark.parametrize("row", ["api", "web", "agent", "cleanup", "database"])
+def test_the_pod_of_ops_run_reaches_what_its_row_does_and_nobody_reaches_it(row: str) -> None:
+    others = (APPLE, NODE, METADATA, "kube-dns", "api", "pdf", "redis")
+    for other, port in product(others, (53, 443, 3000, 5432, 6379, 6443, 8000)):
+        for direction, pair in (("egress", (row, other)), ("ingress", (other, row))):
+            as_run = tuple(f"{row}.run" if name is row else name for name in pair)
+            if other != row and not (direction == "ingress" and other[0].isdigit()):
+                expected = allowed(direction, pair[0], pair[1], port, GROWN)
+                assert allowed(direction, as_run[0], as_run[1], port, GROWN) == expected
+        assert not allowed("ingress", f"{row}.run", other, port, GROWN)

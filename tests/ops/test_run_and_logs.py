@@ -1,0 +1,98 @@
+"""What a rehearsal cannot show at will: a connection that breaks off, and a terminal that is late."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+from unittest import mock
+
+import pytest
+
+from honeydue.errors import NoAnswerError, OpsError
+from ops import cli
+from ops.cluster.container_log import ContainerLog
+from ops.cluster.one_off import OneOff, without_overlap
+from ops.run import pod_for
+from tests.ops.production import Production
+from tests.program.cluster_program import pod, workloads
+from tests.program.conftest import _vendors, cloudflare, hetzner
+from tests.program.world import pod as running_pod
+
+__all__ = ["_vendors", "cloudflare", "hetzner"]
+
+
+def line(time: str, text: str) -> bytes:
+    return f"2026-12-26T03:00:{time}Z {text}\n".encode()
+
+
+def test_a_log_that_breaks_off_goes_on_without_a_line_lost_or_repeated() -> None:
+    lines = [line("01.1", "a"), line("02.1", "b"), line("02.2", "b"), line("02.3", "c")]
+
+    def answer(where: str, **_: object) -> Iterator[bytes]:
+        if "sinceTime=2026-12-26T03%3A00%3A02Z" in where:
+            yield from lines[1:]
+            return
+        yield from lines[:3]
+        raise NoAnswerError("the connection was reset")
+
+    log, read = ContainerLog(mock.Mock(lines=answer), running_pod("api", ""), "api"), []
+    for _ in range(3):
+        with suppress(NoAnswerError):
+            for found in log.read():
+                read.append(found.text)
+    assert b"".join(read) == b"a\nb\nb\nc\n"
+
+
+def test_logs_are_sorted_and_masked_and_a_missing_one_is_named(
+    production: Production, capsys: pytest.CaptureFixture[str]
+) -> None:
+    logs = {
+        "api-1": [line("01.0", "first hunter2hunter2"), line("03.0", "third \x1b[2J")],
+        "api-pre-deploy-1": [line("02.0", "second")],
+        "worker-1": [line("02.5", "another service")],
+        "api-2": [b"failed to create fsnotify watcher\n"],
+    }
+    for name in logs:
+        one = running_pod(name, "honeydue-1", **{"app.kubernetes.io/name": name[:-2]})
+        one["status"]["containerStatuses"] = [{"name": "own", "state": {"running": {}}}]
+        production.cluster.pods.append(one)
+    data = {"TOKEN": "aHVudGVyMmh1bnRlcjI="}
+    production.objects({"kind": "Secret", "metadata": {"name": "x"}, "data": data})
+    with mock.patch.object(production.cluster, "lines", lambda url, **_: logs[url.split("/")[6]]):
+        assert cli.main(["logs", "api"]) == 1
+    out, err = capsys.readouterr()
+    assert [text.split(maxsplit=4)[4] for text in out.splitlines()] == [
+        *("first [secret]", "second", "third  [2J")
+    ]
+    assert "The log of api-2 is missing: failed to create" in err
+
+
+@pytest.mark.parametrize(
+    ("logged", "attached", "gap"),
+    [(b"a\nb\n", b"b\n> ", b"a\n"), (b"a\nb\n", b"> ", b"a\nb\n"), (b"a\nb\nc\n", b"b", b"a\n")],
+)
+def test_a_terminal_gets_the_lines_from_before_it_was_attached(
+    logged: bytes, attached: bytes, gap: bytes
+) -> None:
+    assert without_overlap(logged, attached) == gap
+
+
+@pytest.mark.parametrize("found", [None, {"metadata": {}, "status": {"phase": "Failed"}}])
+def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(found: Any) -> None:
+    cluster = mock.Mock(find=lambda *_: found)
+    with pytest.raises(OpsError, match="look at what the command has done"):
+        OneOff(cluster, "api-run-1", "api").copy_output(with_input=False)
+    cluster.must.assert_not_called()
+
+
+def test_its_pod_has_all_of_the_row_but_what_serves_users() -> None:
+    declared = pod(next(found for name, found in workloads().items() if name.endswith("api")))
+    spec = pod_for(declared, ["sh", "-c", "echo $(date) $$"])
+    (container,), (own,) = spec["containers"], declared["containers"]
+    assert container.pop("args") == ["sh", "-c", "echo $$(date) $$$$"]
+    assert container.items() <= own.items()
+    assert own.keys() - container.keys() == {
+        *("ports", "lifecycle", "startupProbe", "readinessProbe", "livenessProbe")
+    }
+    assert spec["volumes"] == declared["volumes"]

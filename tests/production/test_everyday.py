@@ -1,0 +1,231 @@
+"""The page "Everyday tasks", line by line, and the commands that it has brought."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import re
+import shlex
+import signal
+import subprocess
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+import yaml
+
+from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
+from tests.production.test_table import (
+    DEPLOY,
+    ROLLBACK,
+    SERVICES,
+    change,
+    commit_web,
+    objects,
+    said,
+    templates,
+)
+from tests.production.user import User
+
+pytestmark = pytest.mark.cluster
+
+PAGE: Final = (ROOT / "docs/book/11-everyday-tasks.md").read_text()
+LINES: Final = re.findall(r"(?m)^\| .* \| `(.*)` \|$", PAGE.partition("## Not offered")[0])
+ROWS: Final = [line for line in LINES if re.match(r"\w+: ", line)]
+PSQL: Final = (*OPS, "database", "psql")
+USERS: Final = "anna:{SHA}5en6G6MezRroT3XKqkdPOmY/BfQ="  # Her password is "secret".
+ANNA: Final = {"Authorization": f"Basic {base64.b64encode(b'anna:secret').decode()}"}
+API, ADMIN = "api.honeydue.test", "admin.honeydue.test"
+
+
+def set_secret(operator: Operator, name: str, value: str) -> None:
+    words = ("pulumi", "config", "set", "--secret", "--path", f"honeydue:secrets.{name}")
+    operator.must(*words, typed=value)
+
+
+def runs(operator: Operator) -> list[str]:
+    return [
+        name for kind in ("pods", "secrets") for name in objects(operator, kind) if "-run-" in name
+    ]
+
+
+def test_psql_reads_its_input_and_ends_with_its_own_exit_code(
+    operator: Operator, user: User
+) -> None:
+    answer = operator.run(*PSQL, "--", "-At", typed="SELECT 6 * 7;\nSELECT $$a$$;\n")
+    assert (answer.code, answer.out) == (0, "42\na\n"), answer.text
+    answer = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
+    assert answer.code == 3, answer.text
+    with operator.terminal(*PSQL) as terminal:
+        assert terminal.wait_for("for help").count("psql (") == 1
+        assert "psql (" not in terminal.wait_for("1 row", typed="SELECT 'a' || 'b';\n")
+        terminal.wait_for("\n", typed="\\q\n")
+        assert terminal.process.wait() == 0
+    user.soon(lambda: not runs(operator))
+
+
+def test_logs_and_status_show_the_requests_without_their_queries(
+    operator: Operator, user: User
+) -> None:
+    for number in range(6):  # The edge takes another node each time.
+        user.ask(API, path=f"/step-{number}?token=s3cret")
+    lines = operator.must(*OPS, "logs", "traefik", "--since=5m", "--grep=STEP-").splitlines()
+    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/step-{n}" for n in range(6)]
+    assert len({line.split()[3] for line in lines}) > 1, "from several pods"
+    counted = re.search(r"(?m)^api +([\d,]+) +\d+ +\d+ ms$", operator.run(*OPS, "status").out)
+    assert counted
+    assert int(counted[1].replace(",", "")) >= 6
+    assert "take one of api, " in operator.run(*OPS, "logs", "apy").err
+
+
+@pytest.mark.long
+def test_logs_follow_through_a_rollout(operator: Operator) -> None:
+    before = objects(operator, "pods")
+    with operator.terminal(*OPS, "logs", "admin", "-f") as terminal:
+        text = terminal.wait_for("writes no log")
+        operator.must("kubectl", "-n", "honeydue", "rollout", "restart", "deploy/admin")
+        operator.must("kubectl", "-n", "honeydue", "rollout", "status", "deploy/admin")
+        for pod in objects(operator, "pods").keys() - before.keys():
+            text += "" if pod in text else terminal.wait_for(pod)
+            assert text.count(pod) == 1
+        os.killpg(terminal.process.pid, signal.SIGINT)
+        assert terminal.process.wait() == 130
+
+
+@pytest.mark.long
+def test_a_run_outlives_a_release_and_a_drain_and_ctrl_c_ends_it(
+    operator: Operator, user: User
+) -> None:
+    command = (*PSQL, "--", "-c", "SELECT 'begun'", "-c", "SELECT pg_sleep(3000)")
+    streams: Any = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "text": True}
+    with subprocess.Popen(command, cwd=operator.checkout, env=operator.led(), **streams) as process:
+        try:
+            assert any("begun" in line for line in process.stdout or ())
+            operator.rehearsal("behave", "admin", "ok", "63")
+            said(operator, *DEPLOY)
+            pod = runs(operator)[0]
+            assert f"under way  the pod {pod}" in re.sub(
+                "  +", "  ", said(operator, *OPS, "status")
+            )
+            eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}
+            path = f"/api/v1/namespaces/honeydue/pods/{pod}/eviction"
+            refusal = operator.run(
+                "kubectl", "create", "--raw", path, "-f-", typed=json.dumps(eviction)
+            )
+            assert "disruption budget" in refusal.err
+            assert process.poll() is None
+        finally:
+            process.send_signal(signal.SIGINT)
+        assert process.wait() == 130
+    user.soon(lambda: not runs(operator))
+    said(operator, *ROLLBACK)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("middleware", "cause"),
+    [
+        ({"headers": {"stsSecond": 1}}, 'unknown field "headers.stsSecond"'),
+        ({"ratelimit": {"average": 1}}, 'unknown field "ratelimit"'),
+        ({"rateLimit": {"average": "many"}}, "must be of type integer"),
+        ({"redirectRegex": {"regex": "(", "replacement": "/"}}, "missing closing )"),
+        ({"ipAllowList": {"sourceRange": ["office"]}}, "office"),
+        ({"chain": {"middlewares": [{"name": "nowhere"}]}}, "does not exist"),
+    ],
+)
+def test_a_wrong_middleware_changes_no_service_and_no_route(
+    operator: Operator, user: User, middleware: dict[str, Any], cause: str
+) -> None:
+    def production() -> object:
+        return templates(operator), [*objects(operator, "ingresses")]
+
+    file = operator.checkout / STACK_FILE
+    settings, before = file.read_text(), production()
+    change(operator, {"api": {"middlewares": [middleware], "environment": {"TRIAL": "on"}}})
+    with user.asking_all_the_time() as answers:
+        text = said(operator, *DEPLOY, operator.settings()["honeydue:release"], code=1)
+    assert "Traefik does not take honeydue:services.api.middlewares[0]" in text
+    assert cause in text
+    assert "Traceback" not in text
+    assert production() == before
+    assert {status for _, status in answers} == {200}
+    assert not objects(operator, "ingressroutes")
+    file.write_text(settings)
+    operator.up()
+
+
+@pytest.mark.long
+def test_every_line_of_the_page_to_type(operator: Operator, tmp_path: Path) -> None:
+    """In another folder than the repository, where the page allows that."""
+    (tmp_path / "fix.sql").write_text("SELECT 'fixed';")
+    ops = f'ops() {{ PYTHONPATH={operator.checkout} {shlex.join(OPS)} "$@"; }}'
+    kubeconfig = tmp_path / ".kube/honeydue-rehearsal.yaml"
+    for line in (line for line in LINES if line not in ROWS):
+        folder = tmp_path if line.startswith("ops") else operator.checkout
+        typed = re.sub("^(ops deploy|ops rollback)$", r"\1 --yes", line)
+        typed = re.sub("^make", f"HOME={tmp_path} make -o .venv/.set-up", typed)
+        typed = re.sub("^kubectl", f"KUBECONFIG={kubeconfig} kubectl", typed)
+        if line.endswith(" -f"):
+            with operator.terminal(*OPS, *line.split()[1:]) as terminal:
+                terminal.wait_for("api-")
+            continue
+        secret = "a-new-password" * ("--secret" in line)
+        print(
+            f"$ {line}\n{operator.must('bash', '-c', f'{ops}; cd {folder}; {typed}', typed=secret)}"
+        )
+    assert operator.changes() == {}
+
+
+def merged(old: Any, new: Any) -> Any:
+    if not isinstance(old, dict):
+        return new
+    both = {key: merged(old.get(key), new[key]) for key in new}
+    if "middlewares" in new:
+        both["middlewares"] = old.get("middlewares", []) + new["middlewares"]
+    return old | both
+
+
+@pytest.mark.long
+def test_every_line_of_the_page_for_the_table(operator: Operator, user: User) -> None:
+    file = operator.checkout / STACK_FILE
+    settings = file.read_text()
+    operator.must("git", "init", "--quiet", "../web")
+    commit_web(operator, "first")
+    for name, value in (("SMS_KEY", "a-key"), ("NPM_TOKEN", "a-token"), ("ADMIN_USERS", USERS)):
+        set_secret(operator, name, value)
+    for line in ROWS:
+        row = yaml.safe_load(line.replace("…", "1f" * 32))
+        operator.edit(SERVICES, lambda table, row=row: merged(table, row))
+    with user.asking_all_the_time() as answers:
+        said(operator, *DEPLOY)
+    assert {status for when, status in answers if API in when} == {200}
+    assert {status for when, status in answers if ADMIN in when} == {200, 401}
+    assert templates(operator).keys() >= {"pdf", "web"}
+    assert "401 after" in said(operator, *OPS, "status")
+    assert operator.changes() == {}
+
+    assert user.statuses(6, ADMIN) == {401}
+    assert user.ask(ADMIN, **ANNA).status_code == 200
+    assert user.ask("www.honeydue.test", path="/a").headers["Location"] == "https://honeydue.test/a"
+    # An address that the user writes there gives no new limit.
+    logins = [
+        user.ask(API, "POST", "/api/auth/login", **{"X-Forwarded-For": f"192.0.2.{number}"})
+        for number in range(30)
+    ]
+    assert [logins[0].status_code, logins[-1].status_code] == [200, 429]
+    for answer in (logins[0], user.ask(API)):
+        assert answer.status_code == 200
+        assert answer.headers["Strict-Transport-Security"] == "max-age=31536000"
+
+    commit_web(operator, "second")
+    said(operator, *DEPLOY, "--service", "web")
+    said(operator, *ROLLBACK, "--service", "web")
+    change(operator, {"admin": {"middlewares": []}})
+    said(operator, *DEPLOY)
+    user.soon(lambda: user.statuses(6, ADMIN) == {200})
+    said(operator, *ROLLBACK)
+    user.soon(lambda: user.statuses(6, ADMIN) == {401})
+    file.write_text(settings)
+    operator.up()
+    assert not objects(operator, "middlewares")

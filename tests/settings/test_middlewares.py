@@ -1,0 +1,86 @@
+"""Which requests pass through which middleware. tests/production/test_everyday.py has Traefik."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import pytest
+
+from honeydue.config import middlewares
+from honeydue.config.services import Middleware
+
+from .sample import config, problems, row, settings
+
+HEADERS: Final = {"headers": {"frameDeny": True}}
+LIMIT: Final = {"rateLimit": {"average": 5}}
+LOGIN: Final = {"basicAuth": {"secret": "USERS"}}
+USERS: Final = config("secrets.USERS", "anna:$2y$05$abcdefghijklmnopqrstuv\n\nben:{SHA}abc=\n")
+
+
+def test_a_path_keeps_the_middlewares_of_the_paths_above_it() -> None:
+    entries = [HEADERS, {"path": "/a", **LOGIN}, {"host": "api", "path": "/a/b", **LIMIT}]
+    table = settings(USERS, row("api", middlewares=entries), stack="prod").services
+    found = {
+        route.host.removesuffix("myhoneydue.com") + route.path: [entry.kind for entry in chain]
+        for route, chain in middlewares.chains(table).items()
+    }
+    assert found == {
+        **dict.fromkeys(("api./", "/"), ["headers"]),
+        **dict.fromkeys(("api./a", "/a"), ["headers", "basicAuth"]),
+        "api./a/b": ["headers", "basicAuth", "rateLimit"],
+        "admin./": [],
+    }
+
+
+def test_a_middleware_takes_no_path_from_another_row() -> None:
+    panel = row("admin", hosts=["admin", "@/panel"])
+    table = settings(panel, row("api", middlewares=[{"path": "/panel/x", **LIMIT}])).services
+    assert [route.host for route in middlewares.chains(table) if route.path == "/panel/x"] == [
+        "api.myhoneydue.com"
+    ]
+
+
+@pytest.mark.parametrize(
+    ("entry", "words"),
+    [
+        ({**HEADERS, **LIMIT}, "must be one of Traefik's middlewares"),
+        ("compress", "must be one of Traefik's middlewares"),
+        ({"host": "www", **HEADERS}, "would get no request"),
+        ({"basicAuth": {"users": ["anna:hunter2"]}}, "secret: NAME"),
+        ({"path": "login", **LIMIT}, "a path such as /login"),
+    ],
+)
+def test_a_wrong_entry_is_named(entry: Any, words: str) -> None:
+    (problem,) = problems(row("api", middlewares=[HEADERS, entry]))
+    assert problem.setting.startswith("honeydue:services.api.middlewares[1]")
+    assert words in str(problem)
+    assert "hunter2" not in str(problem)
+
+
+@pytest.mark.parametrize("users", ["anna:hunter2", None])
+def test_the_list_of_users_must_be_there_and_have_hashes(users: str | None) -> None:
+    (problem,) = problems(row("admin", middlewares=[LOGIN]), config("secrets.USERS", users))
+    assert problem.setting == "honeydue:secrets.USERS"
+    assert "hunter2" not in str(problem)
+
+
+@pytest.mark.parametrize(
+    ("entry", "added"),
+    [
+        (LIMIT, {"sourceCriterion": {"ipStrategy": {"depth": 1}}}),
+        ({"ipAllowList": {"sourceRange": ["192.0.2.1"]}}, {"ipStrategy": {"depth": 1}}),
+        ({"rateLimit": {"sourceCriterion": {"requestHeaderName": "X-Key"}}}, {}),
+        ({"ipAllowList": {"ipStrategy": {"depth": 2}}}, {}),
+        ({"inFlightReq": {"amount": 5}}, {}),
+    ],
+)
+def test_a_limit_counts_by_the_user_unless_it_names_a_source(entry: Any, added: Any) -> None:
+    middleware = Middleware.model_validate(entry)
+    assert middlewares.spec(middleware) == middleware.options | added
+
+
+def test_only_the_statuses_of_a_health_check_s_own_middlewares_are_meant() -> None:
+    rows = row("admin", middlewares=[LOGIN]), row("api", middlewares=[{"path": "/x", **LOGIN}])
+    found = settings(USERS, *rows)
+    assert middlewares.expected_statuses(found.services) == {"https://admin.myhoneydue.com/": [401]}
+    assert "USERS" not in found.secrets_of(found.services["admin"])
