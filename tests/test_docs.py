@@ -45,7 +45,7 @@ def code(page: Path) -> Iterator[str]:
 
 def arguments(page: Path, program: str) -> Iterator[list[str]]:
     for line in code(page):
-        for found in re.findall(rf"{program}(?: |$)([^)|;&…]*)", line):
+        for found in re.findall(rf"{program}(?: |$)((?:'[^']*'|[^)|;&…<])*)", line):
             yield shlex.split(found)
 
 

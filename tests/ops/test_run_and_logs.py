@@ -1,4 +1,4 @@
-"""What a rehearsal cannot show at will: a connection that breaks off, and a terminal that is late."""
+"""What a rehearsal cannot show at will: a connection that breaks off, or a late terminal."""
 
 from __future__ import annotations
 

@@ -94,6 +94,7 @@ def test_a_new_manager_asks_those_that_leave_in_the_same_run(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     old = {"labels": {"role": "manager"}, "private_net": [{"ip": "10.10.1.11"}]}
+    old["protection"] = {"delete": True}
     project = Project(frozenset(["honeydue-1"]), {"honeydue-1": old})
     monkeypatch.setattr(Project, "read", lambda *_: project)
     renumbered = sample.config("cluster.nodes", [{"name": "honeydue-4"}])

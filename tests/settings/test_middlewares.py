@@ -25,8 +25,10 @@ def test_a_path_keeps_the_middlewares_of_the_paths_above_it() -> None:
         for route, chain in middlewares.chains(table).items()
     }
     assert found == {
-        **dict.fromkeys(("api./", "/"), ["headers"]),
-        **dict.fromkeys(("api./a", "/a"), ["headers", "basicAuth"]),
+        "api./": ["headers"],
+        "/": ["headers"],
+        "api./a": ["headers", "basicAuth"],
+        "/a": ["headers", "basicAuth"],
         "api./a/b": ["headers", "basicAuth", "rateLimit"],
         "admin./": [],
     }
