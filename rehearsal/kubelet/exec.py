@@ -13,6 +13,7 @@ import socket
 import ssl
 import struct
 import subprocess
+import termios
 import threading
 import zlib
 from collections.abc import Callable, Mapping, Sequence
@@ -75,6 +76,10 @@ def _connect(
             none = headers.compress(bytes(4)) + headers.flush(zlib.Z_SYNC_FLUSH)
             reply = data[:4] + none
             client.sendall(struct.pack("!II", 0x80030000 | SYN_REPLY, len(reply)) + reply)
+        elif first == streams.get("resize") and data:
+            size = json.loads(data.splitlines()[-1])
+            with contextlib.suppress(ValueError, termios.error):  # The container has ended.
+                termios.tcsetwinsize(stdin, (size["Height"], size["Width"]))
         elif first == streams.get("stdin"):
             typed.put(data)
             if second >> 24 & LAST and data:

@@ -268,9 +268,10 @@ class Pod:
         self.environment |= {**asked.environment, **program.environment}
         self.console = console = Console(self._log(container, container.restarts), container.spec)
         streams: dict[str, Any] = console.streams
+        session = ["setsid", "--ctty"] if console.is_terminal else []
         self._process = subprocess.Popen(
-            dying_with_parent(program.command),
-            env=self.environment, cwd=self.folder, start_new_session=True, **streams,
+            dying_with_parent([*session, *program.command]),
+            env=self.environment, cwd=self.folder, start_new_session=not session, **streams,
         )  # fmt: skip
         console.begin()
         return program

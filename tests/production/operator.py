@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import os
+import select
 import shutil
 import signal
 import subprocess
 import sys
+import termios
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -52,6 +54,7 @@ class Terminal:
         os.write(self.descriptor, typed.encode())
         said = b""
         while words.encode() not in said:
+            assert select.select([self.descriptor], [], [], 600)[0], said.decode()
             try:
                 said += os.read(self.descriptor, 4096)
             except OSError:  # It has ended.
@@ -120,6 +123,7 @@ class Operator:
     @contextmanager
     def terminal(self, *command: str) -> Iterator[Terminal]:
         ours, theirs = os.openpty()
+        termios.tcsetwinsize(ours, (50, 150))
         with subprocess.Popen(
             command, cwd=self.checkout, env=self.led() | {"NO_COLOR": "1"},
             stdin=theirs, stdout=theirs, stderr=theirs, start_new_session=True,
