@@ -14,8 +14,6 @@ from typing import Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
-from honeydue.errors import OpsError
-
 PROJECT: Final = Path(__file__).parents[1] / "pyproject.toml"
 HELP: Final = ("-h", "--help")
 COMMANDS: Final = {
@@ -90,9 +88,9 @@ def main(words: Sequence[str]) -> int:
     """Runs one command, and returns its exit code."""
     try:
         app(args=[*words], prog_name="ops")
-    except (OpsError, OSError) as error:  # from the choice of a stack
-        import_module("ops.terminal").report(error)
-        return 1
     except SystemExit as end:
         return end.code if isinstance(end.code, int) else 1
+    except (import_module("honeydue.errors").OpsError, OSError) as error:  # before a command runs
+        import_module("ops.terminal").report(error)
+        return 1
     return 0
