@@ -73,9 +73,9 @@ class Ingress(pulumi.ComponentResource):
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))
             name = f"{name}-https"
-        titles, ingresses = [], []
-        for chain in sorted({*args.routes.values()}):
-            routes = [route for route in args.routes if args.routes[route] == chain]
+        titles = []
+        ingresses: list[networking.Ingress] = []
+        for chain, routes in _by_chain(args.routes):
             titles.append(title := name_of(routes, chain, tls=tls))
             # An older production has it by this name.
             aliases = [] if any(args.routes.values()) else [pulumi.Alias(name=name)]
@@ -86,7 +86,9 @@ class Ingress(pulumi.ComponentResource):
                     "annotations": _annotations(chain, tls=tls),
                 },
                 spec=spec(routes, tls=tls),
-                opts=child.merge(pulumi.ResourceOptions(depends_on=first, aliases=aliases)),
+                opts=child.merge(
+                    pulumi.ResourceOptions(depends_on=[*first, *ingresses], aliases=aliases)
+                ),
             )
             ingresses.append(ingress)
         self.answers = command.local.Command(
@@ -114,6 +116,16 @@ class Ingress(pulumi.ComponentResource):
             },
             opts=opts,
         )
+
+
+def _by_chain(
+    chains: Mapping[Route, tuple[str, ...]],
+) -> list[tuple[tuple[str, ...], list[Route]]]:
+    """Longer paths come first, and go last: without its route, a path would take the one to `/`."""
+    groups: dict[tuple[str, ...], list[Route]] = {}
+    for route, chain in chains.items():
+        groups.setdefault(chain, []).append(route)
+    return sorted(groups.items(), key=lambda group: -min(len(route.path) for route in group[1]))
 
 
 def name_of(routes: Sequence[Route], chain: Sequence[str], *, tls: bool) -> str:

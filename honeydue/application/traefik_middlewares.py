@@ -54,10 +54,11 @@ class Middlewares:
         for row in table.values():
             for index, entry in enumerate(row.middlewares):
                 self._declare(row.name, entry, f"honeydue:services.{row.name}.middlewares[{index}]")
-        self.chains = {
-            route: tuple(_name(route.row, entry) for entry in chain)
-            for route, chain in middlewares.chains(table).items()
-        }
+        self.chains = {}
+        for route, chain in middlewares.chains(table).items():
+            if chain == [middlewares.NO_OP]:
+                self._declare(route.row, chain[0], f"honeydue:services.{route.row}.middlewares")
+            self.chains[route] = tuple(_name(route.row, entry) for entry in chain)
         self.loaded = [*self._objects.values()]
         if self._objects and not pulumi.runtime.is_dry_run():
             made = pulumi.Output.all(args.api, *(made.id for made in self._objects.values()))

@@ -17,6 +17,9 @@ from honeydue.config.services import Middleware, Route, Service, Table
 CORRECT_IT: Final = Advice(
     "correct it in Pulumi.{stack}.yaml (docs/book/05-traefik.md#middlewares)"
 )
+NO_OP: Final = Middleware.model_validate({"headers": {"customRequestHeaders": {"X-No-Op": ""}}})
+"""A Traefik that starts may know the routes before the middlewares, and skips a route that names
+one. Its requests would then take the open route to `/`, unless that names one too."""
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(("basicAuth", "digestAuth"), (401,)),
@@ -40,9 +43,14 @@ def chains(table: Table) -> dict[Route, list[Middleware]]:
     routes = services.routes(table.values())
     for service in table.values():
         routes += [route for entry in service.middlewares for route in _own(entry, service, table)]
-    return {
+    found = {
         route: [entry for entry in table[route.row].middlewares if _applies(entry, route)]
         for route in routes
+    }
+    guarded = {(route.host, route.row) for route in found if found[route]}
+    return {
+        route: chain or ([NO_OP] if (route.host, route.row) in guarded else [])
+        for route, chain in found.items()
     }
 
 
