@@ -15,7 +15,7 @@ from honeydue.config import messages, settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.k3s.upgrade import ended, minor, numbers
-from honeydue.kubernetes.client import NAME, dig, name_of
+from honeydue.kubernetes.client import NAME, NAMESPACE, dig, name_of
 from honeydue.kubernetes.log_lines import last_words, masking
 from ops.cluster import certificates, schedules, traffic, usage
 from ops.cluster.diagnosis import (
@@ -231,6 +231,10 @@ def _pods(world: World, cluster: Cluster) -> Iterator[Line]:
         if dig(pod, "status", "phase") in ("Pending", "Running"):
             began = datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
             yield Fact("under way", f"the pod {name_of(pod)}, begun {ago(began)}")
+            if datetime.now(UTC) - began > timedelta(hours=12):
+                cause = "its terminal may be gone, and its node cannot be drained meanwhile"
+                fix = f"kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
+                yield Finding(name_of(pod), "still runs", "", cause, fix, grave=False)
     findings = diagnose(world.objects)
     mask = masking(cluster) if findings else str
     for each in findings:

@@ -1,12 +1,13 @@
 """Runs one command in a pod of its own, for `ops run` and `ops database psql`.
 
 The pod has no controller, so nothing starts it a second time, and no release replaces it. Its
-output comes from its log, which has every line. A terminal is attached by kubectl.
+output comes from its log, which also has the first lines. A terminal is attached by kubectl.
 """
 
 from __future__ import annotations
 
 import os
+import re
 import secrets
 import select
 import signal
@@ -31,6 +32,11 @@ from ops.processes import require, started_kubectl
 from ops.terminal import note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod
+_TRIES: Final = 10
+_NEVER_CONNECTED: Final = (
+    r"(?i)unable to upgrade|cannot attach|completed pod|not running|not found|container is in "
+    r"|no running task|bad handshake"
+)
 _UNKNOWN_END: Final = "look at what the command has done before you run it again"
 
 
@@ -90,6 +96,7 @@ class OneOff:
         self._log = ContainerLog(cluster, about, container)
         self._attach = ("--namespace", NAMESPACE, "attach", name, "--stdin", "--quiet")
         self._said: set[str] = set()
+        self._input_error = ""
 
     def create(self, labels: Mapping[str, str], spec: Object) -> str:
         """Returns its uid. When a manager's answer is lost, the next one has the pod already."""
@@ -115,23 +122,40 @@ class OneOff:
     def copy_output(self, *, with_input: bool) -> None:
         with ExitStack() as stack:
             if with_input:
-                kubectl = started_kubectl(self._cluster, *self._attach, stdout=subprocess.DEVNULL)
-                Thread(target=self._guard, args=[stack.enter_context(kubectl)], daemon=True).start()
-            while True:
-                has_ended = "terminated" in _state(self._pod())
-                with suppress(NoAnswerError):
-                    for line in self._log.read(follow="true"):
-                        _write(line.text)
-                    if has_ended:
-                        return
-                time.sleep(_EVERY)
+                command = started_kubectl(self._cluster, *self._attach, stdout=subprocess.DEVNULL)
+                guard = Thread(target=self._guard, args=[stack.enter_context(command)], daemon=True)
+                guard.start()
+            while "terminated" not in _state(self._pod()):
+                self._copy_log(follow="true")
+            if not any(self._copy_log() for _ in range(_TRIES)):
+                note("The log of its pod cannot be read, so a part of the output may be missing.")
+            if with_input:
+                guard.join(5)
+            if self._input_error:
+                raise OpsError(f"its input has broken off: {self._input_error}", _UNKNOWN_END)
+
+    def _copy_log(self, **options: str) -> bool:
+        """A log that cannot be read is no reason to end the command."""
+        try:
+            for line in self._log.read(**options):
+                _write(line.text)
+        except OpsError:
+            time.sleep(1)
+            return False
+        time.sleep(_EVERY * bool(options))
+        return True
 
     def _guard(self, kubectl: subprocess.Popen[bytes]) -> None:
-        """Ends a command that would wait for its input for ever, or take a part for the whole."""
+        """The command takes a lost connection for the end of its input, and may well succeed.
+        Without any connection it would wait for ever, unless it needs no input."""
         with suppress(OpsError, ValueError):
-            said = kubectl.stderr.read() if kubectl.stderr else b""
-            if kubectl.wait() > 0 and not self._ends_soon():
-                note(f"Its input has broken off: {harmless(said.decode(errors='replace'))}")
+            said = harmless(
+                kubectl.stderr.read().decode(errors="replace") if kubectl.stderr else ""
+            )
+            if kubectl.wait() and not re.search(_NEVER_CONNECTED, said):
+                self._input_error = said.strip() or "kubectl was killed"
+            if kubectl.returncode and not self._ends_soon():
+                note(f"Its input does not reach it: {said}")
                 self._cluster.delete("Pod", self._name)
 
     def attach_the_terminal(self) -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import io
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
+from itertools import chain, repeat
 from typing import Any
 from unittest import mock
 
@@ -84,6 +86,41 @@ def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(found: Any) -> N
     with pytest.raises(OpsError, match="look at what the command has done"):
         OneOff(cluster, "api-run-1", "api").copy_output(with_input=False)
     cluster.must.assert_not_called()
+
+
+def one_off(*states: str) -> OneOff:
+    """Its pod goes through these states, and no log of it can be read."""
+    pods = [
+        {"metadata": {}, "status": {"containerStatuses": [{"state": {state: {"exitCode": 7}}}]}}
+        for state in states
+    ]
+    cluster = mock.Mock(**{"find.side_effect": chain(pods, repeat(pods[-1]))})
+    cluster.lines.side_effect = OpsError("the kubelet does not know this pod")
+    return OneOff(cluster, "api-run-1", "api")
+
+
+def test_a_log_that_is_refused_ends_no_command_and_loses_no_exit_code(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    run = one_off("running", "running", "terminated")
+    with mock.patch("time.sleep"):
+        run.copy_output(with_input=False)
+    assert run.exit_code() == 7
+    assert "output may be missing" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("said", "is_broken"),
+    [(b"error: connection reset", True), (b"cannot attach a container in a completed pod", False)],
+)
+def test_input_that_breaks_off_is_no_success(said: bytes, is_broken: bool) -> None:
+    kubectl = mock.Mock(stderr=io.BytesIO(said), returncode=1, wait=lambda: 1)
+    with (
+        mock.patch("time.sleep"),
+        mock.patch("ops.cluster.one_off.started_kubectl", return_value=nullcontext(kubectl)),
+        pytest.raises(OpsError, match="broken off") if is_broken else nullcontext(),
+    ):
+        one_off("terminated").copy_output(with_input=True)
 
 
 def test_its_pod_has_all_of_the_row_but_what_serves_users() -> None:
