@@ -74,6 +74,7 @@ application_args = ApplicationArgs(
     release=release,
     origin=edge.origin,
     api=access.api,
+    running=access.nodes,
     cloudflare_cidrs=cloudflare_cidrs,
 )
 application = Application("honeydue", application_args, in_cluster)

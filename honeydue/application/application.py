@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -18,8 +18,8 @@ from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.config import services
 from honeydue.config.settings import Settings
 from honeydue.images.release import Release
-from honeydue.k3s.cluster import Cluster
-from honeydue.k3s.upgrade import K3s
+from honeydue.k3s.cluster import Cluster, Node
+from honeydue.k3s.upgrade import K3s, numbers
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
@@ -32,6 +32,7 @@ class ApplicationArgs:
     release: Release
     origin: Origin | None
     api: pulumi.Output[Cluster]
+    running: pulumi.Input[Mapping[str, Node]]
     cloudflare_cidrs: pulumi.Input[Sequence[str]]
 
 
@@ -57,7 +58,7 @@ class Application(pulumi.ComponentResource):
             namespace=namespace,
             cidrs=args.cloudflare_cidrs,
             api=args.api,
-            k3s=K3s.read(settings.k3s).version,
+            k3s=_oldest_k3s(settings, args.running),
         )
         traefik = Traefik("traefik", traefik_args, child)
         running = [] if is_rollback() else [traefik.applied]
@@ -103,3 +104,15 @@ class Application(pulumi.ComponentResource):
         self.answers = Ingress("ingress", ingress_args, child).answers
         self.namespace, self.gates = namespace.namespace, pulumi.Output.secret(workloads.gates)
         self.register_outputs({})
+
+
+def _oldest_k3s(
+    settings: Settings, running: pulumi.Input[Mapping[str, Node]]
+) -> pulumi.Output[str]:
+    """During an upgrade the setting is ahead of the nodes."""
+
+    def oldest(nodes: Mapping[str, Node]) -> str:
+        versions = [node.k3s for node in nodes.values() if node.k3s]
+        return min([K3s.read(settings.k3s).version, *versions], key=numbers)
+
+    return pulumi.Output.unsecret(pulumi.Output.from_input(running).apply(oldest))

@@ -33,12 +33,12 @@ READS_ITS_OWN: Final = {**READS, "apiGroups": ["traefik.io"], "resources": ["*"]
 @dataclass(frozen=True, kw_only=True)
 class TraefikArgs:
     """`namespace`: the only one that Traefik reads. `cidrs`: Cloudflare's own, which alone are
-    believed about the client. `k3s`: its version."""
+    believed about the client. `k3s`: the oldest version of a node."""
 
     namespace: Namespace
     cidrs: pulumi.Input[Sequence[str]]
     api: pulumi.Output[Cluster]
-    k3s: str
+    k3s: pulumi.Input[str]
 
 
 class Traefik(pulumi.ComponentResource):
@@ -53,8 +53,8 @@ class Traefik(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:kubernetes:Traefik", name, None, opts)
         values = pulumi.Output.all(
-            namespace=args.namespace.namespace, trusted_ips=args.cidrs
-        ).apply(lambda inputs: traefik_values(**inputs, k3s=args.k3s))
+            namespace=args.namespace.namespace, trusted_ips=args.cidrs, k3s=args.k3s
+        ).apply(lambda inputs: traefik_values(**inputs))
         dynamic = KubernetesObject(
             "core/v1:ConfigMap",
             name,
