@@ -84,7 +84,8 @@ CAUSES: Final = (
     ),
     (
         "docker",
-        "failed to push.*(unauthorized|denied)",
+        # The error of a pull has the image's name after "failed to solve".
+        "(failed to push|failed to solve: failed to (fetch|authorize)).*(unauthorized|denied)",
         "the registry refuses honeydue:registry.token",
         "make a token with write:package, then: pulumi config set --secret --path "
         "honeydue:registry.token; `docker buildx version` must be 0.26 or newer to use it",
