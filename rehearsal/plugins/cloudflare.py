@@ -5,6 +5,7 @@ one, deleting a setting changes nothing in the zone, and what was deleted elsewh
 deleted until `pulumi refresh`.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar
 
@@ -118,3 +119,9 @@ class CloudflareProvider(Provider):
 
     def __init__(self, inputs: Properties) -> None:
         self.api = CloudflareApi(inputs["apiToken"])
+
+    def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
+        """Only earlier versions of the program ask this, in the test of an upgrade."""
+        if token != "cloudflare:index/getIpRanges:getIpRanges":
+            return super().invoke(token, args)
+        return dict(self.api.ask("get", "/ips"))
