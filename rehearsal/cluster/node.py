@@ -272,7 +272,7 @@ class K3sNode:
 
     def _peers(self) -> list[K3sNode]:
         """The neighbours that `node.sh` asks. It knows no others."""
-        addresses = boot.node_env(self.disk)["PEERS"].split()
+        addresses = boot.node_env(self.disk).get("PEERS", "").split()  # A node by hand has none.
         neighbours = self._around.neighbours(self)
         return [node for node in neighbours if node.machine.private_ipv4 in addresses]
 
