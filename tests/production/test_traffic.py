@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.production.operator import OPS, STACK_FILE, Operator
+from tests.production.operator import OPS, Operator
+from tests.production.test_table import change
 from tests.production.user import User
 
 pytestmark = pytest.mark.cluster
@@ -53,9 +54,8 @@ def test_users_notice_no_change_of_traefiks_settings_not_even_a_refused_one(
     assert "up to date" in operator.must(*OPS, "nodes", "upgrade", "--yes")
 
 
-def rename(operator: Operator, old: str, new: str) -> None:
-    file = operator.checkout / STACK_FILE
-    file.write_text(file.read_text().replace(old, new))
+def rename(operator: Operator, new: str) -> None:
+    change(operator, {"admin": {"hosts": [new]}})
     operator.up()
 
 
@@ -64,7 +64,7 @@ def test_a_renamed_host_works_until_it_has_no_record(user: User, operator: Opera
     old, new = "admin.honeydue.test", "panel.honeydue.test"
     user.soon(lambda: user.statuses(host=old) == {200})
     with user.asking_all_the_time() as answers:
-        rename(operator, old, new)
+        rename(operator, new)
         user.soon(lambda: user.ask(old).status_code == 530)
     assert user.statuses(host=new) == {200}
     assert {status for who, status in answers if not who.endswith(old)} == {200}
@@ -72,5 +72,5 @@ def test_a_renamed_host_works_until_it_has_no_record(user: User, operator: Opera
     # 523: the last of its records are AAAA, and the stand-in for Cloudflare has no IPv6.
     assert set(statuses) <= {200, 523, 530}
     assert statuses == sorted(statuses)
-    rename(operator, new, old)
+    rename(operator, "admin")
     user.soon(lambda: user.statuses(host=old) == {200})
