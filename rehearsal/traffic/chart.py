@@ -90,8 +90,8 @@ def render(values: Mapping[str, Any]) -> dict[str, Object]:
     """The objects by their paths in the API. Raises WrongValue."""
     left = _Values(values)
     for path, needed in NEEDED.items():
-        if (found := left.take(path)) != needed:
-            raise WrongValue(f"{path} is {found}: a rehearsal's Traefik needs {needed}")
+        if (given := left.take(path)) != needed:
+            raise WrongValue(f"{path} is {given}: a rehearsal's Traefik needs {needed}")
     core = f"/api/v1/namespaces/{NAMESPACE}"
     found: dict[str, Object] = {}
     volumes = left.take("volumes", [])
