@@ -58,7 +58,7 @@ def logs(
     stack: Here,
     service: Annotated[
         str,
-        typer.Argument(help="A row, redis, database or traefik.", show_default="all but traefik"),
+        typer.Argument(help="Such as api, or traefik.", show_default="all but traefik"),
     ] = "",
     *,
     follow: Annotated[

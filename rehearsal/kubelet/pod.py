@@ -219,7 +219,8 @@ class Pod:
 
     def _pretend(self, container: _Container, trouble: ImageFault, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
-        log.write_bytes(stamped(b"this container is pretended, so it writes no log\n"))
+        pretended = b"this container is pretended, so it writes no log and runs nothing"
+        log.write_bytes(stamped(pretended + b" (real ones: make rehearse IMAGES=1)\n"))
         is_job = self.pod["spec"].get("restartPolicy", "Always") != "Always"
         match trouble.kind:
             case "job-fails" if is_job:

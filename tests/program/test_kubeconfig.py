@@ -43,6 +43,7 @@ def test_each_person_has_a_key_whose_own_group_is_let_in(monkeypatch: pytest.Mon
     ]
     users = [yaml.safe_load(text)["users"][0] for text in texts]
     assert [user["name"] for user in users] == ["system:admin", "operator", "anna"]
+    assert yaml.safe_load(texts[2])["contexts"][0]["context"]["namespace"] == "honeydue"
     assert len({user["user"]["client-key-data"] for user in users}) == 3
     after = let_in(with_people(monkeypatch, operator=1, anna=3))
     assert after["operator"] == groups["operator"]
