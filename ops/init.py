@@ -27,7 +27,6 @@ from pydantic import TypeAdapter, ValidationError
 
 from honeydue import programs, registry
 from honeydue.cloudflare.client import TOKENS, Cloudflare
-from honeydue.cloudflare.moving import side_of
 from honeydue.config import services, settings, stacks, validators
 from honeydue.config.validators import Check, filled_in
 from honeydue.config.variables import (
@@ -40,9 +39,10 @@ from honeydue.config.variables import (
 )
 from honeydue.errors import RefusedError
 from honeydue.hetzner.client import Hetzner
+from honeydue.moving.records import side_of
 from ops import staging
 from ops.command import Commands, Here
-from ops.moving.running import old_cluster
+from ops.moving.pods import old_cluster
 from ops.moving.take_over import TakeOver
 from ops.pulumi import passphrase
 from ops.pulumi.changes import (

@@ -15,7 +15,7 @@ import pytest
 
 from honeydue.errors import OpsError
 from honeydue.images import build
-from ops.moving.running import old_cluster
+from ops.moving.pods import old_cluster
 from ops.pulumi.stack import Stack
 from ops.release.commits import Checkout
 from rehearsal.container import SCRIPT

@@ -11,7 +11,6 @@ import pulumi
 from pydantic import SecretStr
 
 from honeydue import deployed
-from honeydue.cloudflare import moving
 from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.dns import Dns, DnsArgs
 from honeydue.cloudflare.guard import Guard, GuardArgs
@@ -21,6 +20,7 @@ from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.errors import NoAnswerError
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.mode import is_rollback
+from honeydue.moving import records as moving
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -14,11 +14,11 @@ import pulumi
 
 from honeydue import deployed
 from honeydue.cloudflare.client import CONSOLE, Cloudflare, Record
-from honeydue.cloudflare.moving import MADE_BY
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.config import stacks
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
+from honeydue.moving.records import MADE_BY
 
 
 @dataclass(frozen=True)

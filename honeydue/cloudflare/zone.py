@@ -16,11 +16,11 @@ import pulumi_tls as tls
 
 from honeydue import deployed
 from honeydue.cloudflare.client import Cloudflare
-from honeydue.cloudflare.moving import other_hosts
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
 from honeydue.mode import is_rollback
+from honeydue.moving.records import other_hosts
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
 EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone

@@ -15,8 +15,8 @@ from honeydue.config.variables import ENVIRONMENT, OF_REDIS, PUBLIC, SECRETS
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import dig, name_of
-from ops.moving.queue import Queue
-from ops.moving.running import Process, routes
+from ops.moving.pods import Process, routes
+from ops.moving.redis import Queue
 from ops.pulumi.changes import SERVICES, applied, table_of
 from ops.pulumi.stack import Stack
 from ops.terminal import choose

@@ -14,10 +14,11 @@ from unittest import mock
 
 import pytest
 
-from honeydue.cloudflare import client, moving
+from honeydue.cloudflare import client
 from honeydue.errors import OpsError
-from ops import move
-from ops.moving import queue
+from honeydue.moving import records as moving
+from ops.moving import command as move
+from ops.moving import redis as queue
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.http import Listener
 from rehearsal.tools.system import dying_with_parent

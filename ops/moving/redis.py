@@ -7,10 +7,10 @@ from typing import Final
 from urllib.parse import unquote, urlsplit
 
 from honeydue.errors import OpsError
-from ops.moving.running import Process
+from ops.moving.pods import Process
 
 EMPTY: Final = b"{}"
-_SCRIPT: Final = Path(__file__).with_suffix(".lua").read_text()
+_SCRIPT: Final = Path(__file__).with_name("queue.lua").read_text()
 _CLI: Final = 'IFS= read -r word; [ "$word" ] && export REDISCLI_AUTH="$word"; exec redis-cli "$@"'
 
 
