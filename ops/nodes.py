@@ -302,10 +302,12 @@ class Maintenance:
         """Renames the node's DNS records, `api.…` to `honeydue-2.api.…` and back. They keep their
         ids, so the state stays right, and `pulumi refresh` and `up` repair what is left half done.
         """
-        prefix = "" if there else f"{name}."
-        Vendors(self._settings).cloudflare.rename(
-            ({**each["inputs"], "id": each["id"]}, prefix + each["inputs"]["name"])
-            for each in records(self._stack.export(), name)
+        prefix, cloudflare = f"{name}.", Vendors(self._settings).cloudflare
+        own = {entry["id"] for entry in records(self._stack.export(), name)}
+        cloudflare.rename(
+            (record, prefix * (not there) + record["name"].removeprefix(prefix))
+            for record in cloudflare.records()
+            if record["id"] in own
         )
 
     # Hetzner
