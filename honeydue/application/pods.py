@@ -41,7 +41,7 @@ class PodConfiguration:
     secret_names: Sequence[str] = ()
     """All keys of its Secret."""
     secret_variables: Sequence[str] = ()
-    """Those of them that are no files."""
+    """Those of them that are variables."""
 
 
 def pod_spec(
@@ -121,6 +121,12 @@ def _add_variables(
     """The row's own variables win over its secrets, and those over the shared variables."""
     sources: list[core.EnvFromSourceArgsDict] = []
     single: list[core.EnvVarArgsDict] = []
+    # `NAME: $(NAME)` only says that this secret is a variable, although it is a file.
+    environment = {
+        name: value
+        for name, value in service.environment.items()
+        if value != f"$({name})" or name not in configuration.secret_variables
+    }
     if configuration.variables is not None:
         sources.append({"config_map_ref": {"name": configuration.variables}})
     if (secret := configuration.secrets) is not None:
@@ -130,14 +136,14 @@ def _add_variables(
             single += [
                 {"name": name, "value_from": {"secret_key_ref": {"name": secret, "key": name}}}
                 for name in configuration.secret_variables
-                if name not in service.environment
+                if name not in environment
             ]
     own = {"PORT": str(service.port)} if service.port else {}
     if configuration.database_ca is not None:  # Go's drivers read this variable, as libpq does.
         own["PGSSLROOTCERT"] = f"/etc/postgresql/{CA_FILE}"
-    values = own | service.environment
-    names = [*(name for name in own if name not in service.environment)]
-    single += [{"name": n, "value": values[n]} for n in (*names, *in_order(service.environment))]
+    values = own | environment
+    names = [*(name for name in own if name not in environment)]
+    single += [{"name": n, "value": values[n]} for n in (*names, *in_order(environment))]
     if sources:
         container["env_from"] = sources
     if single:

@@ -33,8 +33,8 @@ from typing import Any, Final
 import yaml
 from pulumi import Output, RunError, automation, log, runtime
 from pulumi.automation import errors, events
-from ruamel.yaml import YAML
-from ruamel.yaml.scalarstring import DoubleQuotedScalarString
+from ruamel.yaml import YAML, CommentedMap, CommentedSeq
+from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString
 
 from honeydue.config import stacks
 from honeydue.config.messages import SettingsError
@@ -523,12 +523,20 @@ def _edit(file: Path, path: str, value: Any) -> None:
         editor.dump(document, out)
 
 
-def _quoted(value: Any) -> Any:
-    """Without quotes, Pulumi would read the commit 12e4567 as a number."""
-    if isinstance(value, dict):
-        return {key: _quoted(each) for key, each in value.items()}
-    if isinstance(value, list):
-        return [_quoted(item) for item in value]
+def _quoted(value: Any, depth: int = 0) -> Any:
+    """Without quotes, Pulumi would read the commit 12e4567 as a number. A short field of a row
+    stays on one line."""
+    if isinstance(value, dict | list):
+        node: Any = (
+            CommentedMap({key: _quoted(item, depth + 1) for key, item in value.items()})
+            if isinstance(value, dict)
+            else CommentedSeq([_quoted(item, depth + 1) for item in value])
+        )
+        if depth > 1 and len(text := json.dumps(value)) < 80 and "\\n" not in text:
+            node.fa.set_flow_style()
+        return node
+    if isinstance(value, str) and "\n" in value.strip() and re.fullmatch(r"\S[ -~\n]*", value):
+        return LiteralScalarString(value)
     return DoubleQuotedScalarString(value) if isinstance(value, str) else value
 
 
