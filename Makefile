@@ -12,12 +12,14 @@ unexport PYTHONDONTWRITEBYTECODE
 ON       = $(if $(STACK),--stack $(STACK))
 
 .DEFAULT_GOAL := help
-.PHONY: help setup update rehearse test test-program lint bench faults drill down reset kubeconfig
+.PHONY: help setup setup-rehearsal update rehearse test test-program lint bench faults drill down reset kubeconfig
 
 help: ## what there is to do
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 setup: $(VENV)/.operator ## the virtualenv, with the command ops
+
+setup-rehearsal: $(STAMP) ## the same with the rehearsal's packages, for python -m rehearsal
 
 # The rehearsal and the tests add their packages to the same virtualenv.
 $(VENV)/.operator: ops/requirements.lock

@@ -16,6 +16,7 @@ from rehearsal.environment import environment
 from rehearsal.home import Home, RehearsalError
 from rehearsal.kubelet.trouble import KINDS
 from rehearsal.lose import lose
+from rehearsal.tools import system
 from rehearsal.tools.cache import make, waiting
 
 Verb = Callable[[argparse.Namespace, Home], int]
@@ -57,7 +58,7 @@ def parser() -> argparse.ArgumentParser:
     add("down", down, "end every process, keep the state")
     add("reset", reset, "end every process, delete the state and all that was made")
     lose_ = add("lose", lose_verb, "lose something without Pulumi's knowledge")
-    lose_.add_argument("what", choices=["server", "servers", "state", "everything"])
+    lose_.add_argument("what", choices=["server", "servers", "state", "everything", "old"])
     lose_.add_argument("name", nargs="?", help="the server's name")
     behave_ = add("behave", behave_verb, "commit a trouble to the sample application")
     behave_.add_argument("service", choices=["api", "worker", "admin"])
@@ -86,9 +87,10 @@ def env(_options: argparse.Namespace, home: Home) -> int:
 def old_verb(_options: argparse.Namespace, home: Home) -> int:
     from rehearsal import old  # noqa: PLC0415 - the other verbs need not wait for it
 
+    system.install_missing("rehearsal")
     environment(home)
     with waiting("The sample application is built (once)"):
-        make(*old.PROGRAMS.values())
+        make(*old.programs.BINARIES.values())
     made = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
     print(old.next_steps(made["kubeconfig"]))
     return 0

@@ -40,7 +40,7 @@ RUN: Final = """\
     apt-get -qq install --no-install-recommends make git ca-certificates python3-venv >/dev/null &&
     git config --system safe.directory '*' && # the repository's owner is the operator
     touch /installed
-  } && make --silent setup
+  } && make --silent setup-rehearsal
 } >&2 || exit
 exec "$@"
 """

@@ -73,7 +73,7 @@ BUILDX_CONFIG={configuration} exec {buildx} "$@"
 
 def prepare(home: Home) -> None:
     """The application's checkout, and the two programs; what is there stays as it is."""
-    _checkout(home)
+    make_checkout(EXAMPLE, app_folder(home))
     for name in PROGRAMS:
         if not (home.programs / name).exists():
             pretended = PRETENDED.format(folder=shlex.quote(str(made_up(home))))
@@ -131,29 +131,32 @@ def release(home: Home) -> str:
     return subprocess.run(words, capture_output=True, text=True, check=True).stdout.strip()
 
 
-def _checkout(home: Home) -> None:
-    """The example application in a git repository of its own. Its first commit is the same on every
-    machine, and Pulumi.rehearsal.yaml names it."""
-    folder = app_folder(home)
+def make_checkout(source: Path, folder: Path) -> None:
+    """A git repository with these files. Its first commit is the same on every machine, and
+    Pulumi.rehearsal.yaml names that of the example application."""
     if (folder / ".git").is_dir():
         return
     shutil.rmtree(folder, ignore_errors=True)
-    shutil.copytree(EXAMPLE, folder)
-    _git(home, "init", "--initial-branch=main")
-    commit(home, "The example application")
+    shutil.copytree(source, folder, ignore=shutil.ignore_patterns("__pycache__"))
+    _git(folder, "init", "--initial-branch=main")
+    _commit(folder, "The example application")
 
 
 def commit(home: Home, message: str) -> None:
     """Commits all files of the application's checkout."""
-    _git(home, "add", "--all")
-    _git(home, "commit", "--allow-empty", "--no-gpg-sign", "--message", message)
+    _commit(app_folder(home), message)
 
 
-def _git(home: Home, *words: str) -> None:
+def _commit(folder: Path, message: str) -> None:
+    _git(folder, "add", "--all")
+    _git(folder, "commit", "--allow-empty", "--no-gpg-sign", "--message", message)
+
+
+def _git(folder: Path, *words: str) -> None:
     author = {"NAME": "honeyDue", "EMAIL": "rehearsal@honeydue.test", "DATE": "2026-11-01T00:00Z"}
     who = {f"GIT_{role}_{k}": v for role in ("AUTHOR", "COMMITTER") for k, v in author.items()}
     done = subprocess.run(
-        ["git", "-c", "core.autocrlf=false", *words], cwd=app_folder(home), env=os.environ | who,
+        ["git", "-c", "core.autocrlf=false", *words], cwd=folder, env=os.environ | who,
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     if done.returncode:

@@ -11,6 +11,11 @@ from rehearsal.serve import ask, place, serving
 
 def lose(home: Home, what: str, name: str | None = None) -> str:
     """Does it, and says in one line what is lost and where to read on."""
+    if what == "old":
+        if not (home.root / "old").exists():
+            raise RehearsalError("there is no old production\n  fix: python -m rehearsal old")
+        ask(place(home).hcloud, "DELETE", "/old")
+        return "the old production is switched off. `python -m rehearsal old` switches it on"
     lost = [] if what == "state" else lose_servers(home, name)
     if what in ("state", "everything"):
         shutil.rmtree(home.state / ".pulumi", ignore_errors=True)

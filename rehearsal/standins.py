@@ -22,7 +22,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens, refuse_taken
 from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home, RehearsalError
-from rehearsal.old import OldProduction, wait
+from rehearsal.old import OldProduction
 from rehearsal.plugins import PACKAGES
 from rehearsal.registry.made_up import RegistryStandIn
 from rehearsal.registry.service import Forge
@@ -124,8 +124,13 @@ def _declare_old(hetzner: HetznerStandIn, old: OldProduction) -> None:
     @hetzner.app.operator("POST", "/old")
     def _start(call: Call) -> Reply:
         old.start()
-        call.after(lambda: wait(old))
+        call.after(old.wait)
         return Reply({"kubeconfig": str(old.kubeconfig)})
+
+    @hetzner.app.operator("DELETE", "/old")
+    def _switch_off(_: Call) -> Reply:
+        old.switch_off()
+        return Reply({})
 
 
 def _started(forge: Forge) -> dict[str, str]:

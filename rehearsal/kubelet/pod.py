@@ -1,11 +1,12 @@
 """One pretended pod, in a thread of its own. Nothing runs, and it is Ready at once, unless its
 image has a trouble (trouble.py), or a program here (`Kubelets.programs`).
 
-Its containers run one after the other, as init containers do: no pod has two others beside.
+Its init containers run one after the other, and then its main one. Sidecars are only reported.
 """
 
 import base64
 import contextlib
+import hashlib
 import math
 import os
 import signal
@@ -89,8 +90,13 @@ class Pod:
         self.folder: Path = node.folder / "pods" / str(about["uid"])
         self._node = node
         self._first = [_Container(each) for each in spec.get("initContainers") or ()]
-        self._main = _Container(spec["containers"][0])
-        self._main.image_id = _image_id(self._main.spec["image"], node.kubelets.home)
+        self._beside = [_Container(container) for container in spec["containers"]]
+        played = node.kubelets.programs
+        self._main = max(self._beside, key=lambda one: image_name(one.spec["image"]) in played)
+        for container in self._beside:
+            container.image_id = _image_id(container.spec["image"], node.kubelets.home)
+            if container is not self._main:
+                container.becomes({"running": {"startedAt": now()}}, started=True, ready=True)
         if before := known.get("containerStatuses"):
             self._main.restarts = before[0]["restartCount"] + 1  # its node was off
         self._phase = "Pending"
@@ -134,7 +140,7 @@ class Pod:
 
     def log(self, name: str, *, previous: bool) -> tuple[Path, bool]:
         """Of that container; and whether it grows."""
-        container = next(one for one in (self._main, *self._first) if one.spec["name"] == name)
+        container = next(one for one in (*self._beside, *self._first) if one.spec["name"] == name)
         # While it waits for its next start, "this" instance is the one that has ended.
         before = previous and "waiting" not in container.state
         runs = "running" in container.state and not self._gone
@@ -334,7 +340,7 @@ class Pod:
             "podIP": self.address,
             "podIPs": [{"ip": self.address}],
             "initContainerStatuses": [each.status() for each in self._first],
-            "containerStatuses": [self._main.status()],
+            "containerStatuses": [container.status() for container in self._beside],
         }
         known = (self.pod.get("status") or {}).get("conditions") or ()
         said = {one["type"]: one["status"] for one in known}.get("Ready")
@@ -385,7 +391,8 @@ def _image_id(image: str, home: Home) -> str:
     """With the digest, which the made-up registry knows of a tag (rehearsal/images.py)."""
     name, _, tag = image.partition("@")[0].rpartition(":")
     known = home.clouds / "images" / image_name(image) / tag
-    return f"{name}@{known.read_text()}" if "@" not in image and known.is_file() else image
+    made_up = f"sha256:{hashlib.sha256(image.encode()).hexdigest()}"
+    return image if "@" in image else f"{name}@{known.read_text() if known.is_file() else made_up}"
 
 
 def path_of(namespace: str, name: str) -> str:

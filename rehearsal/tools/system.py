@@ -78,6 +78,10 @@ def dying_with_parent(command: Sequence[str], number: str = "KILL") -> list[str]
     return [shutil.which("setpriv") or "setpriv", "--pdeathsig", number, "--", *command]
 
 
-if __name__ == "__main__":
-    if sys.platform == "linux" and (absent := missing(sys.argv[1:])):
+def install_missing(*uses: str) -> None:
+    if sys.platform == "linux" and (absent := missing(uses)):
         install(absent)
+
+
+if __name__ == "__main__":
+    install_missing(*sys.argv[1:])

@@ -34,8 +34,6 @@ class Way:
         self, home: Home, *, port: int, block: int, store: Store, cluster: LocalDatacenter
     ) -> None:
         self._cluster = cluster
-        self.elsewhere: dict[Address, Address] = {}
-        """Public address and port of servers that are no nodes → where they really listen."""
         # The last address of the servers' own: what Cloudflare's networks are to a real server.
         self._address = f"127.{block}.255.254"
         zones = [zone["name"] for zone in store.snapshot()["zones"].values()]
@@ -57,7 +55,7 @@ class Way:
             if node.address == address:
                 found = self._cluster.kubelets(node).at(node.machine.private_ipv4 or "", port)
                 return found or (address, port)
-        return self.elsewhere.get((address, port), (address, port))
+        return address, port
 
     def _manager(self, kubelets: Kubelets) -> K3sNode:
         """One whose API server answers."""

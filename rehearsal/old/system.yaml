@@ -1,0 +1,58 @@
+# What the old cluster has besides the application: Traefik, a volume, and a controller's own kind.
+apiVersion: v1
+kind: ServiceAccount
+metadata: { name: traefik, namespace: kube-system }
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata: { name: traefik }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin }
+subjects: [{ kind: ServiceAccount, name: traefik, namespace: kube-system }]
+---
+# So that a test can tell which cluster has answered.
+apiVersion: traefik.io/v1alpha1
+kind: Middleware
+metadata: { name: old, namespace: kube-system }
+spec: { headers: { customResponseHeaders: { X-Cluster: old } } }
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: { name: traefik, namespace: kube-system }
+spec:
+  selector: { matchLabels: { app: traefik } }
+  template:
+    metadata: { labels: { app: traefik } }
+    spec:
+      hostNetwork: true
+      serviceAccountName: traefik
+      containers:
+        - name: traefik
+          image: rancher/mirrored-library-traefik:3.6.10
+          args:
+            - --global.checkNewVersion=false
+            - --entryPoints.web.address=:80/tcp
+            - --entryPoints.web.forwardedHeaders.trustedIPs=173.245.48.0/20
+            - --entryPoints.web.http.middlewares=kube-system-old@kubernetescrd
+            - --providers.kubernetesingress
+            - --providers.kubernetescrd
+---
+apiVersion: v1
+kind: PersistentVolume
+metadata: { name: redis }
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: { storage: 5Gi }
+  hostPath: { path: /var/lib/redis }
+---
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: { name: schedules.k8up.io }
+spec:
+  group: k8up.io
+  scope: Namespaced
+  names: { kind: Schedule, plural: schedules }
+  versions:
+    - name: v1
+      served: true
+      storage: true
+      schema: { openAPIV3Schema: { type: object, x-kubernetes-preserve-unknown-fields: true } }
