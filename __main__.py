@@ -17,8 +17,10 @@ from honeydue.k3s.pki import Pki, PkiArgs
 from honeydue.kubernetes import provider
 from honeydue.kubernetes.coredns import CoreDns
 from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
+from honeydue.moving import standby
 
 settings = load()
+at_the_old_cluster = standby.read(settings)
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect
 vendors = providers.connect(settings.hcloud_token, settings.cloudflare_token)
 options = pulumi.ResourceOptions(providers=vendors.all)
@@ -39,7 +41,8 @@ edge_args = EdgeArgs(
     stack=settings.stack,
     cluster=cluster.name,
     operator_cidrs=settings.operator.api_cidrs,
-    users_at=settings.move.users if settings.move else None,
+    shared=bool(settings.move),
+    parked=at_the_old_cluster.hosts,
 )
 edge = Edge("edge", edge_args, options)
 
@@ -76,6 +79,7 @@ application_args = ApplicationArgs(
     api=access.api,
     running=access.nodes,
     cloudflare_cidrs=cloudflare_cidrs,
+    stopped=at_the_old_cluster.rows,
 )
 application = Application("honeydue", application_args, in_cluster)
 

@@ -17,7 +17,6 @@ import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import count
 from pathlib import Path
 from typing import Annotated, Any, Final, Literal, NamedTuple
 
@@ -26,7 +25,7 @@ import typer
 from pydantic import TypeAdapter, ValidationError
 
 from honeydue import programs, registry
-from honeydue.cloudflare.client import TOKENS, Cloudflare
+from honeydue.cloudflare.client import TOKENS, Cloudflare, is_ours
 from honeydue.config import services, settings, stacks, validators
 from honeydue.config.validators import Check, filled_in
 from honeydue.config.variables import (
@@ -39,15 +38,12 @@ from honeydue.config.variables import (
 )
 from honeydue.errors import RefusedError
 from honeydue.hetzner.client import Hetzner
-from honeydue.moving.records import side_of
 from ops import staging
 from ops.command import Commands, Here
-from ops.moving.pods import old_cluster
-from ops.moving.take_over import TakeOver
+from ops.moving import set_up as moving
 from ops.pulumi import passphrase
 from ops.pulumi.changes import (
     K3S,
-    MOVE,
     READING_TOKEN,
     RELEASE,
     SERVICES,
@@ -58,7 +54,7 @@ from ops.pulumi.changes import (
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.stack import Stack
 from ops.release.commits import Checkout
-from ops.terminal import ask, choose
+from ops.terminal import ask, choose, paint
 from ops.vendors import k3s
 
 MISSING: Final = "CHANGE_ME"
@@ -71,6 +67,18 @@ PERMISSIONS: Final = {
     "SSL and Certificates Edit": ("GET", "certificates?zone_id={zone}"),
     "Zone WAF Edit": ("POST", "zones/{zone}/rulesets"),
 }
+
+PLACES: Final = {
+    **{"nbg1": "Nuremberg", "fsn1": "Falkenstein", "hel1": "Helsinki"},
+    **{"ash": "Ashburn, Virginia", "hil": "Hillsboro, Oregon", "sin": "Singapore"},
+}
+REGIONS: Final = {
+    "ash": r"us-?east|eastus|us-?central|ca-central|nyc\d",
+    "hil": r"us-?west|westus|sfo\d",
+    "sin": r"ap-(south|north)|asia|sgp\d",
+    "nbg1": r"eu-(west|central|north|south)|europe|fra\d|ams\d",
+}
+"""Hetzner's location → the words in the names of other vendors' hosts near it."""
 
 app = Commands(first=None)  # it makes the stack and the passphrase
 
@@ -91,13 +99,17 @@ def init(
     _fill(stack, [Question(path, partial(str, shared[path]), secret=True) for path in shared])
     print("Each answer is kept at once: you can stop, and run this again.")
     _fill(stack, _about_the_vendors(stack))
-    left_out = take_over(stack, running) if running else []
+    if running and not stack.outputs():
+        _keep_encryption(stack, stack.config()["honeydue:dns"]["zoneId"])
+        moving.take_over(stack, running)
     _fill(stack, _about_the_rest(stack))
 
     print("\nNothing is missing. This is what `pulumi up` would do:\n", flush=True)
     stack.preview()
-    if left_out:
-        print("\nNot taken over from the production that runs:", *left_out, sep="\n    ")
+    if running and (left_out := moving.left_out(stack.settings(), running)):
+        print(f"\n{left_out}")
+    if not stack.outputs():
+        print(f"\n{_location(stack.config())}")
     print(f"\nKeep the settings (git add {stack.file.name}), then:")
     if passphrase.VALUE not in os.environ and passphrase.FILE in os.environ:
         print(f"    export {passphrase.FILE}={os.environ[passphrase.FILE]}")
@@ -181,36 +193,30 @@ def _open(stack: Stack) -> None:
             os.environ[passphrase.VALUE] = getpass.getpass("Passphrase (nothing is shown): ")
 
 
-# From a production that runs
-
-
-def take_over(stack: Stack, kubeconfig: str) -> list[str]:
-    """Writes its settings, unless an earlier `init` has done so. Returns what is left out."""
-    config = stack.config(secrets=True)
-    if stack.outputs():
-        return []
-    old = TakeOver(old_cluster(kubeconfig), stack)
-    if MOVE not in config:
-        servers = [each["name"] for each in Hetzner(config["honeydue:hcloudToken"]).all("servers")]
-        free = (name for n in count(1) if (name := f"{old.name}-{n}") not in servers)
-        nodes = [{**node, "name": next(free)} for node in config["honeydue:cluster"]["nodes"]]
-        names = {"honeydue:cluster.name": old.name, "honeydue:cluster.nodes": nodes}
-        print(f"\nFrom {kubeconfig}, whose users notice nothing of this:")
-        _keep_encryption(stack, config["honeydue:dns"]["zoneId"])
-        for path, found in (names | old.plain | old.secret).items():
-            stack.set(path, found, secret=path in old.secret)
-            print(f"  {path}  {found if path in old.plain and isinstance(found, str) else 'set'}")
-        if not kubeconfig.startswith(("~", "/")):  # `move` may run in another folder.
-            kubeconfig = os.path.relpath(kubeconfig, stack.folder)
-        where = {"kubeconfig": kubeconfig, "oldWorker": old.worker}
-        stack.set(MOVE, {"users": "old", "worker": "old", **where})  # last: all others are there
-    return list(dict.fromkeys(old.left_out))
+def _location(config: Mapping[str, Any]) -> str:
+    """Each query of the application travels from the servers to the database and back."""
+    location = value(config, "honeydue:cluster.location") or "nbg1"
+    database = value(config, "honeydue:environment.DB_HOST") or ""
+    lines = [
+        f"The servers will stand in {PLACES[location]} ({location}). They belong near the database"
+        + (f", {database}:" if database else ":"),
+        "across an ocean, each query takes 100 ms longer. A server keeps its location.",
+    ]
+    nearest = next(
+        (name for name, words in REGIONS.items() if re.search(words, database)), location
+    )
+    if settings.ZONES[nearest] == settings.ZONES[location]:
+        return "\n".join([*lines, f"honeydue:cluster.location may be {', '.join(PLACES)}."])
+    command = f"pulumi config set --path honeydue:cluster.location {nearest}"
+    return "\n".join(
+        [*lines, paint(f"By its name, it is near {PLACES[nearest]}: {command}", "yellow")]
+    )
 
 
 def _keep_encryption(stack: Stack, zone_id: str) -> None:
     """The zone keeps its mode when other servers are behind it."""
     cloudflare = Cloudflare(stack.config(secrets=True)["honeydue:cloudflareToken"], zone_id)
-    if any(side_of(each) == "old" and each["proxied"] for each in cloudflare.records()):
+    if any(record["proxied"] and not is_ours(record) for record in cloudflare.records()):
         stack.set("honeydue:dns.ssl", cloudflare.setting("ssl").replace("off", "flexible"))
 
 

@@ -15,7 +15,7 @@ from ops.cluster.maintenance import refuse_during_maintenance
 from ops.cluster.operation import Operation, alone_if_possible, break_locks
 from ops.command import BreakLock, Commands, Here, Yes
 from ops.deploy import deploy
-from ops.pulumi.changes import unfinished_move
+from ops.moving import progress
 from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state, refresh_jobs
@@ -82,6 +82,6 @@ def _complete(stack: Stack, *, yes: bool) -> bool:
     if drifts:
         with rollout.watched():
             rollout.make_live()
-    if fix := unfinished_move(stack):
+    if fix := progress.unfinished(stack):
         raise OpsError("Pulumi's part is repaired, but the worker has not followed the users", fix)
     return True

@@ -34,6 +34,8 @@ class ApplicationArgs:
     api: pulumi.Output[Cluster]
     running: pulumi.Input[Mapping[str, Node]]
     cloudflare_cidrs: pulumi.Input[Sequence[str]]
+    stopped: Sequence[str] = ()
+    """The rows that get no pods for now."""
 
 
 class Application(pulumi.ComponentResource):
@@ -84,6 +86,7 @@ class Application(pulumi.ComponentResource):
             settings=settings,
             images=args.release.images,
             configuration=configuration,
+            stopped=args.stopped,
             api=args.api,
             after=[
                 args.release,

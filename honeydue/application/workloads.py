@@ -34,6 +34,8 @@ class WorkloadsArgs:
     images: Mapping[str, pulumi.Output[str]]
     """Built row → its image, by digest."""
     configuration: Configuration
+    stopped: Sequence[str]
+    """The rows that get no pods for now."""
     api: pulumi.Output[Cluster]
     after: After
     """What must work before the first pod starts."""
@@ -54,8 +56,6 @@ class Workloads(pulumi.ComponentResource):
         super().__init__("honeydue:kubernetes:Workloads", name, None, opts)
         self._name, self._args, self.services, self.gates = name, args, {}, {}
         settings = args.settings
-        # During a move, what must not run twice stays in the old cluster.
-        self._standby = bool(settings.move and settings.move.worker != "new")
         # As a whole, since pull secret and PriorityClass are used by name only.
         before: list[pulumi.Input[pulumi.Resource]] = [
             args.namespace,
@@ -105,7 +105,7 @@ class Workloads(pulumi.ComponentResource):
         return {**about, "annotations": annotations}
 
     def _replicas(self, service: Service) -> int:
-        return 0 if service.singleton and self._standby else service.replicas
+        return 0 if service.name in self._args.stopped else service.replicas
 
     def _deployment(self, service: Service, after: After) -> apps.Deployment:
         deadline = rollout_seconds(service.start_seconds)
@@ -135,13 +135,20 @@ class Workloads(pulumi.ComponentResource):
         about = metadata(service.name, self._args.namespace.namespace, service.name)
         if not self._replicas(service):  # Pulumi would wait for a pod.
             about["annotations"] = {"pulumi.com/skipAwait": "true"}
+        ports = {"http": 80}
+        is_called = any(service.name in row.calls for row in self._args.settings.services.values())
+        if is_called and service.port and service.port != 80:  # `http://api:8000` works, too.
+            ports["own"] = service.port
         return core.Service(
             f"{self._name}-{service.name}-service",
             metadata=about,
             spec={
                 "type": "ClusterIP",
                 "selector": {NAME: service.name},
-                "ports": [{"name": "http", "port": 80, "target_port": "http", "protocol": "TCP"}],
+                "ports": [
+                    {"name": name, "port": port, "target_port": "http", "protocol": "TCP"}
+                    for name, port in ports.items()
+                ],
             },
             # It waits for endpoints, and so for the Deployment: begun before it, it would hold one
             # of the engine's places meanwhile, and with `--parallel 1` the only one.
@@ -156,7 +163,7 @@ class Workloads(pulumi.ComponentResource):
                 "schedule": schedule,
                 "time_zone": "Etc/UTC",
                 "concurrency_policy": "Forbid",
-                "suspend": self._standby,
+                "suspend": service.name in self._args.stopped,
                 "job_template": {
                     "metadata": {"labels": labels(service.name)},
                     # Nobody knows whether the command may run twice. The schedule tries again.

@@ -23,6 +23,12 @@ PERMISSIONS: Final = {
 
 Record = Mapping[str, Any]
 """A DNS record as the API shows it."""
+MADE_BY: Final = ", made by Pulumi stack "
+"""Stands in the comment of each of our records, between the node's name and the stack's."""
+
+
+def is_ours(record: Record) -> bool:
+    return MADE_BY in (record.get("comment") or "")
 
 
 class Cloudflare:

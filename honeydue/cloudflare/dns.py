@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 import pulumi
 
+from honeydue.cloudflare.client import MADE_BY
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.mode import is_rollback
-from honeydue.moving.records import MADE_BY
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -13,12 +13,11 @@ from typing import Any
 import pulumi
 
 from honeydue import deployed
-from honeydue.cloudflare.client import CONSOLE, Cloudflare, Record
+from honeydue.cloudflare.client import CONSOLE, MADE_BY, Cloudflare, Record
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.config import stacks
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
-from honeydue.moving.records import MADE_BY
 
 
 @dataclass(frozen=True)

@@ -15,12 +15,11 @@ import pulumi
 import pulumi_tls as tls
 
 from honeydue import deployed
-from honeydue.cloudflare.client import Cloudflare
+from honeydue.cloudflare.client import Cloudflare, is_ours
 from honeydue.cloudflare.vendor import CloudflareResource
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
 from honeydue.mode import is_rollback
-from honeydue.moving.records import other_hosts
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
 EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone
@@ -41,7 +40,7 @@ class ZoneArgs:
     dns: DnsSettings
     hosts: Sequence[str]
     token: str = field(repr=False)
-    moving: bool
+    shared: bool
     """The old cluster uses the zone too, so only the settings that the nodes need are set."""
 
 
@@ -68,10 +67,10 @@ class Zone(pulumi.ComponentResource):
         super().__init__("honeydue:cloudflare:Zone", name, None, opts)
         self._name, self._args = name, args
         self.origin = None if args.dns.ssl == "flexible" else self._origin(name, args.dns)
-        if self.origin or not args.moving:
+        if self.origin or not args.shared:
             # Cloudflare shows the nodes a client certificate, the same for all its customers.
             self._setting("tls_client_auth", "on")
-        if not args.moving:
+        if not args.shared:
             self._setting("min_tls_version", "1.2")
             self._setting("always_use_https", "on")
             # 0: browsers keep a file as long as the application says. A new zone makes that four
@@ -146,10 +145,11 @@ class Zone(pulumi.ComponentResource):
 def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value: object) -> str:
     """A warning when this value changes the zone for other hosts, too; else ""."""
     try:
-        now, hosts = cloudflare.setting(setting), other_hosts(cloudflare.records(), ours)
+        now, records = cloudflare.setting(setting), cloudflare.records()
     except OpsError as error:
         return f"could not look for other hosts that the zone's {setting} changes: {error.what}"
-    if now == value or not hosts:
+    proxied = {record["name"] for record in records if record["proxied"] and not is_ours(record)}
+    if now == value or not (hosts := sorted(proxied.difference(ours))):
         return ""
     warning = f"the zone's {setting} changes from {now} to {value}, also for {', '.join(hosts)}"
     if setting == "ssl":

@@ -322,7 +322,18 @@ class Move(Section):
     users: Literal["old", "new"]
     worker: Literal["old", "none", "new"]  # none: while the queue is copied
     kubeconfig: str  # the file that opens the old cluster
-    old_worker: str  # its Deployment there
+    # The rows that run in one cluster at a time → their Deployment or CronJob in the old one.
+    workers: dict[str, str] = {}
+    accepted: tuple[str, ...] = ()  # differences between the clusters, by `ops move --accept`
+
+    @model_validator(mode="before")
+    @classmethod
+    def _of_version_1(cls, given: Any) -> Any:
+        """It knew one worker."""
+        if not isinstance(given, dict) or "oldWorker" not in given:
+            return given
+        given = dict(given)
+        return {"workers": {"worker": given.pop("oldWorker")}, **given}
 
 
 def _digests(given: object) -> object:
@@ -477,11 +488,15 @@ class Settings(Section):
         return sorted(names.union(service.pod_secrets, of_redis))
 
     def secret_variables_of(self, service: Service) -> list[str]:
-        """Those of its secrets that are no files."""
-        if any(file.secrets for file in service.files.values()):
-            return []
+        """Those of its secrets that are no files, and those that its `environment` names."""
+        has_a_folder = any(file.secrets for file in service.files.values())
         files = {file.secret for file in service.files.values()}
-        return [name for name in self.secrets_of(service) if name not in files]
+        named = {name for text in service.environment.values() for name in table.references(text)}
+        return [
+            name
+            for name in self.secrets_of(service)
+            if name in named or not (has_a_folder or name in files)
+        ]
 
     def values_of(self, service: Service) -> dict[str, str]:
         """All variables and secrets that the operator gives a row, secrets in clear."""

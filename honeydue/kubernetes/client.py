@@ -37,6 +37,8 @@ _GROUPS: Final = {
     **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"), "apis/apps"),
     **dict.fromkeys(("Job", "CronJob"), "apis/batch"),
     **dict.fromkeys(("Ingress", "NetworkPolicy"), "apis/networking.k8s.io"),
+    **dict.fromkeys(("Role", "RoleBinding"), "apis/rbac.authorization.k8s.io"),
+    **dict.fromkeys(("ClusterRole", "ClusterRoleBinding"), "apis/rbac.authorization.k8s.io"),
 }
 
 Object = Any  # a Kubernetes object as JSON

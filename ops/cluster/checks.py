@@ -22,6 +22,7 @@ from ops.cluster.diagnosis import (
     BUILD_AGAIN,
     LOGS,
     ROLL_BACK,
+    Fact,
     Finding,
     diagnose,
     is_one_off,
@@ -30,7 +31,8 @@ from ops.cluster.diagnosis import (
 from ops.cluster.drift import Drift
 from ops.cluster.operation import Operation
 from ops.cluster.world import World
-from ops.pulumi.changes import MOVE, unfinished_move
+from ops.moving import checks as moving
+from ops.moving import progress
 from ops.pulumi.history import good_before, last_good, timeline
 from ops.pulumi.scope import EVERYTHING, Scope, source_of
 from ops.pulumi.state import pending_types
@@ -41,13 +43,6 @@ from ops.vendors import backups, images
 REBUILD: Final = "ops rebuild"
 REFRESH: Final = "pulumi up --refresh"
 _MOST_DRIFTS: Final = 5
-
-
-class Fact(NamedTuple):
-    """A line of the overview: `database   saved 5 h ago`."""
-
-    name: str
-    text: str
 
 
 class Traffic(NamedTuple):
@@ -125,14 +120,6 @@ def _unfinished(command: Command, operation: Operation, world: World) -> Finding
         cause += f". `{command.rollback}` takes it back"
     fix, grave = f"ops {line}", bool(world.drifts)
     return Finding(f"`{command.line}`", "unfinished", "", cause, fix, grave=grave)
-
-
-def _move(world: World) -> Iterator[Line]:
-    if move := world.stack.config().get(MOVE):
-        yield Fact("move", f"users: {move['users']} cluster, worker: {move['worker']}")
-    if fix := unfinished_move(world.stack):
-        cause = "it still runs, or it was killed. Mails and push messages wait until it ends"
-        yield Finding("`move`", "unfinished", "", cause, fix)
 
 
 def _secrets(world: World) -> Iterator[Line]:
@@ -304,7 +291,7 @@ def _symptom(drift: Drift) -> str:
 def _records(world: World, _: Cluster) -> Iterator[Line]:
     """`nodes` and `move` rename records. An error may have left some with their waiting names."""
     planned = [each for each in dig(world.state, "resources") if each["type"].endswith("DnsRecord")]
-    if not planned or world.maintenance or unfinished_move(world.stack):
+    if not planned or world.maintenance or progress.unfinished(world.stack):
         return
     config = world.stack.config(secrets=True)
     zone = Cloudflare(
@@ -355,7 +342,7 @@ OF_THE_STACK: Final[Mapping[str, Callable[[World], Iterable[Line]]]] = {
     "the vendors": _silent,
     "the servers": _servers,
     "Pulumi's history": _updates,
-    "the move": _move,
+    "the move": moving.check,
     "the settings": _secrets,
     "the database's backups": _database,
 }

@@ -48,6 +48,13 @@ class Finding:
         return f"{self.about}: {self.symptom}{many}"
 
 
+class Fact(NamedTuple):
+    """A line of the overview: `database   saved 5 h ago`."""
+
+    name: str
+    text: str
+
+
 class Explanation(NamedTuple):
     """Applies to messages that match `pattern`. `{node}` in `fix` is the pod's node."""
 

@@ -19,7 +19,7 @@ from typing import Any, Final
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes.client import APPLY, FIELD_OWNER, Object, dig, name_of, path
 from honeydue.kubernetes.log_lines import harmless
-from ops.pulumi.changes import expected_replicas
+from ops.moving.progress import Scaling
 from ops.pulumi.stack import Stack
 
 WORKLOADS: Final = ("Deployment", "CronJob")
@@ -72,14 +72,14 @@ def compare(stack: Stack, cluster: Cluster) -> list[Drift]:
     """In the order of the state. Changes nothing. Raises OpsError."""
     entries = [entry for entry in stack.state()["resources"] if _is_an_object(entry)]
     entries_now = [entry for entry in entries if _is_current(entry)]
-    replicas = expected_replicas(stack)
+    scaling = Scaling(stack, cluster)
     with ThreadPoolExecutor(8) as pool:
         places = list(pool.map(partial(_collection, cluster), entries_now))
         active = {kind: path(kind) for kind in _ACTIVE}
         collections = list({*places, *active.values()})
         live = dict(zip(collections, pool.map(partial(_list, cluster), collections), strict=True))
         drifts = [
-            pool.submit(_compare_one, cluster, entry, place, live[place], replicas)
+            pool.submit(_compare_one, cluster, entry, place, live[place], scaling)
             for entry, place in zip(entries_now, places, strict=True)
         ]
     known = {(entry["inputs"]["kind"], name_of(entry["inputs"])) for entry in entries}
@@ -132,7 +132,7 @@ def _compare_one(
     entry: dict[str, Any],
     collection: str,
     objects: Mapping[str, Object],
-    replicas: Mapping[str, int | None],
+    scaling: Scaling,
 ) -> Drift | None:
     manifest, is_patch = entry["inputs"], entry["type"].endswith("Patch")
     kind, name = manifest["kind"], name_of(manifest)
@@ -140,10 +140,7 @@ def _compare_one(
     if not live:  # A patch cannot bring back somebody else's object.
         return None if is_patch else Drift(kind, where, manifest, None)
     is_whole = kind in _WHOLE and not is_patch
-    if kind == "Deployment" and is_whole:
-        count = replicas.get(name, manifest["spec"].get("replicas"))
-        count = live["spec"]["replicas"] if count is None else count
-        manifest = {**manifest, "spec": {**manifest["spec"], "replicas": count}}
+    manifest = scaling.expected(manifest, live) if is_whole else manifest
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
     fields = [*_differences(declared, live["metadata"], whole=False, at="object")]
     if any(_differences(manifest, live, whole=True)):  # Perhaps only by its defaults.

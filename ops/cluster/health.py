@@ -12,8 +12,8 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.client import Object, dig, name_of
 from honeydue.kubernetes.log_lines import harmless
 from ops.cluster import checks, schedules, urls
-from ops.cluster.checks import Fact, Line, Traffic
-from ops.cluster.diagnosis import Finding, is_ours
+from ops.cluster.checks import Line, Traffic
+from ops.cluster.diagnosis import Fact, Finding, is_ours
 from ops.cluster.world import World, look
 from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack

@@ -83,14 +83,15 @@ def by_row(urls: Mapping[str, Sequence[str]]) -> dict[str, Sequence[str]]:
     return {row: [own] if isinstance(own, str) else own for row, own in urls.items()}
 
 
+def client() -> httpx.Client:
+    return httpx.Client(transport=_Transport(), headers=HEADERS, timeout=10, follow_redirects=True)
+
+
 def _ask(row: str, url: str, meant: Sequence[int]) -> UrlAnswer:
     began = time.monotonic()
-    client = httpx.Client(
-        transport=_Transport(), headers=HEADERS, timeout=10, follow_redirects=True
-    )
     try:
-        with client:
-            response = client.get(url)
+        with client() as user:
+            response = user.get(url)
     except httpx.HTTPError as error:
         return UrlAnswer(row, url, 0, time.monotonic() - began, str(error) or "no answer")
     answer = UrlAnswer(row, url, response.status_code, time.monotonic() - began)

@@ -1,1 +1,8 @@
-"""The old cluster, which was set up by hand. Only `init --from` and `move` need this folder."""
+"""`ops init --from` and `ops move`. docs/moving-in.md says how to delete this folder afterwards.
+
+routes, workloads, application    read the old cluster, which was set up by hand
+images, take_over, set_up         write the settings with which the new one runs the same
+subtraction, behaviour            name what is left out, and what answers differently
+command, sides, redis, progress   move users, workers and Redis
+checks                            what `status` asks while both clusters exist
+"""

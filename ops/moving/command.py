@@ -1,36 +1,38 @@
-"""`ops move`: users, the worker and its queue go to the new cluster, or back.
+"""`ops move`: users, workers and Redis go to the new cluster, or back.
 
-    check everything → users → the worker ends → its queue is copied → the worker starts
+    compare → sessions are copied → users → workers stop → tasks are copied → workers start
 
-honeydue:move says before each step where users and the worker belong. So after a kill `pulumi up`
-does no harm, and the same command goes on.
+Before each step it writes down where users and workers belong. After a kill, the same command
+goes on.
 """
 
 from __future__ import annotations
 
+import json
+import re
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import Annotated, Final
 
 import typer
 
-from honeydue.cloudflare.client import Cloudflare, Record
+from honeydue.cloudflare.client import Cloudflare
 from honeydue.cloudflare.zone import EDGE_SECONDS
-from honeydue.config import variables
-from honeydue.config.settings import Settings
+from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import is_true, name_of
-from honeydue.moving.records import other_hosts, renames, side_of
-from honeydue.patience import Patience
+from honeydue.kubernetes.log_lines import harmless
+from honeydue.moving import standby
+from honeydue.moving.records import renames, side_of, users_of
 from ops.cluster import urls
 from ops.cluster.operation import alone_if_possible, break_locks
 from ops.command import BreakLock, Commands, Here, Yes
-from ops.moving.pods import Process, old_cluster, pods_of, routes
-from ops.moving.redis import Queue
-from ops.pulumi.changes import MOVE, table_of
+from ops.moving import behaviour, progress, routes
+from ops.moving.behaviour import Reply
+from ops.moving.progress import MOVE
+from ops.moving.redis import RedisCopy
+from ops.moving.sides import ClusterSide, NewSide, OldSide
+from ops.moving.subtraction import Subtraction, as_text
 from ops.pulumi.stack import Stack
 from ops.release.apply import Outcome
 from ops.terminal import confirmed, paint, phase
@@ -46,175 +48,263 @@ def move(
     kubeconfig: Annotated[str, typer.Argument(show_default="that of `init --from`")] = "",
     *,
     back: Annotated[bool, typer.Option("--back", help="Go back to the old cluster.")] = False,
+    accept: Annotated[
+        list[str] | None,
+        typer.Option(metavar="ID,…", help="Accept these differences between the clusters."),
+    ] = None,
     yes: Yes = False,
     break_lock: BreakLock = False,
 ) -> Outcome:
-    """Bring users and the worker here from the old cluster. They notice nothing."""
+    """Bring users, workers and Redis here from the old cluster, if both answer alike."""
     settings = stack.settings()
     if not settings.move:
         raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
-    kubeconfig = kubeconfig or str(stack.folder / Path(settings.move.kubeconfig).expanduser())
-    cloudflare = Cloudflare(settings.cloudflare_token.get_secret_value(), settings.dns.zone_id)
-    old = Side("old", old_cluster(kubeconfig), settings, settings.move.old_worker)
-    new = Side("new", stack.connect(), settings)
-    if not old.identity or old.identity == new.identity:
-        what = "\n    ".join([f"{kubeconfig} does not open the old cluster", *old.problems])
-        raise OpsError(what, "name a copy of its /etc/rancher/k3s/k3s.yaml: ops move FILE")
-    source, target = (new, old) if back else (old, new)
-    if not _agreed(source, target, cloudflare.records(), settings, yes=yes):
+    mover = Mover(stack, settings, settings.move, kubeconfig, back=back)
+    mover.check()
+    if not back:
+        mover.compare(re.findall(r"\w+", " ".join(accept or ())))
+    if not confirmed(f"Move users and workers to the {mover.target.name} cluster?", yes=yes):
         return Outcome.UNCHANGED
     break_locks(stack, force=break_lock)
     with alone_if_possible(stack, "move"):
-        _send_users(stack, cloudflare, settings, target.name)
-        _hand_over(stack, source, target)
-        if not new.problems:
-            _update_state(stack)
-    answers = urls.check_outputs(stack.outputs(), patience=urls.PATIENCE)
-    print(f"\n{urls.as_table(answers)}\n")
-    print(f"Users and the worker are at the {target.name} cluster. Commit {stack.file.name}.")
-    if not (source.queue and target.queue):
-        raise OpsError("waiting tasks were not copied", "when both clusters answer, run this again")
-    return Outcome.FAILED if any(each.wrong for each in answers) else Outcome.DONE
+        mover.wait_for_a_quiet_minute()
+        mover.send_users()
+        mover.hand_over()
+        mover.update_state()
+    return mover.report()
 
 
-def _main_hosts(settings: Settings) -> list[str]:
-    """The host of honeyDue's API, and that of its admin panel if it has one."""
-    api, admin = (variables.hosts_of(target, settings.services) for target in ("api", "admin"))
-    if not api:
-        what = "only honeyDue can be moved, and no row with hosts builds the target api"
-        raise OpsError(what, "read docs/moving-in.md")
-    return [api[0], *admin[:1]]
-
-
-class Side:
-    """The "old" or the "new" cluster. Looks at everything that the move will need."""
-
+class Mover:
     def __init__(
-        self, name: str, cluster: Cluster, settings: Settings, worker: str = "worker"
+        self, stack: Stack, settings: Settings, move: Move, kubeconfig: str, *, back: bool
     ) -> None:
-        self.name, self._cluster, self._worker = name, cluster, worker
-        self.identity = ""  # stays empty when the cluster does not answer
-        self.queue: Queue | None = None
-        self.problems: list[str] = []
-        self.unready: list[str] = []
-        api, *panel = hosts = _main_hosts(settings)
-        try:
-            found = routes(cluster)
-            if not {api, *panel} <= found.keys():
-                raise OpsError(f"no Ingress has {' and '.join(hosts)}")
-            self._namespace = found[api][0]
-            pods_of(cluster, "Deployment", self._namespace, worker)
-            self.identity = cluster.find("Namespace", "kube-system")["metadata"]["uid"]
-            for host in hosts:
-                pods = pods_of(cluster, "Service", *found[host])
-                ready = sum(is_true(pod, "Ready") for pod in pods)
-                if ready < max(len(pods), 1):
-                    self.unready.append(f"{host} has {ready} of {len(pods)} {name} pods ready")
-            self.queue = Queue(Process(cluster, "Service", *found[api]))
-        except OpsError as error:
-            self.problems.append(f"the {name} cluster: {error.what}")
-
-    def scale_worker(self, replicas: int) -> None:
-        """Returns when exactly so many pods exist, and are ready."""
-
-        def wrong() -> list[str]:
-            pods = pods_of(self._cluster, "Deployment", self._namespace, self._worker)
-            right = len(pods) == replicas and all(is_true(pod, "Ready") for pod in pods)
-            return [] if right else [*map(name_of, pods)] or ["no pod"]
-
-        self._cluster.patch(
-            "Deployment", self._worker, self._namespace, spec={"replicas": replicas}
+        self._stack, self._settings, self._move = stack, settings, move
+        self._cloudflare = Cloudflare(
+            settings.cloudflare_token.get_secret_value(), settings.dns.zone_id
         )
-        if left := Patience(300).until(wrong):
-            what = f"the {self.name} worker does not {'start' if replicas else 'end'}: {left[0]}"
-            raise OpsError(what, "correct that, then run this again")
+        self._old = old = OldSide(stack, move, settings.services, kubeconfig)
+        self._new = new = NewSide(stack, move, settings.services)
+        if not old.identity or old.identity == new.identity:
+            what = "\n    ".join([f"{old.kubeconfig} does not open the old cluster", *old.problems])
+            raise OpsError(what, "name a copy of its /etc/rancher/k3s/k3s.yaml: ops move FILE")
+        self.source: ClusterSide = new if back else old
+        self.target: ClusterSide = old if back else new
+        self._records, self._accepted = self._cloudflare.records(), [*move.accepted]
+        self._renames = renames(self._records, settings.dns.zone, settings.hosts, self.target.name)
+        written = standby.progress(new.cluster) if new.identity else {}
+        self._worker = written.get("worker", move.worker)
+        self._replies = {
+            url: Reply(*reply) for url, reply in json.loads(written.get("replies", "{}")).items()
+        }
+        """The old cluster's. They are kept, because it cannot be asked once its users are gone."""
+        users = users_of(settings.hosts[0], self._records, settings.dns.zone)
+        self._is_repeated = users == self._worker == self.target.name
+        source, target = self.source.redis, self.target.redis
+        self._redis = RedisCopy(source, target) if source and target else None
 
+    # Before anything changes
 
-def _agreed(
-    source: Side, target: Side, records: Sequence[Record], settings: Settings, *, yes: bool
-) -> bool:
-    """A problem stops the way in. On the way back, the operator decides."""
-    problems = [*source.problems, *target.problems, *target.unready]
-    problems += _unreachable(
-        renames(records, settings.dns.zone, settings.hosts, target.name), target.name
-    )
-    if problems and target.name == "new":
-        what = "\n    ".join(["nothing was moved", *problems])
-        raise OpsError(what, "correct that, then run this again")
-    for problem in problems:
-        print(paint(problem, "yellow"))
-    if not source.identity:
-        print(paint("Its worker cannot be ended. If that runs, reminders come twice.", "yellow"))
-    if others := [
-        host for host in other_hosts(records, settings.hosts) if not host.startswith("old")
-    ]:
-        print(
-            f"These hosts do not move, and the zone stays {settings.dns.ssl}: {', '.join(others)}"
-        )
-    return confirmed(f"Move users and the worker to the {target.name} cluster?", yes=yes)
-
-
-def _unreachable(names: Sequence[tuple[Record, str]], to: str) -> Iterator[str]:
-    """Asks by the parked names. A server that Cloudflare reaches answers them with 404."""
-    hosts = {each["name"] for each, _ in names if side_of(each) == to and each["proxied"]}
-    for answer in urls.check({host: [f"https://{host}"] for host in hosts}):
-        if answer.blocked or not 0 < answer.status < 500:
-            yield f"{answer.url}: {answer.blocked or answer.wrong}"
-
-
-def _send_users(stack: Stack, cloudflare: Cloudflare, settings: Settings, to: str) -> None:
-    stack.set(f"{MOVE}.users", to)
-    stack.changes.append("users")
-    with phase(f"users go to the {to} cluster"):
-        records = cloudflare.records()
-        cloudflare.rename(renames(records, settings.dns.zone, settings.hosts, to))
-    # Phones remember a record that is not proxied: for its TTL, or five minutes if that is "auto".
-    api = [
-        each for each in records if each["name"].removeprefix("old-") == _main_hosts(settings)[0]
-    ]
-    seconds = max([EDGE_SECONDS] + [max(each["ttl"], 300) for each in api if not each["proxied"]])
-    with phase(f"the last ones follow within {seconds} s"):
-        time.sleep(seconds)
-
-
-def _hand_over(stack: Stack, source: Side, target: Side) -> None:
-    """No worker runs while a task is in both queues, so none is done twice."""
-    minute = datetime.now(UTC).minute
-    if minute not in QUIET_MINUTES and stack.config()[MOVE]["worker"] != "none":
-        with phase("reminders of the full hour go out first"):
-            time.sleep(60 * ((61 - minute) % 60))
-    stack.set(f"{MOVE}.worker", "none")
-    with phase("the worker ends"):
-        for side in (source, target):
-            if side.identity:
-                side.scale_worker(0)
-    if source.queue and target.queue:
-        with phase("its queue is copied"):
-            tasks = source.queue.do("export")
-            target.queue.do("import", tasks)
-            source.queue.do("forget", tasks)
-    if target.name == "new":
-        stack.set(f"{MOVE}.worker", "new")
-    with phase(f"the {target.name} worker starts"):
-        target.scale_worker(1)
-    # No `pulumi up` can start the old worker, so the move counts as unfinished until it runs.
-    stack.set(f"{MOVE}.worker", target.name)
-
-
-def _update_state(stack: Stack) -> None:
-    """Lets Pulumi write down the move, unless `up` would change something else too."""
-    once = [row.name for row in table_of(stack.config()).values() if row.singleton or row.schedule]
-    with phase("Pulumi's state follows"):
-        steps = [step for step in stack.preview(quiet=True) if step.op.value != "same"]
-        moved = [
-            step
-            for step in steps
-            if step.type.endswith("DnsRecord")
-            or step.urn.removesuffix("-service").endswith(
-                tuple(f"::workloads-{row}" for row in once)
+    def check(self) -> None:
+        """A problem stops the way in. On the way back, the operator decides."""
+        table, old = self._settings.services, self._old.application
+        assert old  # it has answered
+        if self.target is self._new:
+            names = [
+                row.name
+                for row in table.values()
+                if row.port and row.replicas and row.name not in self._new.workers
+            ]
+        else:
+            names = [
+                rule.service
+                for host in self._settings.hosts
+                for rule in old.rules_for(host)
+                if rule.namespace == old.namespace
+            ]
+        problems = [*self.target.unready(names), *self.source.problems, *self.target.problems]
+        if problems and self.target is self._new:
+            what = "\n    ".join(["nothing was moved", *problems])
+            raise OpsError(
+                what, "correct that, then run this again; `pulumi up` applies your settings"
             )
+        for problem in [*problems, *self._unreachable()]:
+            print(paint(problem, "yellow"))
+        if not self.source.identity:
+            print(
+                paint("Its workers cannot be stopped. If they run, reminders come twice.", "yellow")
+            )
+
+    def _unreachable(self) -> list[str]:
+        """Asks the old cluster by its parked names. If Cloudflare reaches it, it answers 404."""
+        hosts = {
+            r["name"]
+            for r, _ in self._renames
+            if side_of(r) == self.target.name == "old" and r["proxied"]
+        }
+        answers = urls.check({host: [f"https://{host}"] for host in hosts})
+        return [
+            f"{a.url}: {a.blocked or a.wrong}"
+            for a in answers
+            if a.blocked or not 0 < a.status < 500
         ]
-        if steps == moved and all(step.op.value == "update" for step in steps):
-            stack.up(message="move", quiet=True)
+
+    def compare(self, ids: Sequence[str]) -> None:
+        """Raises OpsError for a difference that the operator has not accepted."""
+        old, settings = self._old.application, self._settings
+        assert old  # it has answered
+        if left_out := as_text(Subtraction(old, settings).lines()):
+            print(f"{left_out}\n")
+        hosts = routes.hosts_of(old.cluster, old.host, self._records, settings.dns.zone)
+        if not self._renames and not {*hosts} - {*settings.hosts}:
             return
-    print("Your settings have other changes too. To see and apply them: pulumi up")
+        with phase("both clusters are asked"):
+            replies = behaviour.of_the_old_cluster(hosts, old.rules, settings)
+            with behaviour.before_users_come(self._new.cluster, settings) as ask:
+                differences = behaviour.compare(replies, ask, self._accepted, seconds=3)
+        if accepted := [str(difference) for difference in differences if difference.id in ids]:
+            self._accepted += accepted
+            self._stack.set(f"{MOVE}.accepted", self._accepted)
+        if differences := [difference for difference in differences if difference.id not in ids]:
+            raise OpsError(
+                "\n    ".join(
+                    [
+                        "nothing was moved: the new cluster answers differently",
+                        *behaviour.as_lines(differences),
+                    ]
+                ),
+                f"correct {self._stack.file.name}, then pulumi up. To accept some or all of them: "
+                f"ops move --accept {','.join(difference.id for difference in differences)}",
+            )
+        self._replies |= replies
+        print(f"\n{len(replies)} paths answer alike{', or as you accept' * bool(self._accepted)}.")
+        if staying := sorted(
+            {url.partition("/")[0] for url, reply in replies.items() if reply.status != 404}
+            - {*settings.hosts}
+        ):
+            print(f"The new cluster does not serve {', '.join(staying)}.")
+
+    def wait_for_a_quiet_minute(self) -> None:
+        """Workers stop when the last user has followed, and must not miss the full hour."""
+        minute, minutes = datetime.now(UTC).minute, self._seconds_until_all_follow() // 60
+        is_quiet = all(
+            m % 60 in QUIET_MINUTES for m in range(minute, minute + min(minutes, 30) + 1)
+        )
+        if not is_quiet and self._worker != "none" and self.source.workers and self.source.identity:
+            with phase("reminders of the full hour go out first"):
+                time.sleep(60 * ((61 - minute) % 60))
+
+    def _seconds_until_all_follow(self) -> int:
+        """Phones remember a record that is not proxied: for its TTL, or five minutes for "auto"."""
+        hosts = self._settings.hosts
+        direct = [
+            r
+            for r in self._records
+            if re.sub(r"^old[-.]", "", r["name"]) in hosts and not r["proxied"]
+        ]
+        return max([EDGE_SECONDS, *(max(int(record["ttl"]), 300) for record in direct)])
+
+    # The steps
+
+    def send_users(self) -> None:
+        if self._is_repeated and not self._renames:
+            return
+        if self._redis and not self._is_repeated:
+            with phase("sessions and caches are copied"):
+                self._redis.copy_keys(with_queues=False)
+        self._write(self._worker)
+        self._stack.changes.append("users")
+        with phase(f"users go to the {self.target.name} cluster"):
+            dns, hosts = self._settings.dns, self._settings.hosts
+            self._cloudflare.rename(
+                renames(self._cloudflare.records(), dns.zone, hosts, self.target.name)
+            )
+        if self._redis and not self._is_repeated:
+            self._redis.copy_keys(with_queues=False)
+        seconds = self._seconds_until_all_follow()
+        with phase(f"the last ones follow within {seconds} s"):
+            time.sleep(seconds)
+
+    def hand_over(self) -> None:
+        """No worker runs while a task is in both queues, so none is done twice."""
+        source, target = self.source, self.target
+        self._write("none")
+        self._stack.changes.append("workers")
+        with phase("the workers stop"):
+            for side in (source, target):
+                if side.identity:
+                    side.set_workers(running=False)
+            target.skip_runs(source.last_runs() if source.identity else {})
+        if self._redis:
+            with phase("tasks and the newest keys are copied"):
+                self._redis.move_tasks()
+                if not self._is_repeated:  # Sessions that have ended since would come back.
+                    self._redis.copy_keys(with_queues=True)
+        if (
+            target is self._new
+        ):  # From here on, `pulumi up` can correct a worker that does not start.
+            self._write("new")
+        with phase(f"the {target.name} workers start"):
+            target.set_workers(running=True)
+        self._write(target.name)
+
+    def _write(self, worker: str) -> None:
+        cluster = self._new.cluster if self._new.identity else None
+        progress.write(self._stack, cluster, self.target.name, worker, json.dumps(self._replies))
+
+    def update_state(self) -> None:
+        """Lets Pulumi write down the move, unless `up` would change something else too."""
+        if self._new.problems:
+            return
+        workers = tuple(f"::workloads-{row}" for row in self._new.workers)
+        with phase("Pulumi's state follows"):
+            steps = [step for step in self._stack.preview(quiet=True) if step.op.value != "same"]
+            if all(
+                step.op.value == "update"
+                and (
+                    step.type.endswith("DnsRecord")
+                    or step.urn.removesuffix("-service").endswith(workers)
+                )
+                for step in steps
+            ):
+                self._stack.up(message="move", quiet=True)
+                return
+        print("Your settings have other changes too. To see and apply them: pulumi up")
+
+    # Afterwards
+
+    def report(self) -> Outcome:
+        differences = []
+        if self.target is self._new and not self._is_repeated:
+            with phase("every host is asked again"):
+                differences = behaviour.compare(
+                    self._replies, behaviour.as_a_user, self._accepted, seconds=urls.PATIENCE
+                )
+        answers = urls.check_outputs(self._stack.outputs(), patience=urls.PATIENCE)
+        print(f"\n{urls.as_table(answers)}\n")
+        if self._redis and (keys := self._redis.left_out):
+            names = harmless(", ".join(keys[:5])) + " …" * (len(keys) > 5)
+            print(
+                paint(
+                    f"Not copied; Redis has them or cannot take them: {names}",
+                    "yellow",
+                )
+            )
+        print(
+            f"Users and workers are at the {self.target.name} cluster. "
+            f"Commit and push {self._stack.file.name}."
+        )
+        if differences:
+            what = "\n    ".join(
+                ["users now get other answers than before", *behaviour.as_lines(differences)]
+            )
+            raise OpsError(what, "correct that, or: ops move --back")
+        if (
+            not self._redis
+            and (self.source.redis or self.target.redis)
+            and self.source.problems + self.target.problems
+        ):
+            raise OpsError(
+                "sessions and waiting tasks were not copied",
+                "when both clusters answer, run this again",
+            )
+        return Outcome.FAILED if any(answer.wrong for answer in answers) else Outcome.DONE

@@ -1,5 +1,5 @@
 -- Asynq's tasks (github.com/hibiken/asynq, internal/base), as the commands that write them: Redis
--- does not read the DUMP of a newer version. Each of the three steps may be repeated.
+-- does not read the DUMP of a newer version. Each step may be repeated.
 local step, commands = ARGV[1], cjson.decode(ARGV[2])
 local function add(...) commands[#commands + 1] = {...} end
 
@@ -14,6 +14,8 @@ elseif step == 'forget' then
     elseif name ~= 'RPUSH' and key ~= 'asynq:queues' then redis.call('DEL', key) end
   end
   return '{}'
+elseif step == 'count' then
+  return cjson.encode({#redis.call('KEYS', 'asynq:{*}:t:*')})
 end
 
 local queues = {} -- by the keys: a Redis that once restarted empty has no asynq:queues

@@ -1,49 +1,134 @@
-"""Asynq's queue in one cluster, by `redis-cli` in the pod of its Redis."""
+"""Copies one cluster's Redis into the other's, by `redis-cli` in their pods."""
 
 from __future__ import annotations
 
+import json
+import re
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Final
-from urllib.parse import unquote, urlsplit
+from typing import Any, Final, Self
 
 from honeydue.errors import OpsError
-from ops.moving.pods import Process
+from honeydue.k3s.cluster import Cluster
+from ops.moving.pods import RunningContainer, pods_of
 
-EMPTY: Final = b"{}"
-_SCRIPT: Final = Path(__file__).with_name("queue.lua").read_text()
+_SCRIPTS: Final = {name: Path(__file__).with_name(f"{name}.lua") for name in ("keys", "queue")}
 _CLI: Final = 'IFS= read -r word; [ "$word" ] && export REDISCLI_AUTH="$word"; exec redis-cli "$@"'
+_QUEUES: Final = ("list", "zset", "stream")
+"""Other libraries keep tasks in these. They are copied only while no worker runs."""
+
+Login = tuple[str, str]
+"""A user and a password. Both may be empty."""
 
 
-class Queue:
-    def __init__(self, api: Process) -> None:
-        """Finds the Redis that this API uses, and logs in. Raises OpsError."""
-        variables = api.variables()
-        url = urlsplit(variables.get("REDIS_URL", ""))
-        service, namespace, *_ = f"{url.hostname}.{api.namespace}".split(".")
-        try:
-            self.redis = Process(api.cluster, "Service", namespace, service)
-        except OpsError as error:
-            what = f"REDIS_URL of api leads to no Redis in its cluster: {error.what}"
-            raise OpsError(what, error.fix) from None
-        self._options = ["--user", unquote(url.username)] if url.username else []
-        # Only the application knows which variable wins, so Redis is asked.
-        for self._password in (unquote(url.password or ""), variables.get("REDIS_PASSWORD", "")):
-            if self._ask("PING") == b"PONG":
-                break
-        numbers = (variables.get("REDIS_DB") or "0", url.path.strip("/") or "0")
-        used = max(numbers, key=lambda n: (bool(self._ask("-n", n, "KEYS", "asynq:*")), n != "0"))
-        self._options += ["-n", used]
-        self.do("export")
+class RedisServer:
+    """Its databases are named by their numbers in the new cluster. There the application has the
+    database 0, so that exchanges its number with the one that the application has here."""
 
-    def do(self, step: str, tasks: bytes = EMPTY) -> bytes:
-        """The step "export" returns the tasks, "import" adds them, and "forget" deletes them."""
-        said = self._ask("-x", "EVAL", _SCRIPT, "0", step, typed=tasks)
-        if not said.startswith((b"[", b"{")):
-            what = f"Redis does not {step} the queue: {said[:200].decode(errors='replace')}"
-            raise OpsError(what, "compare api's REDIS_URL and REDIS_PASSWORD with that Redis")
-        return said
+    def __init__(self, container: RunningContainer, logins: Sequence[Login] = ()) -> None:
+        """Takes the first login that works. Raises OpsError."""
+        self._container, self._main, self.ignores_its_url = container, 0, False
+        for self._user, self.password in dict.fromkeys([*logins, ("", "")]):
+            if (answer := self._ask("PING")) == b"PONG":
+                return
+        what = f"Redis takes none of the application's passwords: {_shortened(answer)}"
+        raise OpsError(what, "compare the application's REDIS_URL and REDIS_PASSWORD with Redis")
+
+    @classmethod
+    def behind(
+        cls, cluster: Cluster, namespace: str, service: str, logins: Sequence[Login] = ()
+    ) -> Self:
+        if not (pods := pods_of(cluster, "Service", namespace, service)):
+            raise OpsError(f"the Service {service} has no pod", f"kubectl -n {namespace} get pods")
+        names = [container["name"] for container in pods[-1]["spec"]["containers"]]
+        name = min(names, key=lambda name: bool(re.search("export|metric|sentinel", name)))
+        return cls(RunningContainer(cluster, pods[-1], name), logins)
+
+    def find_the_main_database(self, of_the_url: Sequence[int], others: Sequence[int]) -> None:
+        """Of those that the application's variables name, it is the one with a queue or keys."""
+
+        def signs(number: int) -> tuple[bool, bool, bool]:
+            return bool(self._ask("-n", str(number), "KEYS", "asynq:*")), number in used, number > 0
+
+        used = self._used()
+        self._main = max([*(of_the_url or [0]), *others], key=signs)
+        self.ignores_its_url = self._main not in of_the_url
+
+    def number_in_the_new_cluster(self, number: int) -> int:
+        """An exchange, so this also leads back."""
+        return {self._main: 0, 0: self._main}.get(number, number)
+
+    def databases(self) -> list[int]:
+        """Those that have keys."""
+        return [self.number_in_the_new_cluster(number) for number in self._used()]
+
+    def waiting_tasks(self) -> int:
+        return sum(self.run("queue", "count", database)[0] for database in self.databases())
+
+    def run(self, script: str, step: str, database: int, given: object = ()) -> Any:
+        """One step of keys.lua or queue.lua. Latin-1 carries any bytes through JSON."""
+        typed = json.dumps(given, ensure_ascii=False).encode("latin-1")
+        number, text = str(self.number_in_the_new_cluster(database)), _SCRIPTS[script].read_text()
+        answer = self._ask("-n", number, "-x", "EVAL", text, "0", step, typed=typed)
+        if not answer.startswith((b"[", b"{")):
+            fix = (
+                "raise honeydue:redis.memory, then: pulumi up" if b"OOM" in answer else "ops status"
+            )
+            raise OpsError(f"Redis does not {step} its {script}: {_shortened(answer)}", fix)
+        return json.loads(answer.decode("latin-1"), strict=False)
+
+    def _used(self) -> list[int]:
+        return [int(number) for number in re.findall(rb"db(\d+):", self._ask("INFO", "keyspace"))]
 
     def _ask(self, *words: str, typed: bytes = b"") -> bytes:
-        typed = f"{self._password}\n".encode() + typed
-        done = self.redis.run("sh", "-c", _CLI, "sh", *self._options, *words, typed=typed)
+        user = ["--user", self._user] if self._user and self.password else []
+        typed = f"{self.password}\n".encode() + typed
+        done = self._container.run("sh", "-c", _CLI, "sh", *user, *words, typed=typed)
         return (done.stderr if done.returncode else done.stdout).strip()
+
+
+class RedisCopy:
+    """A key that the target has stays as it is. Asynq's queues are merged."""
+
+    def __init__(self, source: RedisServer, target: RedisServer) -> None:
+        self._source, self._target = source, target
+        # A key is copied once, or a session that has ended meanwhile would come back.
+        self._copied: set[tuple[int, str]] = set()
+        self.left_out: list[str] = []
+        """The keys that may hold tasks and were not copied, and those of Redis' modules."""
+
+    def copy_keys(self, *, with_queues: bool) -> None:
+        for database, entries in self._batches():
+            new = [
+                entry
+                for entry in entries
+                if (database, entry["key"]) not in self._copied
+                if with_queues or entry["kind"] not in _QUEUES
+            ]
+            kept = {*self._target.run("keys", "import", database, new)} if new else set()
+            self._copied |= {(database, entry["key"]) for entry in new}
+            self.left_out += [
+                entry["key"]
+                for entry in new
+                if not entry["commands"] or (entry["key"] in kept and entry["kind"] in _QUEUES)
+            ]
+
+    def move_tasks(self) -> None:
+        """No worker may run meanwhile: for a moment, each task is on both sides."""
+        for database in self._source.databases():
+            if tasks := self._source.run("queue", "export", database):
+                self._target.run("queue", "import", database, tasks)
+                self._source.run("queue", "forget", database, tasks)
+
+    def _batches(self) -> Iterator[tuple[int, list[Any]]]:
+        for database in self._source.databases():
+            batch = {"cursor": "0"}
+            while True:
+                batch = self._source.run("keys", "export", database, {"cursor": batch["cursor"]})
+                yield database, list(batch["entries"])
+                if batch["cursor"] == "0":
+                    break
+
+
+def _shortened(answer: bytes) -> str:
+    return answer[:200].decode(errors="replace")

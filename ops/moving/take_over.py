@@ -1,158 +1,438 @@
-"""`init --from`: the settings with which the new cluster runs what the old one runs."""
+"""The table, variables and secrets with which the new cluster runs what the old one runs.
+
+This takes what it understands. subtraction.py names the rest.
+"""
 
 from __future__ import annotations
 
+import hashlib
 import json
+import math
 import re
-from base64 import b64decode
-from collections.abc import Mapping
+from base64 import b64encode
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from honeydue.config import digests, stacks, variables
-from honeydue.config.base import INHERITED
-from honeydue.config.services import Build
-from honeydue.config.variables import ENVIRONMENT, OF_REDIS, PUBLIC, SECRETS
-from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import dig, name_of
-from ops.moving.pods import Process, routes
-from ops.moving.redis import Queue
-from ops.pulumi.changes import SERVICES, applied, table_of
-from ops.pulumi.stack import Stack
-from ops.terminal import choose
+from honeydue.config.services import ALL, REDIS, Build, Row
+from honeydue.config.validators import VARIABLE
+from honeydue.config.variables import OF_REDIS, PUBLIC, SECRETS
+from honeydue.kubernetes.client import Object, dig, name_of
+from ops.moving.application import OldApplication, http_probes
+from ops.moving.images import ImageSources
+from ops.moving.pods import selects
+from ops.moving.routes import IngressRule, MiddlewareObjects
+from ops.moving.values import KNOWN_AS_PLAIN, RowValues, SecretNames, has_credentials
+from ops.moving.workloads import Workload, data_of
+from ops.pulumi.changes import SERVICES, Config, table_of
 
-_IMAGE: Final = re.compile(r"([^/]+)/(.+)/([^/:@]+)-api(?::([^@]+))?(?:@.*)?")
-_PLAIN: Final = {each.name for each in ENVIRONMENT}
-_MADE_BY_THE_PROGRAM: Final = (*OF_REDIS, "REDIS_DB", "PORT", "PGSSLROOTCERT")
-_CONNECTIONS: Final = ("DB_MAX_OPEN_CONNS", "DB_MAX_IDLE_CONNS")
+Fields = dict[str, Any]
+
+_PATH: Final = r"(/[\w.~-]+)*/?"
+_SCHEDULES: Final = {
+    **{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *"},
+    **{"@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *"},
+}
+_OF_THE_TEMPLATE: Final = (
+    "healthcheck",
+    "user",
+    "cpu",
+    "memory",
+    "disk",
+    "startSeconds",
+    "stopSeconds",
+)
+"""What the table knows about honeyDue's images. It counts where the old cluster is silent."""
+_DEFAULTS: Final = {field.alias: field.default for field in Row.model_fields.values()}
+_INHERITED: Final = ("secrets", "calls", "user", "writable", "cpu", "memory", "disk")
 # The old cluster has another network, and its panel did not read this URL when it ran.
 _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 
 
 class TakeOver:
-    """`plain` and `secret`: settings by their path. `left_out`: lines for the operator."""
-
-    def __init__(self, old: Cluster, stack: Stack) -> None:
-        config = stack.config()
-        zone = config["honeydue:dns"]["zone"]
-        self._files: set[str] = set()
-        self.plain: dict[str, Any] = {}
-        self.secret: dict[str, str] = {}
-        self.left_out: list[str] = []
-        hosts = {host: to for host, to in routes(old).items() if f".{host}".endswith(f".{zone}")}
-        dns = self._hosts(hosts, zone)
-        api = Process(old, "Service", *hosts[dns["api"]])
-        image = _IMAGE.fullmatch(api.container["image"])
-        if not image:
-            what = f"the image {api.container['image']} is not <registry>/<owner>/<name>-api"
-            raise OpsError(what, "deploy the three images by such names, then run this again")
-        registry, owner, self.name, tag = image.groups("")
-        self.worker = _worker(old, api.namespace, f"{registry}/{owner}/{self.name}-worker")
-        services = {
-            "api": api,
-            "worker": Process(old, "Deployment", api.namespace, self.worker),
-            "admin": Process(old, "Service", *hosts[dns["admin"]]),
+    def __init__(
+        self,
+        old: OldApplication,
+        sources: ImageSources,
+        hosts: Sequence[str],
+        config: Config,
+        stack: str,
+    ) -> None:
+        """`hosts`: those that lead to the old cluster."""
+        self._old, self._sources, self._config = old, sources, config
+        self._zone = config["honeydue:dns"]["zone"]
+        self._secrets, self._middlewares = SecretNames(), MiddlewareObjects(old.cluster)
+        self._workloads = {
+            row: workload
+            for row, workload in old.rows.items()
+            if row in sources.rows and not workload.manifest["spec"].get("suspend")
         }
-        self._login(api, registry, owner)
-        table = table_of(applied(config, self._rows), stack.name)
-        usual = variables.complete({}, table, database=stacks.database(stack.name), zone=zone)
-        self._variables(services, usual)
-        release = tag[:7] if re.fullmatch("[0-9a-f]{7,40}", tag) else INHERITED
-        arguments = variables.build_arguments(usual | self.plain["honeydue:environment"])
-        known = {
-            digests.key(row, Build(target=row, args=arguments, commit=release)): process.digest()
-            for row, process in services.items()
+        self._primary = next(iter(old.rows))
+        self._values = {row: RowValues(old, row, self._secrets) for row in self._workloads}
+        self._rules = self._rules_by_row([old.host, *sorted({*hosts} - {old.host}, key=len)])
+        self.table = {row: self._row(row, workload) for row, workload in self._workloads.items()}
+        self.environment = self._share_variables(stack)
+        self.workers = {
+            row: self._workloads[row].name for row in self.table if self._is_a_worker(row)
         }
-        self.plain |= {"honeydue:release": release, "honeydue:images": known}
-        for row in ("api", "worker") if self._files else ():
-            paths = {name: f"/secrets/{name}" for name in sorted(self._files)}
-            self.plain[f"{SERVICES}.{row}.environment"] = paths
-            self.plain[f"{SERVICES}.{row}.files"] = {paths[n]: {"secret": n} for n in paths}
-        self._other_workloads(old, [each.pod for each in (*services.values(), Queue(api).redis)])
+        """Row → its name in the old cluster, of those that run in one cluster at a time."""
+        for row in [row for row in self.table if self._workloads[row].kind == "Job"]:
+            self._migrate_before_a_release(row)
+        self.table = {row: self._without_defaults(fields) for row, fields in self.table.items()}
 
-    def _hosts(self, hosts: Mapping[str, tuple[str, str]], zone: str) -> dict[str, str]:
-        if len(hosts) < 2:
-            what = f"the old cluster has no Ingress for an API and a panel in {zone}"
-            raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
-        api = choose("Which host is the API?", hosts, f"api.{zone}")
-        admin = choose("Which host is the admin panel?", hosts.keys() - {api}, f"admin.{zone}")
-        same = [host for host in hosts if host != api and hosts[host] == hosts[api]]
-        dns = {"api": api, "admin": admin, "landing": min(same, key=len, default=f"landing.{zone}")}
-        self._rows = {
-            f"{SERVICES}.api.hosts": [api, dns["landing"]],
-            f"{SERVICES}.admin.hosts": [admin],
-        }
-        self.plain |= self._rows
-        self.left_out += [f"the host {host}" for host in hosts if host not in dns.values()]
-        return dns
+    @property
+    def secrets(self) -> dict[str, str]:
+        return self._secrets.values
 
-    def _login(self, api: Process, registry: str, owner: str) -> None:
-        auth = "docker:registryAuth[0]"
-        self.plain |= {f"{auth}.address": registry, "honeydue:registry.namespace": owner}
-        for named in api.pod["spec"].get("imagePullSecrets") or ():
-            found = api.cluster.find("Secret", named["name"], api.namespace)
-            text = b64decode(dig(found, "data", ".dockerconfigjson") or "")
-            for server, login in json.loads(text or "{}").get("auths", {}).items():
-                if registry in server:
-                    user, _, token = b64decode(login.get("auth", "")).decode().partition(":")
-                    self.plain[f"{auth}.username"] = login.get("username") or user
-                    self.secret[f"{auth}.password"] = login.get("password") or token
-                    self.secret["honeydue:registry.token"] = self.secret[f"{auth}.password"]
+    @property
+    def digests(self) -> dict[str, str]:
+        """For honeydue:images, so that the images that run are not built again."""
+        known = {}
+        for row, fields in self.table.items():
+            if digest := self._sources.rows[row].digest:
+                build = Build.model_validate(fields["build"])
+                own = {"commit": self._sources.release, "args": self._build_arguments | build.args}
+                known[digests.key(row, build if build.path else build.model_copy(update=own))] = (
+                    digest
+                )
+        return known
 
-    def _variables(self, services: Mapping[str, Process], usual: Mapping[str, object]) -> None:
-        values: dict[str, str] = {}
-        for service, process in services.items():
-            for name, value in self._with_files(process).items():
-                unread = service == "admin" and not name.startswith(PUBLIC)
-                if name in _MADE_BY_THE_PROGRAM or (service == "admin" and name in values):
-                    continue
-                if name in _CONNECTIONS and int(value) > int(str(usual[_CONNECTIONS[0]])):
-                    self.left_out.append(f"{name}={value}: more pods share the database here")
-                elif unread or not name.isidentifier() or values.setdefault(name, value) != value:
-                    self.left_out.append(f"{service}'s own value of {name}")
-        plain = self.plain["honeydue:environment"] = {}
-        for name, value in sorted(values.items()):
-            if name not in _PLAIN and not name.startswith(PUBLIC):
-                self.secret[f"honeydue:secrets.{name}"] = value
-            elif value != usual.get(name):
-                plain[name] = value
-        names = {*values, *_PLAIN, *(each.name for each in SECRETS)} - _STILL_CHECKED
-        names -= {"POSTGRES_USER", "POSTGRES_PASSWORD"} - values.keys()  # the backups need them
-        prints = (variables.fingerprint(name, values.get(name)) for name in sorted(names))
-        self.secret["honeydue:inherited"] = " ".join(prints)
-
-    def _with_files(self, process: Process) -> dict[str, str]:
-        """Its variables. One that names a mounted text file gets the file's content."""
-        values = process.variables()
-        for mount in process.container.get("volumeMounts") or ():
-            folder = mount["mountPath"]
-            files = {
-                name: done.stdout.decode()
-                for name, path in values.items()
-                if path.startswith(folder) and not (done := process.run("cat", path)).returncode
-                if done.stdout.isascii()
+    @property
+    def fingerprints(self) -> str:
+        """For honeydue:inherited. That the old cluster ran without a variable is known only when
+        everything was read that its pods are given."""
+        pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
+        if self._old.primary.is_fully_read:
+            absent = KNOWN_AS_PLAIN - {*self.environment} | {s.name for s in SECRETS} - {
+                *self.secrets
             }
-            values |= files
-            self._files.update(files)
-            if not files and not folder.startswith(("/tmp", "/var/run/secrets/kubernetes.io")):
-                self.left_out.append(f"the files in {folder}")
-        return values
+            pairs += [(name, None) for name in sorted(absent)]
+        return " ".join(
+            variables.fingerprint(*pair) for pair in pairs if pair[0] not in _STILL_CHECKED
+        )
 
-    def _other_workloads(self, old: Cluster, pods: list[Any]) -> None:
-        ours = {(pod["metadata"]["namespace"], name_of(pod).rsplit("-", 2)[0]) for pod in pods}
-        found = old.get("Deployment", "StatefulSet", "DaemonSet", "CronJob", namespace="")
-        for kind, workloads in found.items():
-            for each in workloads:
-                namespace, name = each["metadata"]["namespace"], name_of(each)
-                if not namespace.startswith("kube-") and (namespace, name) not in ours:
-                    self.left_out.append(f"{kind} {name} in {namespace}")
+    # A row
+
+    def _row(self, row: str, workload: Workload) -> Fields:
+        source, values, spec = (
+            self._sources.rows[row].fields,
+            self._values[row],
+            workload.manifest["spec"],
+        )
+        template = dig(self._config, SERVICES, row) or {}
+        template = (
+            template if "build" in source and template.get("build") == source["build"] else {}
+        )
+        fields = {
+            **source,
+            **{name: template[name] for name in _OF_THE_TEMPLATE if name in template},
+        }
+        if dig(source, "build", "path"):  # Next.js compiles these in.
+            public = {name: text for name, text in values.plain.items() if name.startswith(PUBLIC)}
+            fields["build"] = source["build"] | ({"args": public} if public else {})
+        fields |= {
+            "command": values.arguments,
+            "schedule": _SCHEDULES.get(spec.get("schedule"), spec.get("schedule")),
+            "replicas": spec.get("replicas", 1),
+            "primary": row == self._primary,
+            "port": self._old.port_of(workload),
+            "hosts": self._hosts(row),
+            "middlewares": self._middlewares_of(row),
+            "calls": self._calls(row, workload),
+            "readsPods": any(
+                "pods" in rule.get("resources", ()) for rule in rights_of(self._old, workload)
+            ),
+            "secrets": ALL if values.has_all else sorted(values.names),
+            "files": values.files,
+            **_container(workload, fields),
+        }
+        is_alone = self._is_a_worker(row) or dig(spec, "strategy", "type") == "Recreate"
+        fields["singleton"] = is_alone and spec.get("replicas") == 1
+        patch: Fields = {"command": values.entrypoint, "env": workload.field_variables}
+        patch |= {"workingDir": workload.container.get("workingDir")}
+        probes = [
+            p for p in http_probes(workload) if workload.port_number(p["port"]) == fields["port"]
+        ]
+        if probes:
+            fields["healthcheck"] = "/" + probes[0].get("path", "").removeprefix("/")
+        elif fields["port"] and not template:  # Nobody knows a path that answers.
+            tcp = {"httpGet": None, "tcpSocket": {"port": "http"}}
+            patch |= dict.fromkeys(("startupProbe", "readinessProbe"), tcp)
+        if patch := {name: value for name, value in patch.items() if value}:
+            fields["patch"] = {"containers": [{"name": row, **patch}]}
+        return fields
+
+    def _without_defaults(self, fields: Fields) -> Fields:
+        """In the order of the book."""
+        base = self.table.get(fields.get("extends", ""), {})
+        usual = _DEFAULTS | {name: base[name] for name in _INHERITED if name in base}
+        if not fields["port"]:
+            fields = {**fields, "healthcheck": "/"}
+        for name in ("environment", "files"):
+            inherited = base.get(name) or {}
+            fields = fields | {
+                name: {k: v for k, v in fields[name].items() if inherited.get(k) != v}
+            }
+        return {
+            name: fields[name]
+            for name in usual
+            if name in fields and json.dumps(fields[name]) != json.dumps(usual[name])
+        }
+
+    def _is_a_worker(self, row: str) -> bool:
+        """True for one that gets no requests."""
+        workload = self._workloads[row]
+        is_called = any(
+            row in self._named_by(other)
+            for other in self._workloads.values()
+            if other is not workload
+        )
+        may_be_called = workload.services and not self._uses_redis(workload)
+        return workload.kind != "Job" and not (self._rules[row] or is_called or may_be_called)
+
+    def _migrate_before_a_release(self, row: str) -> None:
+        """It becomes the `preDeploy` of the row with its image if that runs the same, and else a
+        row without pods."""
+        job, source = self.table.pop(row), self._sources.rows[row]
+        image = job.get("image")
+        same = (name for name in self.table if image and self.table[name].get("image") == image)
+        name = job.get("extends") or next(same, "")
+        entrypoint, arguments = self._values[row].entrypoint, job["command"]
+        if name:
+            own, owner = self._values[name].entrypoint, self.table[name]
+            is_bare = source.has_no_entrypoint and not own
+            command = [*entrypoint, *arguments] if is_bare else arguments * (entrypoint == own)
+            has_its_secrets = owner["secrets"] == ALL or self._values[row].names <= {
+                *owner["secrets"]
+            }
+            if command and has_its_secrets and job["files"].items() <= owner["files"].items():
+                has = self._values[name].variables
+                needs = self._values[row].variables
+                environment = {n: text for n, text in needs.items() if has.get(n) != text}
+                extra = {"command": command, "environment": environment}
+                owner["preDeploy"] = extra if environment else command
+                return
+        if not arguments and len(entrypoint) > 1:
+            job["patch"]["containers"][0]["command"], arguments = entrypoint[:1], entrypoint[1:]
+        if arguments:
+            self.table[row] = job | {"replicas": 0, "command": [], "preDeploy": arguments}
+
+    # Variables
+
+    def _share_variables(self, stack: str) -> dict[str, str]:
+        """The primary's become honeydue:environment. Each row keeps those that differ."""
+        rows = {
+            row: {
+                key: fields[key]
+                for key in ("build", "image", "extends", "port", "hosts", "secrets")
+                if fields.get(key) is not None
+            }
+            for row, fields in self.table.items()
+        }
+        table = table_of({**self._config, SERVICES: rows}, stack)
+        shared = {
+            name: text
+            for name, text in self._values[self._primary].plain.items()
+            if re.fullmatch(VARIABLE, name) and name not in (*OF_REDIS, "PORT")
+        }
+        for row in (row for row in table if table[row].repository == ""):
+            shared = variables.build_arguments(self._values[row].plain) | shared
+        usual = variables.complete({}, table, database=stacks.database(stack), zone=self._zone)
+        complete = {name: str(value) for name, value in (usual | shared).items()}
+        self._build_arguments = variables.build_arguments(complete)
+        for row, fields in self.table.items():
+            given = variables.shared_with(table[row], table, complete) | {
+                "PORT": str(fields["port"])
+            }
+            base = self.table.get(fields.get("extends", ""), {})
+            fields["environment"] = self._values[row].environment(
+                given | base.get("environment", {})
+            )
+            if base.get("files"):
+                fields["environment"] |= self._values[row].references
+        return {
+            name: text
+            for name, text in sorted(shared.items())
+            if text != usual.get(name) or name == variables.CONNECTIONS
+        }
+
+    # Calls
+
+    def _calls(self, row: str, workload: Workload) -> list[str]:
+        """The rows whose address it has. An address may also be compiled in, so it keeps its way
+        to the primary and to rows without hosts, unless the old cluster forbade it."""
+        named = self._named_by(workload)
+        calls = [
+            name
+            for name, other in self._workloads.items()
+            if other.services and self._old.port_of(other) and (name != row or name in named)
+            if name in named
+            or (
+                (other is self._old.primary or not self._rules[name])
+                and self._may_reach(workload, other)
+            )
+        ]
+        return [*calls, *([REDIS] if self._uses_redis(workload) else ())]
+
+    def _named_by(self, workload: Workload) -> set[str]:
+        services = (
+            s for name, text in texts_of(workload) for s in self._old.services_in(text, name)
+        )
+        return {self._old.row_behind(service) for service in services}
+
+    def _uses_redis(self, workload: Workload) -> bool:
+        def names_it(user: Workload) -> bool:
+            return any(self._old.uses_redis(text, name) for name, text in texts_of(user))
+
+        is_compiled_in = self._old.redis and not names_it(self._old.primary)
+        is_own = workload is self._old.primary or self._old.stage_of(workload)
+        return names_it(workload) or bool(is_compiled_in and is_own)
+
+    def _may_reach(self, caller: Workload, server: Workload) -> bool:
+        policies = [
+            policy["spec"]
+            for policy in self._old.objects["NetworkPolicy"].values()
+            if "Ingress" in policy["spec"]["policyTypes"]
+            and selects(policy["spec"].get("podSelector") or {}, server.labels)
+        ]
+        peers = [
+            peer
+            for p in policies
+            for rule in p.get("ingress") or ()
+            for peer in rule.get("from") or [{}]
+        ]
+        return not policies or any(
+            not peer or ("podSelector" in peer and selects(peer["podSelector"], caller.labels))
+            for peer in peers
+        )
+
+    # Hosts and middlewares
+
+    def _rules_by_row(self, hosts: Sequence[str]) -> dict[str, list[IngressRule]]:
+        rules: dict[str, list[IngressRule]] = {row: [] for row in self._workloads}
+        for host in (host for host in hosts if not stacks.host_problem(host, self._zone)):
+            for rule in self._old.rules_for(host):
+                row = (
+                    self._old.row_behind(rule.service)
+                    if rule.namespace == self._old.namespace
+                    else ""
+                )
+                port = self._old.target_port(rule.service, rule.port)
+                if (
+                    row in rules
+                    and port == self._old.port_of(self._workloads[row])
+                    and re.fullmatch(_PATH, rule.path)
+                ):
+                    rules[row].append(rule)
+        return rules
+
+    def _hosts(self, row: str) -> list[str]:
+        """A path needs no entry when the next shorter one leads to the same row."""
+        everybody = [(rule, name) for name, rules in self._rules.items() for rule in rules]
+        entries = []
+        for rule in self._rules[row]:
+            above = [(len(r.path), name) for r, name in everybody if _is_above(r, rule)]
+            if max(above, default=(0, ""))[1] != row:
+                entries.append(self._label(rule.host) + rule.path.rstrip("/"))
+        return list(dict.fromkeys(entries))
+
+    def _label(self, host: str) -> str:
+        return host.removesuffix(self._zone).removesuffix(".") or "@"
+
+    def _middlewares_of(self, row: str) -> list[Fields]:
+        """Each gets the widest place in which every route has it: the row, a host, or a path."""
+        chains = {rule: [*self._chain(rule)] for rule in self._rules[row]}
+        has_one_host = len({rule.host for rule in chains}) == 1
+        entries: list[Fields] = []
+        for rule in sorted(chains, key=lambda rule: -len(chains[rule])):
+            for spec in chains[rule]:
+                top = min(
+                    (r for r in chains if spec in chains[r] and (r is rule or _is_above(r, rule))),
+                    key=lambda r: len(r.path),
+                )
+                place = {} if has_one_host else {"host": self._label(top.host)}
+                place |= {} if top.path == "/" else {"path": top.path}
+                entry = spec if all(spec in chain for chain in chains.values()) else spec | place
+                entries += [] if entry in entries else [entry]
+        return entries
+
+    def _chain(self, rule: IngressRule) -> Iterator[Fields]:
+        for _, middleware in self._middlewares.chain(rule.middlewares):
+            for kind, options in (dig(middleware, "spec") or {}).items():
+                if kind in ("basicAuth", "digestAuth"):
+                    if users := users_of(self._old, middleware):
+                        name = self._secrets.add(f"{name_of(middleware).upper()}_USERS", users)
+                        yield {kind: {**options, "secret": name}}
+                elif not has_credentials(json.dumps(options).replace("{", "\n")):
+                    yield {kind: json.loads(self._old.translated(json.dumps(options)))}
 
 
-def _worker(old: Cluster, namespace: str, image: str) -> str:
-    """No request leads to the worker. It runs beside api, with the worker's image."""
-    deployments = old.all("Deployment", namespace)
-    found = [name_of(each) for each in deployments if image in json.dumps(each["spec"])]
-    if not found:
-        what = f"no Deployment in {namespace} runs {image}"
-        raise OpsError(what, "deploy the worker by that image, then run this again")
-    return choose("Which Deployment is production's worker?", found)
+def _is_above(upper: IngressRule, lower: IngressRule) -> bool:
+    return (
+        upper.host == lower.host and upper.path != lower.path and lower.path.startswith(upper.path)
+    )
+
+
+def texts_of(workload: Workload) -> Iterator[tuple[str, str]]:
+    """Everything that may hold an address, each with the name of its variable or file."""
+    yield from ((name, value.text) for name, value in workload.variables.items())
+    yield from ((value.key, value.text) for value in workload.files.values())
+    yield from (("", word) for word in workload.command)
+
+
+def users_of(old: OldApplication, middleware: Object) -> str:
+    """The lines of htpasswd that a middleware's Secret comes to. Empty when it is missing."""
+    name = dig(next(iter(middleware["spec"].values())), "secret")
+    secret = name and old.cluster.find("Secret", name, middleware["metadata"]["namespace"])
+    data = {key: value.text for key, value in data_of(secret, is_secret=True).items()}
+    if dig(secret, "type") == "kubernetes.io/basic-auth":  # Traefik hashes it in the same way.
+        digest = b64encode(hashlib.sha1(data["password"].encode()).digest()).decode()
+        return f"{data['username']}:{{SHA}}{digest}"
+    lines = (line.strip() for text in data.values() for line in text.splitlines())
+    return "\n".join(line for line in lines if line and not line.startswith("#"))
+
+
+def rights_of(old: OldApplication, workload: Workload) -> list[Object]:
+    """The rules of all roles that its ServiceAccount has."""
+    account = (workload.spec.get("serviceAccountName", "default"), old.namespace)
+    rules: list[Object] = []
+    for binding in (
+        *old.objects["RoleBinding"].values(),
+        *old.cluster.all("ClusterRoleBinding", ""),
+    ):
+        subjects = binding.get("subjects") or ()
+        if account in [
+            (s["name"], s.get("namespace") or dig(binding, "metadata", "namespace"))
+            for s in subjects
+        ]:
+            kind, name = binding["roleRef"]["kind"], binding["roleRef"]["name"]
+            rules += (
+                dig(old.cluster.find(kind, name, old.namespace * (kind == "Role")), "rules") or ()
+            )
+    return rules
+
+
+def _container(workload: Workload, usual: Mapping[str, Any]) -> Fields:
+    """User, writable folders, sizes and times. `usual`: what the row has without them."""
+    container, fields = workload.container, {}
+    security = (workload.spec.get("securityContext") or {}) | (
+        container.get("securityContext") or {}
+    )
+    if user := security.get("runAsUser") or dig(workload.status, "user", "linux", "uid"):
+        fields["user"] = user
+    writable = [
+        path for path, volume in workload.mounts.items() if "emptyDir" in volume and path != "/tmp"
+    ]
+    fields["writable"] = writable + ([] if security.get("readOnlyRootFilesystem") else ["/"])
+    if cpu := dig(container, "resources", "requests", "cpu"):
+        fields["cpu"] = cpu
+    if memory := dig(container, "resources", "limits", "memory"):
+        fields["memory"] = f"{math.ceil(int(memory) / 2**20)}Mi" if memory.isdigit() else memory
+    probe = container.get("startupProbe") or container.get("livenessProbe") or {}
+    start = probe.get("initialDelaySeconds", 0) + probe.get("failureThreshold", 0) * probe.get(
+        "periodSeconds", 0
+    )
+    stop = workload.spec["terminationGracePeriodSeconds"]
+    for name, seconds in (("startSeconds", start), ("stopSeconds", stop)):
+        fields[name] = max(seconds, usual.get(name, _DEFAULTS[name]))
+    return fields

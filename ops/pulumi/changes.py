@@ -22,7 +22,6 @@ SECRETS: Final = "honeydue:secrets"
 SKIP_PRE_DEPLOY: Final = "honeydue:skipPreDeploy"
 RETAINED_HOSTS: Final = "honeydue:dns.retainedHosts"
 K3S: Final = "honeydue:k3s"
-MOVE: Final = "honeydue:move"
 WRITING_TOKEN: Final = "honeydue:registry.token"
 READING_TOKEN: Final = "docker:registryAuth[0].password"
 RECORDED: Final = (RELEASE, IMAGES, SKIP_PRE_DEPLOY, RETAINED_HOSTS)
@@ -141,19 +140,3 @@ def value(config: Config, path: str) -> Any:
     for part in re.findall(r"[^.\[\]]+", path):
         found = dig(found, int(part) if isinstance(found, list) else part)
     return found
-
-
-def unfinished_move(stack: Stack) -> str:
-    """The command that brings the worker to the users; "" when it is there."""
-    move = stack.config().get(MOVE)
-    if not move or move["users"] == move["worker"]:
-        return ""
-    return "ops move" + (" --back" if move["users"] == "old" else "")
-
-
-def expected_replicas(stack: Stack) -> dict[str, int | None]:
-    """A move scales the worker before the state knows. None: any number is right."""
-    move = stack.config().get(MOVE)
-    if not move:
-        return {}
-    return {"worker": None if unfinished_move(stack) else int(move["worker"] == "new")}

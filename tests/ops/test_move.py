@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 import os
-import socket
 import subprocess
-import time
 from collections.abc import Iterator
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 from unittest import mock
@@ -16,13 +13,15 @@ import pytest
 
 from honeydue.cloudflare import client
 from honeydue.errors import OpsError
-from honeydue.moving import records as moving
-from ops.moving import command as move
-from ops.moving import redis as queue
+from honeydue.moving import records
+from ops import init
+from ops.moving import behaviour, command, routes
+from ops.moving.behaviour import Reply
+from ops.moving.redis import RedisCopy, RedisServer
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.http import Listener
-from rehearsal.tools.system import dying_with_parent
 from rehearsal.traffic.edge import find
+from tests.redis import PASSWORD, LocalRedis
 from tests.settings import sample
 
 OLD, NEW = "192.0.2.1", "192.0.2.9"
@@ -38,97 +37,152 @@ return redis.sha1hex(all)
 READ = "return redis.sha1hex(redis.call('HGET', KEYS[1], 'msg'))"
 SETTINGS = sample.settings()
 DNS, HOSTS = SETTINGS.dns, SETTINGS.hosts
-PASSWORD = "p@ss 100%"
+
+Pair = tuple[LocalRedis, LocalRedis]
 
 
-class Pod:
-    """An api with these variables, and the pod of its real Redis."""
+def server(redis: LocalRedis, password: str = PASSWORD) -> RedisServer:
+    """As if it ran in a pod."""
 
-    namespace = "honeydue"
+    def run(*words: str, typed: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+        path = {"PATH": f"{redis.folder}:{os.environ['PATH']}"}
+        return subprocess.run(words, env=path, input=typed, capture_output=True, check=False)
 
-    def __init__(self, folder: Path, ends: ExitStack) -> None:
-        folder.mkdir()
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            port = str(free.getsockname()[1])
-        server = ["redis-server", "--port", port, "--bind", "127.0.0.1", "--requirepass", PASSWORD]
-        process = subprocess.Popen(dying_with_parent(server), cwd=folder, stdout=subprocess.DEVNULL)
-        ends.callback(ends.enter_context(process).kill)
-        (folder / "redis-cli").write_text(f'#!/bin/sh\nexec /usr/bin/redis-cli -p {port} "$@"\n')
-        (folder / "redis-cli").chmod(0o755)
-        self._path = {"PATH": f"{folder}:{os.environ['PATH']}"}
-        self.cluster = self
-        self.variables = lambda: {"REDIS_URL": "redis://:p%40ss%20100%25@redis:6379/0"}
-        while self.ask("PING") != "PONG":
-            time.sleep(0.05)
-
-    def run(self, *command: str, typed: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-        return subprocess.run(
-            command, env=self._path, input=typed, capture_output=True, check=False
-        )
-
-    def ask(self, *words: str) -> str:
-        return self.run("redis-cli", "-a", PASSWORD, *words).stdout.decode().strip()
+    return RedisServer(mock.Mock(run=run), [("", "stale"), ("default", password)])
 
 
 @pytest.fixture
-def pods(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[Pod]]:
-    monkeypatch.setattr(queue, "Process", lambda pod, *_: pod)
-    with ExitStack() as ends:
-        yield [Pod(tmp_path / name, ends) for name in ("old", "new")]
+def pair(tmp_path: Path) -> Iterator[Pair]:
+    with LocalRedis(tmp_path / "old") as old, LocalRedis(tmp_path / "new") as new:
+        yield old, new
 
 
-def test_what_waits_in_asynqs_queue_is_moved_once_whatever_is_killed(pods: Any) -> None:
-    old, new = pods
+def test_asynqs_tasks_are_moved_once_whatever_is_killed(pair: Pair) -> None:
+    old, new = pair
     message = old.ask("EVAL", WRITE, "1", TASK)
     old.ask("LPUSH", "asynq:{default}:pending", "1", "2")
     old.ask("ZADD", "asynq:{default}:scheduled", "1900000000", "3")
     old.ask("ZADD", "asynq:{low}:retry", "1900000001", "4")
     old.ask("SET", "asynq:{default}:unique:mail:", "3", "EX", "1000")
-    old.ask("SET", "cache", "stays")
     new.ask("LPUSH", "asynq:{default}:pending", "5")
-    source, target = queue.Queue(old), queue.Queue(new)
-    target.do("import", source.do("export"))  # and then it is killed
-    target.do("import", tasks := source.do("export"))
-    source.do("forget", tasks)
+    source, target = server(old), server(new)
+    assert source.waiting_tasks() == 1
+    target.run("queue", "import", 0, source.run("queue", "export", 0))  # and then it is killed
+    RedisCopy(source, target).move_tasks()
     assert new.ask("LRANGE", "asynq:{default}:pending", "0", "-1").split() == ["5", "2", "1"]
     assert new.ask("ZSCORE", "asynq:{default}:scheduled", "3") == "1900000000"
     assert new.ask("EVAL", READ, "1", TASK) == message
     assert 900 < int(new.ask("TTL", "asynq:{default}:unique:mail:")) <= 1000
     assert {*new.ask("SMEMBERS", "asynq:queues").split()} == {"default", "low"}
-    assert (old.ask("KEYS", "*"), new.ask("EXISTS", "cache")) == ("cache", "0")
+    assert (old.ask("KEYS", "*"), source.waiting_tasks()) == ("", 0)
 
 
-def test_the_queue_is_found_whichever_variable_the_application_reads(pods: Any) -> None:
-    old = pods[0]
+def test_every_key_is_copied_with_its_expiry_and_one_that_the_target_has_stays(pair: Pair) -> None:
+    old, new = pair
+    message = old.ask("EVAL", WRITE, "1", "hash")
+    old.ask("EVAL", "for n = 1, 12000 do redis.call('SET', 'session:' .. n, n, 'EX', 900) end", "0")
+    old.ask("EVAL", "for n = 1, 20000 do redis.call('SADD', 'large', n) end", "0")
+    for line in ("RPUSH list a b", "ZADD zset inf a", "XADD stream 1-1 a b", "SET both old"):
+        old.ask(*line.split())
+    old.ask("XGROUP", "CREATE", "stream", "mailers", "$")
+    old.ask("-n", "5", "SET", "elsewhere", "5")
+    old.ask("RPUSH", "celery", "old")
+    new.ask("MSET", "both", "new", "celery", "new")
+    copy = RedisCopy(server(old), server(new))
+    copy.copy_keys(with_queues=False)
+    assert new.ask("EXISTS", "list", "zset", "stream") == "0", "a worker still takes from them"
+    new.ask("DEL", "session:1")  # Somebody logs out.
+    copy.copy_keys(with_queues=True)
+    assert new.ask("EXISTS", "session:1") == "0"
+    assert int(new.ask("DBSIZE")) == int(old.ask("DBSIZE")) - 1
+    assert 800 < int(new.ask("TTL", "session:12000")) <= 900
+    assert new.ask("EVAL", READ, "1", "hash") == message
+    for line in ("SCARD large", "TTL large", "LRANGE list 0 -1", "ZSCORE zset a", "XLEN stream"):
+        assert new.ask(*line.split()) == old.ask(*line.split())
+    assert "mailers" in new.ask("XINFO", "GROUPS", "stream")
+    assert (new.ask("GET", "both"), new.ask("-n", "5", "GET", "elsewhere")) == ("new", "5")
+    assert copy.left_out == ["celery"]
+
+
+@pytest.mark.parametrize(("of_the_url", "others"), [([2], [1]), ([0], [2]), ([], [2])])
+def test_the_applications_database_becomes_the_first_whichever_variable_it_reads(
+    pair: Pair, of_the_url: list[int], others: list[int]
+) -> None:
+    old, new = pair
     old.ask("-n", "2", "LPUSH", "asynq:{default}:pending", "1")
-    for url, beside in (
-        ("redis://:p%40ss%20100%25@redis/2", {"REDIS_PASSWORD": "stale", "REDIS_DB": "1"}),
-        ("redis://:$(REDIS_PASSWORD)@redis/0", {"REDIS_PASSWORD": PASSWORD, "REDIS_DB": "2"}),
-        ("redis://default@redis/2", {"REDIS_PASSWORD": PASSWORD}),
-    ):
-        old.variables = {"REDIS_URL": url, **beside}.copy
-        assert b"pending" in queue.Queue(old).do("export")
-    old.variables = {"REDIS_URL": "redis://:wrong@redis"}.copy
+    old.ask("SET", "of-another-service", "1")
+    source = server(old)
+    source.find_the_main_database(of_the_url, others)
+    copy = RedisCopy(source, server(new))
+    copy.move_tasks()
+    copy.copy_keys(with_queues=True)
+    assert new.ask("LLEN", "asynq:{default}:pending") == "1"
+    assert new.ask("-n", "2", "KEYS", "*") == "of-another-service"
+
+
+def test_a_wrong_password_of_redis_is_named(pair: Pair) -> None:
     with pytest.raises(OpsError, match="NOAUTH"):
-        queue.Queue(old)
+        server(pair[0], "wrong")
 
 
-def test_a_worker_is_not_changed_when_reminders_are_due(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_wait_for_the_full_hour_covers_the_time_that_users_need_to_follow(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     waited: list[float] = []
     monkeypatch.setattr("time.sleep", waited.append)
-    for minute in (54, 55, 0):
+    for minute, seconds in ((54, 30), (55, 30), (0, 30), (51, 300)):
         now = mock.Mock(return_value=mock.Mock(minute=minute))
-        monkeypatch.setattr(move, "datetime", mock.Mock(now=now))
-        move._hand_over(mock.MagicMock(), mock.Mock(), mock.Mock())
-    assert waited == [360, 60]
+        monkeypatch.setattr(command, "datetime", mock.Mock(now=now))
+        mover = mock.Mock(_seconds_until_all_follow=mock.Mock(return_value=seconds))
+        command.Mover.wait_for_a_quiet_minute(mover)
+    assert waited == [360, 60, 600]
 
 
-def test_an_ill_pod_stops_the_way_in_but_not_the_way_back() -> None:
-    old, new = (mock.Mock(problems=[], unready=["2 of 3 pods ready"]) for _ in range(2))
-    old.name, new.name = "old", "new"
-    assert move._agreed(new, old, [], SETTINGS, yes=True)
-    with pytest.raises(OpsError, match="2 of 3"):
-        move._agreed(old, new, [], SETTINGS, yes=True)
+def test_a_difference_counts_until_that_very_one_is_accepted() -> None:
+    old = {"admin/": Reply(401), "app/": Reply(200, ["x-frame-options"]), "api/": Reply(200)}
+    new = {"admin/": Reply(200), "app/": Reply(200), "api/": Reply(200, ["x-frame-options"])}
+    admin, app = behaviour.compare(old, new.__getitem__, [], seconds=0)
+    assert (admin.what, app.what) == ("answers 200 instead of 401", "lacks x-frame-options")
+    assert behaviour.compare(old, new.__getitem__, [str(admin)], seconds=0) == [app]
+    new["admin/"] = Reply(404)
+    (other,) = behaviour.compare(old, new.__getitem__, [str(admin), str(app)], seconds=0)
+    assert other.id != admin.id
+
+
+@pytest.mark.parametrize(
+    ("match", "expected"),
+    [
+        ("Host(`a`) || Host(`b`) && PathPrefix(`/x`)", [("a", "/", ""), ("b", "/x", "")]),
+        ("(Host(`a`) || Host(`b`)) && Path(`/x`)", [("a", "/x", ""), ("b", "/x", "")]),
+        ("Host(`a`,`b`)", [("a", "/", ""), ("b", "/", "")]),
+        ("Host(`a`) && PathRegexp(`^/admin/.*||!`)", [("a", "/admin/", "PathRegexp")]),
+        ("Host(`a`) && !PathPrefix(`/x`)", [("a", "/", "a negation")]),
+        ("Host(`a`", [("", "/", "a rule that could not be read")]),
+    ],
+)
+def test_a_rule_of_traefik_is_read_or_has_a_condition(match: str, expected: Any) -> None:
+    route = {"metadata": {"name": "r", "namespace": "n"}, "spec": {"routes": [{"match": match}]}}
+    rules = routes._of_an_ingress_route(route)
+    assert [(rule.host, rule.path, rule.condition) for rule in rules] == expected
+
+
+def test_hosts_lead_to_the_old_cluster_also_by_a_cname_or_a_wildcard(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    leads = {"api.z": "lb.z", "lb.z": OLD, "www.z": "api.z", "*.z": OLD, "shop.z": "shops.net"}
+    leads |= {"loop.z": "loop.z", "old-app.z": OLD}
+    served = [routes.IngressRule(source="", namespace="", host=h) for h in ("any.z", "shop.z")]
+    monkeypatch.setattr(routes, "rules_of", lambda _: served)
+    zone = [{"name": name, "content": content} for name, content in leads.items()]
+    hosts = routes.hosts_of(mock.Mock(all=lambda _: []), "api.z", zone, "z")
+    assert hosts == ["any.z", "api.z", "lb.z", "www.z"]
+
+
+def test_init_says_that_a_database_in_america_is_far_from_nuremberg() -> None:
+    config = {"honeydue:environment": {"DB_HOST": "ep-a-pooler.us-east-1.aws.neon.tech"}}
+    assert "Nuremberg" in init._location(config)
+    assert "honeydue:cluster.location ash" in init._location(config)
+    assert "pulumi" not in init._location(config | {"honeydue:cluster": {"location": "ash"}})
 
 
 @pytest.mark.parametrize(
@@ -143,11 +197,13 @@ def test_records_of_any_kind_lead_users_in_and_back(
     others = [(f"host-{number}", "A", OLD) for number in range(30)]  # more than one page
     for name, type_, content in (*others, ("servers", "A", OLD), old, ("standby-api", "A", NEW)):
         record = {"name": name, "type": type_, "content": content, "proxied": True, "ttl": 1}
-        comment = f"honeydue-1{moving.MADE_BY}prod" if content == NEW else None
+        comment = f"honeydue-1{client.MADE_BY}prod" if content == NEW else None
         zone.call("POST", "zones/{zone}/dns_records", record | {"comment": comment})
-    for to, address in (("new", NEW), ("new", NEW), ("old", OLD), ("new", NEW)):
-        zone.rename(moving.renames(zone.records(), DNS.zone, HOSTS, to))
-        assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (address,)
-    ours = [each for each in zone.records() if each["content"] == NEW]
+    ways: list[records.Side] = ["new", "new", "old", "new"]
+    for to in ways:
+        zone.rename(records.renames(zone.records(), DNS.zone, HOSTS, to))
+        assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (OLD if to == "old" else NEW,)
+        assert records.users_of(HOSTS[0], zone.records(), DNS.zone) == to
+    ours = [record for record in zone.records() if record["content"] == NEW]
     with pytest.raises(OpsError, match="users stay"):  # the old records were deleted
-        moving.renames(ours, DNS.zone, HOSTS, "old")
+        records.renames(ours, DNS.zone, HOSTS, "old")

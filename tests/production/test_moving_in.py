@@ -4,23 +4,29 @@ from __future__ import annotations
 
 import random
 import re
+from base64 import b64encode
 from collections.abc import Iterator
 
 import pytest
 
+from ops.moving.behaviour import SECURITY_HEADERS
 from tests.production.operator import OPS, STACK_FILE, Operator
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
-API = "api.honeydue.test"
+API, APP, ADMIN = (f"{name}.honeydue.test" for name in ("api", "app", "admin"))
+HOSTS = (API, APP, ADMIN, "honeydue.test", "www.honeydue.test")
+LOGIN = {"Authorization": f"Basic {b64encode(b'trey:rehearsal').decode()}"}
 MOVE = (*OPS, "move", "--yes")
+UP = ("pulumi", "up", "--yes", "--skip-preview")
 STEPS = {  # what `move` prints → the seconds that this step takes
+    "sessions and caches": 0.6,
     "users go to": 0.05,
     "the last ones follow": 2,
-    "the worker ends": 3,
-    "its queue is copied": 0.6,
-    "worker starts": 0.3,
+    "the workers stop": 3,
+    "tasks and the newest keys": 1,
+    "workers start": 0.3,
     "Pulumi's state follows": 12,
 }
 
@@ -32,7 +38,7 @@ def _put_back() -> None:
 
 @pytest.fixture(scope="module")
 def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    """An operator after steps 1 and 2 of the page."""
+    """An operator after steps 1 and 2 of the page. One question is asked: the tokens are set."""
     operator = Operator.in_folder(tmp_path_factory.mktemp("moving"))
     # The stand-in knows a changed record at once, and the sample sends nothing at the full hour.
     for name, wait, none in (
@@ -46,7 +52,8 @@ def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
         assert answer.code == 0, answer.text
         operator.edit("honeydue:cluster", lambda old: {**old, "nodes": old["nodes"][:1]})
         operator.edit("honeydue:secrets", lambda _: {})
-        said = operator.must(*OPS, "init", "--from", str(operator.home / "old/kubeconfig"))
+        old = operator.home / "old"
+        said = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=f"{old}/web\n")
         (operator.home / "init.log").write_text(said)
         operator.up()
         yield operator
@@ -56,23 +63,39 @@ def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
 
 def users_are_at(operator: Operator) -> set[str]:
     user = User(operator)
-    return {user.ask(API).headers.get("X-Cluster", "new") for _ in range(6)}
+    return {user.ask(host).headers.get("X-Cluster", "new") for host in HOSTS}
+
+
+def sent(operator: Operator) -> list[str]:
+    return re.findall(r"sent (\S+)", (operator.home / "old/sent").read_text())
+
+
+def in_the_old_cluster(operator: Operator, *words: str) -> str:
+    kubeconfig = f"--kubeconfig={operator.home}/old/kubeconfig"
+    return operator.must("kubectl", kubeconfig, "--namespace=honeydue", *words)
 
 
 def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
-    def read(path: str) -> str:
-        return mover.must("kubectl", "-n", "honeydue", "exec", "deploy/api", "--", "cat", path)
+    def read(row: str, path: str) -> str:
+        return mover.must("kubectl", "-n", "honeydue", "exec", f"deploy/{row}", "--", "cat", path)
 
-    variables = dict(line.split("=", 1) for line in read("/proc/1/environ").split("\0")[:-1])
-    assert variables["SECRET_KEY"] == "hYv1u8Zr5QkXw3Nq7TmB", "all are logged out"
+    lines = read("api", "/proc/1/environ").split("\0")[:-1]
+    variables = dict(line.split("=", 1) for line in lines)
+    assert read("api", "/etc/honeydue/secrets/SECRET_KEY") == "hYv1u8Zr5QkXw3Nq7TmB"
+    assert "SECRET_KEY" not in variables
     assert variables["HOOK_URL"] == "https://api.honeydue.test/hooks"
-    assert "AAAA" in read(variables["APNS_AUTH_KEY_PATH"])
-    settings, said = mover.settings(), (mover.home / "init.log").read_text()
-    for name in ("SECRET_KEY", "POSTGRES_PASSWORD", "SMTP_PASS", "STRIPE_KEY"):
-        assert variables[name] not in (mover.checkout / STACK_FILE).read_text() + said
-    assert not {"POD_IP", "HOSTNAME", "REDIS_DB"} & settings["honeydue:secrets"].keys()
-    for left_out in ("Deployment dozzle", "DB_MAX_OPEN_CONNS=25", "www.honeydue.test"):
-        assert left_out in said
+    assert "AAAA" in read("api", variables["APNS_AUTH_KEY_PATH"])
+    said = (mover.home / "init.log").read_text()
+    in_clear = (mover.checkout / STACK_FILE).read_text() + said
+    for secret in ("hYv1u8Zr5Qk", "-in-a-configmap", "rehearsal%40", "metrics-token", "{SHA}"):
+        assert secret not in in_clear
+    table = mover.settings()["honeydue:services"]
+    assert {*table} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
+    assert table["api"]["preDeploy"]["command"] == ["migrate", "up"]
+    assert (mover.home / "old/sent").read_text().count("ran migrate up") == 2
+    assert re.findall(r"(?m)^    (\w+ \S+) ", said.partition("The old cluster has this")[2])[
+        :3
+    ] == [*("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")]
     assert mover.output("release") == "inherited", "`latest` is not built from the checkout"
     assert users_are_at(mover) == {"old"}
 
@@ -83,57 +106,112 @@ def test_production_is_not_moved_from_itself(mover: Operator) -> None:
         assert "does not open the old cluster" in answer.err
 
 
-def test_thirty_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
+def test_another_answer_stops_the_move_until_that_one_is_accepted(mover: Operator) -> None:
+    file = mover.checkout / STACK_FILE
+    before = file.read_text()
+    api = mover.settings()["honeydue:services"]["api"]
+    without = {"api": {**api, "hosts": ["api", "@"]}}
+    mover.edit(
+        "honeydue:services", lambda t: t | without | {"admin": {**t["admin"], "middlewares": []}}
+    )
+    mover.up()
+    refused = mover.run(*MOVE)
+    assert refused.code == 1
+    assert "the middleware admin-auth of the route" in refused.out
+    lines = dict(re.findall(r"(?m)^    (\w{6})  (\S+ +.*)$", refused.err))
+    assert [" ".join(line.split()) for line in lines.values()] == [
+        f"{ADMIN}/ answers 200 instead of 401",
+        "www.honeydue.test/ answers 404 instead of 200",
+    ]
+    still = mover.run(*MOVE, "--accept", [*lines][1])
+    assert (still.code, ADMIN in still.err, "www" in still.err) == (1, True, False)
+    assert users_are_at(mover) == {"old"}
+    file.write_text(before)
+    mover.up()
+
+
+def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
     user, dice = User(mover), random.Random(1)
-    with user.asking_all_the_time() as answers:
-        for number in range(30):
-            to, step = ("new", "old")[number % 2], [*STEPS][number // 2 % len(STEPS)]
+    with user.asking_all_the_time(**LOGIN) as answers:
+        for number in range(2 * len(STEPS)):
+            to, step = ("new", "old")[number % 2], [*STEPS][number // 2]
             move = (*MOVE, "--back") if to == "old" else MOVE
             mover.kill_at(step, *move, after=dice.uniform(0, STEPS[step]))
-            up = ("pulumi", "up", "--yes", "--skip-preview")
-            typed = dice.choice(
-                [move, (*OPS, "status"), (*OPS, "repair", "--yes"), up, (*up, "-r")]
-            )
+            before = users_are_at(mover)
+            typed = dice.choice([(*OPS, "status"), (*OPS, "repair", "--yes"), UP, (*UP, "-r")])
             answer = mover.run(*typed)
             print(number, to, step, typed, answer.code, answer.text[-700:], flush=True)
             assert "Traceback" not in answer.text
-            if "status" not in typed:
-                assert users_are_at(mover) == {to}
-            if typed == move:
-                assert answer.code == 0
-            elif "pulumi" not in typed and mover.settings()["honeydue:move"]["worker"] != to:
+            assert users_are_at(mover) == before, "only `move` moves users"
+            said = mover.settings()["honeydue:move"]
+            if "pulumi" not in typed and said["users"] != said["worker"]:
                 assert "ops move" in answer.text
-            if typed != move and dice.random() < 0.5:  # or the next move turns round half way
+            if number < 2 or dice.random() < 0.6:  # or the next move turns round half way
                 mover.must(*move)
-        assert "www.honeydue.test" in mover.must(*MOVE)
+        mover.must(*MOVE, "--back")
     print(len(answers), "requests,", len(user.reminders), "tasks")
-    assert [each for each in answers if each[1] != 200] == []
+    assert [answer for answer in answers if answer[1] != 200] == []
+    user.soon(lambda: {*user.reminders} <= {*sent(mover)})
+    assert sorted(sent(mover)) == sorted(user.reminders), "some were sent twice"
 
-    def sent() -> list[str]:
-        return re.findall(r"sent (\S+)", (mover.home / "old/sent").read_text())
 
-    user.soon(lambda: {*user.reminders} <= {*sent()})
-    assert sorted(sent()) == sorted(user.reminders), "some were sent twice"
-    assert user.ask("www.honeydue.test").status_code == 200
-    assert f"https://{API}" in user.ask("admin.honeydue.test").text
+def test_the_whole_application_moves_and_answers_as_before_without_the_old_servers(
+    mover: Operator,
+) -> None:
+    user, file = User(mover), mover.checkout / STACK_FILE
+
+    def behaviour() -> list[tuple[int, set[str]]]:
+        answers = [*(user.ask(host) for host in HOSTS), user.ask(ADMIN, **LOGIN)]
+        answers += [user.ask(APP, "GET", path, Cookie=session) for path in ("/me", "/api/health/")]
+        return [(a.status_code, a.headers.keys() & {*SECURITY_HEADERS}) for a in answers]
+
+    session, outdated = user.ask(APP, "POST", "/login").text, file.read_text()
+    before, tasks = behaviour(), [user.ask(APP, "POST", "/api/reminders?in=90s").text]
+    assert [status for status, _ in before] == [200, 200, 401, 200, 200, 200, 200, 200]
+    mover.must(*MOVE)
+    assert users_are_at(mover) == {"new"}
     assert mover.changes() == {}
+    mover.must(*OPS, "status")
 
+    # A clone that has not pulled changes nothing.
+    current = file.read_text()
+    file.write_text(outdated)
+    for typed in (UP, (*OPS, "deploy", "inherited", "--yes")):
+        answer = mover.run(*typed)
+        assert (answer.code != 0, "git pull" in answer.text) == (True, True), answer.text
+    file.write_text(current)
 
-def test_the_last_step_names_the_hosts_that_the_zones_encryption_breaks(mover: Operator) -> None:
-    file = mover.checkout / STACK_FILE
-    before = file.read_text()
+    # `status` knows the old cluster, too.
+    in_the_old_cluster(mover, "scale", "deployment/worker", "--replicas=1")
+    late = "redis-cli -a rehearsal@redis -n 2 HSET asynq:{late}:t:1 state pending"
+    in_the_old_cluster(mover, "exec", "deployment/redis", "--", *late.split())
+    status = mover.run(*OPS, "status")
+    assert status.code == 1
+    assert "worker: runs in the old cluster" in status.out
+    assert "the old queue: has tasks" in status.out
+    mover.must(*MOVE)
+    mover.must(*OPS, "status")
+
+    assert mover.rehearsal("lose", "old").code == 0
+    tasks.append(user.ask(APP, "POST", "/api/reminders").text)
+    assert behaviour() == before
+    user.soon(lambda: {*tasks} <= {*sent(mover)})
+    assert [sent(mover).count(task) for task in tasks] == [1, 1]
+    assert "the old cluster: no answer" in mover.must(*OPS, "status")
     mover.must("pulumi", "config", "rm", "honeydue:move")
     mover.must("pulumi", "config", "set", "--path", "honeydue:dns.ssl", "strict")
-    said = mover.must("pulumi", "preview")
-    file.write_text(before)
-    assert re.search(r"from flexible to strict, also for .*www\.honeydue\.test", said)
+    assert re.search(
+        r"from flexible to strict, also for .*servers\.", mover.must("pulumi", "preview")
+    )
+    file.write_text(current)
 
 
 def test_the_way_back_is_open_when_the_new_cluster_is_lost(mover: Operator) -> None:
+    assert mover.rehearsal("old").code == 0
     mover.must(*MOVE)
     mover.rehearsal("lose", "servers")
     answer = mover.run(*MOVE, "--back")
     assert "waiting tasks were not copied" in answer.err, answer.text
     user = User(mover)
     task = user.ask(API, "POST", "/api/reminders").text
-    user.soon(lambda: task in (mover.home / "old/sent").read_text())
+    user.soon(lambda: task in sent(mover))

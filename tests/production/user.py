@@ -56,7 +56,7 @@ class User:
         )
 
     @contextmanager
-    def asking_all_the_time(self) -> Iterator[list[tuple[str, int]]]:
+    def asking_all_the_time(self, **headers: str) -> Iterator[list[tuple[str, int]]]:
         """What was answered meanwhile: when and by whom, and the status."""
         answers: list[tuple[str, int]] = []
         over = threading.Event()
@@ -66,7 +66,7 @@ class User:
                 delay = 60 * (len(self.reminders) % 2)
                 api = self.ask("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
                 self.reminders.append(api.text)
-                for each in (api, self.ask("admin.honeydue.test")):
+                for each in (api, self.ask("admin.honeydue.test", **headers)):
                     host = each.request.headers["Host"]
                     answers.append((f"{time.strftime('%H:%M:%S')} {host}", each.status_code))
 

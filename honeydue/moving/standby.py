@@ -1,0 +1,126 @@
+"""Only `ops move` moves users and workers. Every other run leaves them where they are.
+
+`ops move` writes its progress into `honeydue:move` and into a ConfigMap. A run refuses when its
+settings disagree with that ConfigMap or with DNS: they come from a clone that has not pulled.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, Final
+
+import pulumi
+
+from honeydue import deployed
+from honeydue.cloudflare.client import Cloudflare, Record
+from honeydue.config.services import Service, Table
+from honeydue.config.settings import Move, Settings
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.kubernetes.client import Kubernetes, dig
+from honeydue.mode import is_rollback
+from honeydue.moving.records import parked, side_of, users_of
+
+PROGRESS: Final = "move"
+"""The ConfigMap in the new cluster."""
+
+
+@dataclass(frozen=True)
+class Standby:
+    """What the old cluster still does."""
+
+    hosts: Mapping[str, str] = field(default_factory=dict)
+    """Host → the name of our records meanwhile."""
+    rows: Sequence[str] = ()
+    """They have no pods here, and no schedule."""
+
+
+def read(settings: Settings) -> Standby:
+    """Raises OpsError when this run would move users or workers. Call it before any resource."""
+    move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
+    resources = deployed.resources_now()
+    in_state = {outputs["name"] for kind, outputs in resources if kind.endswith(":DnsRecord")}
+    names = {host: parked("new", host, zone) for host in hosts}
+    waiting = [host for host in hosts if names[host] in in_state]
+    if not (move or waiting) or not hosts:
+        return Standby()
+    if (records := _records(settings)) is not None:
+        check_users(move, users_of(hosts[0], records, zone))
+        # A host that is added to the table later waits for the next `ops move`, too.
+        old = {record["name"] for record in records if side_of(record) == "old"}
+        waiting = [host for host in hosts if host in old or users_of(host, records, zone) == "old"]
+    outputs = next((values for kind, values in resources if kind == deployed.ROOT), {})
+    if "adminKubeconfig" in outputs:
+        check_progress(move, progress(Kubernetes(outputs["adminKubeconfig"])))
+    if not move:
+        return Standby()
+    if move.users == "old":
+        waiting = hosts
+    elif waiting and records is not None:
+        pulumi.log.warn(f"{', '.join(waiting)} stays at the old cluster until the next `ops move`")
+    rows = [] if move.worker == "new" else [row.name for row in workers(move, settings.services)]
+    return Standby({host: names[host] for host in waiting}, rows)
+
+
+def workers(move: Move, table: Table) -> list[Service]:
+    """The rows that work without being asked, and so run in only one of the two clusters."""
+    return [
+        row
+        for row in table.values()
+        if row.name in move.workers or row.schedule or (row.singleton and not row.port)
+    ]
+
+
+def progress(cluster: Kubernetes) -> Mapping[str, Any]:
+    """What `ops move` has written last. Empty before the first one, and without an answer."""
+    try:
+        return dig(cluster.find("ConfigMap", PROGRESS), "data") or {}
+    except NoAnswerError:
+        return {}
+
+
+def check_users(move: Move | None, actual: str | None) -> None:
+    """Raises OpsError unless the settings have users where DNS has them."""
+    if not move and actual == "old":
+        raise OpsError(
+            "honeydue:move is not set, but users are still at the old cluster",
+            "git pull; if you have removed that setting, put it back and run: ops move",
+        )
+    if move and actual not in (None, move.users):
+        is_unfinished = move.users != move.worker
+        raise _outdated(
+            f"users are at the {actual} cluster", move.users if is_unfinished else actual
+        )
+
+
+def check_progress(move: Move | None, written: Mapping[str, Any]) -> None:
+    """Raises OpsError unless the settings say what the last `ops move` has written."""
+    said = (move.users, move.worker) if move else ("new", "new")
+    if written and said != (written["users"], written["worker"]):
+        where = (
+            f"the last `ops move` has left users: {written['users']}, worker: {written['worker']}"
+        )
+        raise _outdated(where, written["users"] if said[0] == said[1] else said[0])
+
+
+def command(to: str | None) -> str:
+    return "ops move --back" if to == "old" else "ops move"
+
+
+def _outdated(actual: str, to: str | None) -> OpsError:
+    return OpsError(
+        f"honeydue:move is not up to date: {actual}. Nothing was changed",
+        f"git pull; if that move was killed or never committed: {command(to)}",
+    )
+
+
+def _records(settings: Settings) -> list[Record] | None:
+    """None when Cloudflare is not asked, or does not answer."""
+    if is_rollback():
+        return None
+    token = settings.cloudflare_token.get_secret_value()
+    try:
+        return Cloudflare(token, settings.dns.zone_id, optional=True).records()
+    except NoAnswerError as error:
+        pulumi.log.warn(f"could not check where users are: {error.what}")
+        return None

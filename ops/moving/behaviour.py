@@ -1,0 +1,214 @@
+"""Asks every host and path of both clusters as a user does, and names the differences.
+
+Before users move, the new cluster is asked by the names `standby-…`. For that minute it has a copy
+of its routes for those names, which only requests with a random header take.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Final, NamedTuple
+
+import httpx
+
+from honeydue.config import middlewares, services
+from honeydue.config.hashing import content_hash
+from honeydue.config.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.https import stopped_by_cloudflare
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import APPLY, NAMESPACE, Object
+from honeydue.moving.records import parked
+from honeydue.patience import Patience
+from ops.cluster import urls
+from ops.moving import routes
+from ops.moving.routes import IngressRule
+from ops.terminal import aligned
+
+SECURITY_HEADERS: Final = (
+    *("strict-transport-security", "content-security-policy", "x-frame-options"),
+    *("x-content-type-options", "referrer-policy", "permissions-policy", "x-xss-protection"),
+    *("cross-origin-opener-policy", "cross-origin-embedder-policy", "cross-origin-resource-policy"),
+    *("x-permitted-cross-domain-policies", "x-robots-tag", "www-authenticate"),
+)
+_MARK: Final = "X-Move-Comparison"
+_NAME: Final = "move-comparison"
+_CUSTOM: Final = f"/apis/traefik.io/v1alpha1/namespaces/{NAMESPACE}"
+_BLOCKED: Final = -1
+"""In place of a status: Cloudflare has answered itself."""
+
+
+class Reply(NamedTuple):
+    status: int
+    """0 without an answer."""
+    headers: Sequence[str] = ()
+    """The names of its security headers."""
+
+
+Replies = Mapping[str, Reply]
+"""By host and path, such as `admin.myhoneydue.com/`."""
+Ask = Callable[[str], Reply]
+
+
+@dataclass(frozen=True)
+class Difference:
+    url: str
+    what: str
+
+    def __str__(self) -> str:
+        return f"{self.url} {self.what}"
+
+    @property
+    def id(self) -> str:
+        """For `ops move --accept`."""
+        return content_hash({"difference": str(self)})[:6]
+
+
+def as_lines(differences: Iterable[Difference]) -> list[str]:
+    return aligned([(difference.id, difference.url, difference.what) for difference in differences])
+
+
+def of_the_old_cluster(
+    hosts: Iterable[str], rules: Sequence[IngressRule], settings: Settings
+) -> dict[str, Reply]:
+    """Asks each path that either cluster knows. A host that serves no users is left out."""
+    table, wanted = settings.services, []
+    for host in hosts:
+        paths = {"/", *(rule.path for rule in rules if rule.host in (host, ""))}
+        paths |= {route.path for route in middlewares.chains(table) if route.host == host}
+        paths |= {row.healthcheck for row in table.values() if host in services.hosts([row])}
+        wanted += [host + path for path in sorted(paths)]
+    with ThreadPoolExecutor(4) as pool:
+        replies = dict(zip(wanted, pool.map(as_a_user, wanted), strict=True))
+    is_served = {*settings.hosts, *(rule.host for rule in rules)}
+    return {
+        url: reply
+        for url, reply in replies.items()
+        if _host(url) in is_served or 0 < reply.status < 520
+    }
+
+
+def compare(old: Replies, ask: Ask, accepted: Sequence[str], *, seconds: float) -> list[Difference]:
+    """Asks again for so many seconds while an answer differs."""
+    differences: dict[str, Difference | None] = dict.fromkeys(old)
+
+    def remaining() -> list[str]:
+        for url in [*differences]:
+            difference = differences[url] = _difference(url, old[url], ask(url))
+            if not difference or str(difference) in accepted:
+                del differences[url]
+        return [*differences]
+
+    Patience(seconds).until(remaining)
+    return [difference for difference in differences.values() if difference]
+
+
+def _difference(url: str, old: Reply, new: Reply) -> Difference | None:
+    if _BLOCKED in (old.status, new.status):
+        return Difference(url, "cannot be compared: Cloudflare stops this program")
+    if old.status != new.status:
+        return Difference(
+            url, f"answers {new.status or 'nothing'} instead of {old.status or 'nothing'}"
+        )
+    missing = [name for name in old.headers if name not in new.headers]
+    return Difference(url, f"lacks {', '.join(missing)}") if missing else None
+
+
+def as_a_user(url: str) -> Reply:
+    return _reply(_get(url))
+
+
+@contextmanager
+def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
+    """Asks the new cluster through Cloudflare, with the Ingresses that it really has."""
+    rules = [
+        rule
+        for rule in routes.rules_of(cluster)
+        if rule.source.startswith("Ingress ") and rule.namespace == NAMESPACE and rule.host
+    ]
+    token, zone = secrets.token_hex(16), settings.dns.zone
+
+    def ask(url: str) -> Reply:
+        host, path = _host(url), url.removeprefix(_host(url))
+        if not any(rule.host == host and path.startswith(rule.path) for rule in rules):
+            return Reply(404, ["x-content-type-options"])  # Traefik's own page
+        standby, responses = parked("new", host, zone) + path, []
+
+        def is_unmarked() -> list[str]:
+            responses.append(response := _get(standby, {_MARK: token}))
+            is_final = response and (
+                _MARK in response.headers or _reply(response).status == _BLOCKED
+            )
+            return [] if is_final else [str(_reply(response).status or "nothing")]
+
+        if wrong := Patience(urls.PATIENCE).until(is_unmarked):
+            what = f"the new cluster is not reached: https://{standby} answers {wrong[0]}"
+            raise OpsError(what, "pulumi up, then ops status")
+        return _reply(responses[-1])
+
+    objects = dict(_copies(rules, token, zone))
+    try:
+        for where, manifest in objects.items():
+            cluster.must(APPLY, f"{where}?fieldManager={_NAME}&force=true", manifest)
+        yield ask
+    finally:
+        with suppress(OpsError):  # Nobody knows its token, and the next move replaces it.
+            for where in reversed(objects):
+                cluster.must("DELETE", where, also_ok=(404,))
+
+
+def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tuple[str, Object]]:
+    """Each object with its path in the API."""
+
+    def custom(kind: str, name: str, spec: Object) -> tuple[str, Object]:
+        manifest = {"apiVersion": "traefik.io/v1alpha1", "kind": kind, "metadata": {"name": name}}
+        return f"{_CUSTOM}/{kind.lower()}s/{name}", {**manifest, "spec": spec}
+
+    names = {host: f"{_NAME}-{n}" for n, host in enumerate(sorted({rule.host for rule in rules}))}
+    for host, name in names.items():
+        request = {"Host": host, "X-Forwarded-Host": host, _MARK: ""}
+        headers = {"customRequestHeaders": request, "customResponseHeaders": {_MARK: "yes"}}
+        yield custom("Middleware", name, {"headers": headers})
+    copies = [
+        {
+            "kind": "Rule",
+            "match": f"Host(`{parked('new', rule.host, zone)}`) && PathPrefix(`{rule.path}`)"
+            f" && Header(`{_MARK}`, `{token}`)",
+            "middlewares": [
+                {"name": name.removeprefix(f"{NAMESPACE}-").removesuffix("@kubernetescrd")}
+                for name in (names[rule.host], *rule.middlewares)
+            ],
+            "services": [{"name": rule.service, "port": rule.port}],
+        }
+        for rule in rules
+    ]
+    if entry_points := sorted({name for rule in rules for name in rule.entry_points}):
+        yield custom("IngressRoute", _NAME, {"entryPoints": entry_points, "routes": copies})
+
+
+def _get(url: str, headers: Mapping[str, str] | None = None) -> httpx.Response | None:
+    try:
+        with urls.client() as client:
+            return client.get(f"https://{url}", headers=headers, follow_redirects=False)
+    except (httpx.HTTPError, httpx.InvalidURL):
+        return None
+
+
+def _reply(response: httpx.Response | None) -> Reply:
+    if response is None:
+        return Reply(0)
+    if stopped_by_cloudflare(response) or ".cloudflareaccess.com/" in response.headers.get(
+        "location", ""
+    ):
+        return Reply(_BLOCKED)
+    return Reply(
+        response.status_code, [name for name in SECURITY_HEADERS if name in response.headers]
+    )
+
+
+def _host(url: str) -> str:
+    return url.partition("/")[0]

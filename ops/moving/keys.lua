@@ -1,0 +1,53 @@
+-- Every key but Asynq's queue (queue.lua), as the commands that write it: Redis does not read the
+-- DUMP of a newer version. Both steps may be repeated.
+local step, given = ARGV[1], cjson.decode(ARGV[2])
+
+if step == 'import' then
+  local kept = {}
+  for _, entry in ipairs(given) do
+    if redis.call('EXISTS', entry.key) == 1 then
+      kept[#kept + 1] = entry.key
+    else
+      for _, command in ipairs(entry.commands) do redis.call(unpack(command)) end
+      if entry.ttl ~= '-1' then redis.call('PEXPIRE', entry.key, entry.ttl) end
+    end
+  end
+  return cjson.encode(kept)
+end
+
+local function commands_for(key, kind)
+  local commands = {}
+  local function add(...) commands[#commands + 1] = {...} end
+  if kind == 'string' then
+    add('SET', key, redis.call('GET', key))
+  elseif kind == 'hash' then
+    local fields = redis.call('HGETALL', key)
+    for i = 1, #fields, 2 do add('HSET', key, fields[i], fields[i + 1]) end
+  elseif kind == 'set' then
+    for _, member in ipairs(redis.call('SMEMBERS', key)) do add('SADD', key, member) end
+  elseif kind == 'list' then
+    for _, item in ipairs(redis.call('LRANGE', key, 0, -1)) do add('RPUSH', key, item) end
+  elseif kind == 'zset' then
+    local members = redis.call('ZRANGE', key, 0, -1, 'WITHSCORES')
+    for i = 1, #members, 2 do add('ZADD', key, members[i + 1], members[i]) end
+  elseif kind == 'stream' then
+    for _, entry in ipairs(redis.call('XRANGE', key, '-', '+')) do
+      add('XADD', key, entry[1], unpack(entry[2]))
+    end
+    for _, fields in ipairs(redis.call('XINFO', 'GROUPS', key)) do
+      local group = {}
+      for i = 1, #fields, 2 do group[fields[i]] = fields[i + 1] end
+      add('XGROUP', 'CREATE', key, group['name'], group['last-delivered-id'], 'MKSTREAM')
+    end
+  end
+  return commands
+end
+
+local scanned, entries = redis.call('SCAN', given.cursor, 'COUNT', 5000), {}
+for _, key in ipairs(scanned[2]) do
+  if not key:find('^asynq:') or key:find('}:processed') or key:find('}:failed') then
+    local kind, ttl = redis.call('TYPE', key).ok, string.format('%d', redis.call('PTTL', key))
+    entries[#entries + 1] = {key = key, kind = kind, ttl = ttl, commands = commands_for(key, kind)}
+  end
+end
+return cjson.encode({cursor = scanned[1], entries = entries})

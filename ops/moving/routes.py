@@ -1,0 +1,201 @@
+"""The way of a request into a cluster: DNS records, Ingresses, IngressRoutes and middlewares."""
+
+from __future__ import annotations
+
+import ast
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from itertools import product
+from typing import Final
+
+from honeydue.cloudflare.client import Record, is_ours
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import Object, dig, name_of
+
+ANNOTATION: Final = "traefik.ingress.kubernetes.io/router."
+_GROUPS: Final = ("traefik.io", "traefik.containo.us")  # the second is that of Traefik 2
+
+Matcher = tuple[str, str]
+"""A part of a rule of Traefik's, such as ("PathPrefix", "/api")."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class IngressRule:
+    source: str
+    """The object that has it, such as `Ingress admin`."""
+    namespace: str
+    host: str = ""
+    """Empty for every host."""
+    path: str = "/"
+    is_exact: bool = False
+    service: str = ""
+    """Empty when it leads to something else."""
+    port: int | str | None = None
+    middlewares: tuple[str, ...] = ()
+    """As Traefik names them: `<namespace>-<name>@kubernetescrd`."""
+    entry_points: tuple[str, ...] = ()
+    condition: str = ""
+    """What it asks of a request besides its host and path. No row can say that."""
+
+
+def rules_of(cluster: Cluster) -> list[IngressRule]:
+    """Those of all namespaces."""
+    ingresses, routes = cluster.all("Ingress", ""), _custom(cluster, "ingressroutes")
+    return [
+        *(rule for ingress in ingresses for rule in _of_an_ingress(ingress)),
+        *(rule for route in routes for rule in _of_an_ingress_route(route)),
+    ]
+
+
+def in_force(rules: Sequence[IngressRule], host: str, *, tls: bool) -> list[IngressRule]:
+    """One rule for each path of this host. `tls`: Cloudflare asks port 443, and not 80."""
+
+    def rank(rule: IngressRule) -> tuple[bool, bool, bool, int]:
+        is_asked = not rule.entry_points or ("websecure" if tls else "web") in rule.entry_points
+        return bool(rule.host), is_asked, not rule.is_exact, len(rule.middlewares)
+
+    own = [rule for rule in rules if rule.host in (host, "") and not rule.condition]
+    by_path = {rule.path: replace(rule, host=host) for rule in sorted(own, key=rank)}
+    return [by_path[path] for path in sorted(by_path)]
+
+
+def _of_an_ingress(ingress: Object) -> Iterator[IngressRule]:
+    annotations, spec = ingress["metadata"].get("annotations") or {}, ingress["spec"]
+
+    def listed(name: str) -> tuple[str, ...]:
+        return tuple(re.findall(r"[^,\s]+", annotations.get(ANNOTATION + name, "")))
+
+    entries = [
+        (rule.get("host", ""), path)
+        for rule in spec.get("rules") or ()
+        for path in dig(rule, "http", "paths") or ()
+    ]
+    entries += [("", {"backend": spec["defaultBackend"]})] if "defaultBackend" in spec else []
+    for host, path in entries:
+        service = path["backend"].get("service") or {}
+        yield IngressRule(
+            source=f"Ingress {name_of(ingress)}",
+            namespace=ingress["metadata"]["namespace"],
+            host=host,
+            path=path.get("path") or "/",
+            is_exact=path.get("pathType") == "Exact",
+            service=service.get("name", ""),
+            port=dig(service, "port", "number") or dig(service, "port", "name"),
+            middlewares=listed("middlewares"),
+            entry_points=listed("entrypoints"),
+        )
+
+
+def _of_an_ingress_route(route: Object) -> Iterator[IngressRule]:
+    namespace = route["metadata"]["namespace"]
+    for entry in dig(route, "spec", "routes") or ():
+        service, *others = entry.get("services") or [{}]
+        is_plain = not others and service.get("kind", "Service") == "Service"
+        for matchers in _alternatives(entry["match"]):
+            known = {
+                name: value for name, value in matchers if name in ("Host", "PathPrefix", "Path")
+            }
+            further = [matcher for matcher in matchers if matcher not in known.items()]
+            start = re.match(r"\^?(/[\w/~-]*)", dict(further).get("PathRegexp", ""))
+            yield IngressRule(
+                source=f"IngressRoute {name_of(route)}",
+                namespace=service.get("namespace") or namespace,
+                host=known.get("Host", "").lower(),
+                path=known.get("Path") or known.get("PathPrefix") or (start[1] if start else "/"),
+                is_exact="Path" in known,
+                service=service.get("name", "") if is_plain else "",
+                port=service.get("port"),
+                middlewares=tuple(_qualified(m, namespace) for m in entry.get("middlewares") or ()),
+                entry_points=tuple(route["spec"].get("entryPoints") or ()),
+                condition=", ".join(name for name, _ in further),
+            )
+
+
+def _alternatives(rule: str) -> list[list[Matcher]]:
+    """Splits a rule into alternatives, each a list of matchers that all hold. Apart from the
+    spelling of its operators and quotes, a rule is an expression of Python."""
+    operators = {"&&": " and ", "||": " or ", "!": " not "}
+    python = re.sub(r"`([^`]*)`|&&|\|\||!", lambda it: operators.get(it[0], repr(it[1])), rule)
+
+    def expand(node: ast.expr) -> list[list[Matcher]]:
+        if isinstance(node, ast.BoolOp):
+            parts = [expand(value) for value in node.values]
+            if isinstance(node.op, ast.Or):
+                return [matchers for part in parts for matchers in part]
+            return [[m for matchers in chosen for m in matchers] for chosen in product(*parts)]
+        if isinstance(node, ast.Call):
+            return [[(ast.unparse(node.func), ast.literal_eval(value))] for value in node.args]
+        return [[("a negation", "")]]
+
+    try:
+        return expand(ast.parse(f"({python})", mode="eval").body)
+    except (SyntaxError, ValueError):
+        return [[("a rule that could not be read", "")]]
+
+
+# Middlewares
+
+
+class MiddlewareObjects:
+    """Those of all namespaces, by Traefik's names."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        objects = _custom(cluster, "middlewares")
+        self._objects = {_qualified(item["metadata"], ""): item for item in objects}
+
+    def chain(
+        self, names: Sequence[str], outer: Sequence[str] = ()
+    ) -> Iterator[tuple[str, Object]]:
+        """Name and object of each, with `chain`s taken apart. None: it is no custom resource."""
+        for name in (name for name in names if name not in outer):
+            item: Object = self._objects.get(name)
+            if links := dig(item, "spec", "chain", "middlewares"):
+                namespace = item["metadata"]["namespace"]
+                yield from self.chain([_qualified(m, namespace) for m in links], [*outer, name])
+            else:
+                yield name, item
+
+
+def _qualified(reference: Object, namespace: str) -> str:
+    name = str(reference["name"])
+    return (
+        name if "@" in name else f"{reference.get('namespace') or namespace}-{name}@kubernetescrd"
+    )
+
+
+def _custom(cluster: Cluster, plural: str) -> list[Object]:
+    answers = [cluster.must("GET", f"/apis/{g}/v1alpha1/{plural}", also_ok=(404,)) for g in _GROUPS]
+    return [item for answer in answers if answer.ok for item in answer.json["items"]]
+
+
+# DNS
+
+
+def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) -> list[str]:
+    """Every host of the zone that leads to the old cluster, also by a CNAME or a wildcard: to one
+    of its nodes, or to where `host` leads or has led."""
+    nodes = [node["status"].get("addresses") or () for node in cluster.all("Node")]
+    ours = {record["name"] for record in records if is_ours(record)}
+    theirs = [record for record in records if not is_ours(record)]
+    addresses = {address["address"] for node in nodes for address in node}
+    for name in (host, f"old-{host}", f"old.{host}"):
+        addresses |= _ends(name, theirs) if name not in ours else set()
+    names = {record["name"] for record in theirs} | {rule.host for rule in rules_of(cluster)}
+    return sorted(
+        name
+        for name in names - ours
+        if f".{name}".endswith(f".{zone}") and not name.startswith(("*", "old-", f"old.{zone}"))
+        if _ends(name, theirs) & addresses
+    )
+
+
+def _ends(name: str, records: Sequence[Record], hops: int = 8) -> set[str]:
+    """The addresses, and the names outside of the zone, to which a name leads."""
+    wildcard = f"*.{name.partition('.')[2]}"
+    own = [record for record in records if record["name"] == name]
+    return {
+        end
+        for record in own or [record for record in records if record["name"] == wildcard]
+        for end in (hops and _ends(record["content"], records, hops - 1)) or [record["content"]]
+    }

@@ -1,0 +1,116 @@
+"""`ops init --from`: writes the settings, and says what they leave out."""
+
+from __future__ import annotations
+
+import os
+from itertools import count
+from typing import Any
+
+from honeydue.cloudflare.client import Cloudflare
+from honeydue.config.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.hetzner.client import Hetzner
+from ops.moving import routes
+from ops.moving.application import OldApplication
+from ops.moving.images import ImageSources
+from ops.moving.pods import old_cluster
+from ops.moving.progress import MOVE
+from ops.moving.subtraction import Subtraction, as_text
+from ops.moving.take_over import TakeOver
+from ops.pulumi.changes import (
+    ENVIRONMENT,
+    IMAGES,
+    READING_TOKEN,
+    RELEASE,
+    SECRETS,
+    SERVICES,
+    WRITING_TOKEN,
+    value,
+)
+from ops.pulumi.stack import Stack
+from ops.terminal import choose
+
+
+def take_over(stack: Stack, kubeconfig: str) -> None:
+    """Does nothing when an earlier `init` has done it."""
+    config = stack.config(secrets=True)
+    if MOVE in config:
+        return
+    cluster, dns = old_cluster(kubeconfig), config["honeydue:dns"]
+    zone = dns["zone"]
+    served = {
+        rule.host for rule in routes.rules_of(cluster) if f".{rule.host}".endswith(f".{zone}")
+    }
+    if not served:
+        what = f"no Ingress or IngressRoute of the old cluster has a host in {zone}"
+        raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
+    host = choose("Which host leads to your main service?", served, f"api.{zone}")
+    print(f"\nReading {kubeconfig}. Its users notice nothing of this.", flush=True)
+    old = OldApplication(cluster, [host], tls=dns.get("ssl") != "flexible")
+    records = Cloudflare(config["honeydue:cloudflareToken"], dns["zoneId"]).records()
+    sources = ImageSources(old, stack.folder, value(config, "honeydue:app.path") or "")
+    if next(iter(old.rows)) not in sources.rows:
+        what = f"no pod shows the digest of {old.primary.image}, so no registry may have that image"
+        raise OpsError(
+            what, "push it to a registry, let the old cluster pull it, and run this again"
+        )
+    taken = TakeOver(
+        old, sources, routes.hosts_of(cluster, host, records, zone), config, stack.name
+    )
+    plain: dict[str, Any] = _names(old, config) | {
+        SERVICES: taken.table,
+        ENVIRONMENT: taken.environment,
+    }
+    secret = {f"{SECRETS}.{name}": text for name, text in taken.secrets.items()}
+    secret["honeydue:inherited"] = taken.fingerprints
+    if sources.checkout:
+        plain |= {"honeydue:app.path": sources.checkout, RELEASE: sources.release}
+    plain[IMAGES] = taken.digests or None
+    address, *owner, _ = old.primary.image.split("/") if "/" in old.primary.image else ("", "")
+    credentials, builds = sources.credentials(), any("build" in row for row in taken.table.values())
+    if owner and (credentials or builds):
+        user = credentials[0] if credentials else owner[0]
+        plain["docker:registryAuth"] = [{"address": address, "username": user}]
+        plain["honeydue:registry.namespace"] = owner[0]
+        secret |= (
+            dict.fromkeys((READING_TOKEN, WRITING_TOKEN)[: 1 + builds], credentials[1])
+            if credentials
+            else {}
+        )
+    elif not builds:
+        plain["docker:registryAuth"] = None
+    print()
+    for path, setting in (plain | secret).items():
+        stack.set(path, setting, secret=path in secret)
+        if setting is not None:
+            shown = (
+                ", ".join(setting)
+                if path == SERVICES
+                else setting
+                if isinstance(setting, str)
+                else "set"
+            )
+            print(f"  {path}  {'set' if path in secret else shown}", flush=True)
+    if not kubeconfig.startswith(("~", "/")):  # `move` may run in another folder.
+        kubeconfig = os.path.relpath(kubeconfig, stack.folder)
+    # Last, because it says that all others are there.
+    stack.set(
+        MOVE, {"users": "old", "worker": "old", "kubeconfig": kubeconfig, "workers": taken.workers}
+    )
+
+
+def left_out(settings: Settings, kubeconfig: str) -> str:
+    """The text for the operator."""
+    old = OldApplication(
+        old_cluster(kubeconfig), settings.hosts, tls=settings.dns.ssl != "flexible"
+    )
+    return as_text(Subtraction(old, settings).lines())
+
+
+def _names(old: OldApplication, config: dict[str, Any]) -> dict[str, Any]:
+    """Images are named after the cluster. Servers too, and the old ones may have such names."""
+    name = old.prefix.rpartition("/")[2] or config["honeydue:cluster"]["name"]
+    servers = [server["name"] for server in Hetzner(config["honeydue:hcloudToken"]).all("servers")]
+    free = (node for number in count(1) if (node := f"{name}-{number}") not in servers)
+    nodes = [{**node, "name": next(free)} for node in config["honeydue:cluster"]["nodes"]]
+    return {"honeydue:cluster.name": name, "honeydue:cluster.nodes": nodes}

@@ -1,0 +1,432 @@
+"""Everything in the old namespace, less what the settings declare.
+
+An object is named unless something here shows its counterpart. So a kind, a field or an annotation
+that this code has never heard of is named, too. No line has a value in it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Final
+
+from pydantic.alias_generators import to_snake
+
+from honeydue.application.network_rules import external_ports
+from honeydue.application.pods import PodConfiguration, pod_spec
+from honeydue.config import middlewares, services
+from honeydue.config.services import Service
+from honeydue.config.settings import Settings
+from honeydue.kubernetes.client import Object, dig, name_of
+from honeydue.kubernetes.log_lines import harmless
+from ops.moving import routes, workloads
+from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
+from ops.moving.pods import selects
+from ops.moving.routes import IngressRule
+from ops.moving.take_over import rights_of, texts_of, users_of
+from ops.moving.workloads import Workload, expand
+from ops.terminal import aligned
+
+_BOOKKEEPING: Final = (
+    *("kubectl.kubernetes.io/", "deployment.kubernetes.io/", "kubernetes.io/change-cause"),
+    *("kubernetes.io/ingress.class", "meta.helm.sh/", "checksum/", "batch.kubernetes.io/"),
+    *(routes.ANNOTATION + name for name in ("middlewares", "entrypoints", "tls")),
+)
+"""Annotations that do nothing, or that are compared in another way."""
+_COMPARED: Final = {
+    *("containers", "initContainers", "volumes", "volumeMounts", "env", "envFrom", "ports"),
+    *("command", "args", "resources", "serviceAccount", "serviceAccountName", "restartPolicy"),
+    *("readinessProbe", "livenessProbe", "startupProbe"),
+}
+"""Fields of a pod or a container that have a comparison of their own, or always a counterpart."""
+_API_DEFAULTS: Final = {
+    **{"dnsPolicy": "ClusterFirst", "schedulerName": "default-scheduler"},
+    **{"terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"},
+}
+_OF_EVERY_NAMESPACE: Final = {("ConfigMap", "kube-root-ca.crt"), ("ServiceAccount", "default")}
+_NO_COUNTERPART: Final = "has no counterpart"
+
+Line = tuple[str, str]
+"""An object of the old cluster, and what is left of it."""
+
+
+def as_text(lines: list[Line]) -> str:
+    """Empty when nothing is left."""
+    rows = aligned([(harmless(title), harmless(rest)) for title, rest in lines])
+    return (
+        "\n    ".join(["The old cluster has this, and the new one does not:", *rows])
+        if rows
+        else ""
+    )
+
+
+class Subtraction:
+    def __init__(self, old: OldApplication, settings: Settings) -> None:
+        self._old, self._settings, self._table = old, settings, settings.services
+        self._middlewares = routes.MiddlewareObjects(old.cluster)
+        self._rows = {
+            workload: row
+            for name, workload in old.rows.items()
+            if (row := self._counterpart(name, workload))
+        }
+        self._used = {*_OF_EVERY_NAMESPACE}
+        """Kind and name of the objects whose content the new cluster has in another form."""
+
+    def lines(self) -> list[Line]:
+        """Objects that use others come first, so that those are known as used."""
+        old, compare = self._old, self._comparisons()
+        lines = [
+            (str(workload), rest) for workload in old.workloads for rest in self._workload(workload)
+        ]
+        lines += [
+            (rule.source, rest)
+            for rule in old.rules
+            if rule.namespace == old.namespace
+            for rest in self._rule(rule)
+        ]
+        for kind in sorted(old.objects, key=lambda kind: (kind not in compare, kind)):
+            for name, item in old.objects[kind].items():
+                if (
+                    not old.is_derived(item)
+                    and kind not in workloads.KINDS
+                    and (kind, name) not in self._used
+                ):
+                    rests = (
+                        [*compare[kind](item), *_annotations(item)]
+                        if kind in compare
+                        else [_NO_COUNTERPART]
+                    )
+                    lines += [(f"{kind} {name}", rest) for rest in rests]
+        lines += [(path, "could not be read") for path in old.unread]
+        return list(dict.fromkeys([*lines, *self._other_namespaces()]))
+
+    def _comparisons(self) -> dict[str, Callable[[Object], Iterator[str]]]:
+        return {
+            "Ingress": self._ingress,
+            "IngressRoute": self._ingress,
+            "Middleware": self._chain_object,
+            "NetworkPolicy": self._network_policy,
+            "PodDisruptionBudget": self._budget,
+            "Service": self._service,
+        }
+
+    def _counterpart(self, name: str, workload: Workload) -> Service | None:
+        if workload.kind != "Job":
+            return self._table.get(name)
+        gates = services.gates(self._table)
+        last = self._old.translated("".join(workload.command[-1:]))
+        own = (g for g in gates if g.row == name or g.command[-1] == last or "$(" in g.command[-1])
+        return next(own, None)
+
+    # Workloads
+
+    def _workload(self, workload: Workload) -> Iterator[str]:
+        if workload is self._old.redis_workload and services.has_redis(self._table):
+            self._used |= {("Service", name_of(service)) for service in workload.services}
+            yield from self._redis(workload)
+        elif not (row := self._rows.get(workload)):
+            yield (
+                f"has no row: {reason}" if (reason := self._why_no_row(workload)) else "has no row"
+            )
+        else:
+            pod = self._rendered(row)
+            yield from self._containers(workload, pod)
+            yield from self._variables(workload, row, pod)
+            yield from self._files(workload, row, pod)
+            yield from self._fields(workload, row, pod)
+            yield from self._addresses(workload, row)
+            yield from self._rights(workload, row)
+            yield from (*_annotations(workload.manifest), *_annotations(workload.template))
+            self._used |= workload.sources
+            pulls = workload.spec.get("imagePullSecrets") or () if self._settings.reader else ()
+            self._used |= {("Secret", secret["name"]) for secret in pulls}
+
+    def _why_no_row(self, workload: Workload) -> str:
+        if reason := self._old.why_no_row(workload):
+            return reason
+        if workload.kind == "Job":
+            return (
+                "give a row its command as preDeploy"
+                if workload in self._old.rows.values()
+                else "a later Job migrates"
+            )
+        if workload.manifest["spec"].get("suspend"):
+            return "it is suspended"
+        return (
+            ""
+            if "@" in workload.status.get("imageID", "")
+            else "no pod shows the digest of its image"
+        )
+
+    def _redis(self, workload: Workload) -> Iterator[str]:
+        words = " ".join([*workload.command, *(file.text for file in workload.files.values())])
+        for option in sorted({*re.findall(r"\b(maxmemory(?:-policy)?|loadmodule)\s", words)}):
+            yield f"its {option}: the new Redis has that of honeydue:redis"
+        self._used |= workload.sources if workload.variables or workload.files else set()
+
+    def _rendered(self, row: Service) -> Any:
+        names, as_variables = (
+            self._settings.secrets_of(row),
+            self._settings.secret_variables_of(row),
+        )
+        configuration = PodConfiguration(
+            secrets="", texts="", secret_names=names, secret_variables=as_variables
+        )
+        return _in_snake_case(pod_spec(row, "", configuration))
+
+    def _containers(self, workload: Workload, pod: Any) -> Iterator[str]:
+        for field, title in (("containers", "container"), ("initContainers", "init container")):
+            names = [container["name"] for container in pod.get(to_snake(field)) or ()]
+            for container in workload.spec.get(field) or ():
+                if container is not workload.container and container["name"] not in names:
+                    yield f"the {title} {container['name']}"
+
+    def _new_variables(self, row: Service, pod: Any) -> dict[str, str]:
+        secrets = self._secrets(row)
+        values = self._settings.variables_of(row) | {
+            name: secrets[name] for name in self._settings.secret_variables_of(row)
+        }
+        for variable in pod["containers"][0].get("env") or ():
+            values[variable["name"]] = (
+                expand(variable["value"], values)
+                if "value" in variable
+                else values.get(variable["name"], "")
+            )
+        return values
+
+    def _secrets(self, row: Service) -> dict[str, str]:
+        of_redis = {"REDIS_URL": REDIS_URL, "REDIS_PASSWORD": REDIS_PASSWORD}
+        return self._settings.secret_values | (of_redis if services.REDIS in row.calls else {})
+
+    def _variables(self, workload: Workload, row: Service, pod: Any) -> Iterator[str]:
+        new = self._new_variables(row, pod)
+        for name, value in workload.variables.items():
+            if new.get(name) != self._old.translated(value.text, name):
+                yield f"its value of {name}" if name in new else f"the variable {name}"
+        yield from (
+            f"the variable {v['name']}" for v in workload.field_variables if v["name"] not in new
+        )
+        container = pod["containers"][0]
+        words = [*container.get("command", ()), *container.get("args", ())]
+        if [expand(word, new) for word in words] != [
+            expand(self._old.translated(word), new) for word in workload.command
+        ]:
+            yield "its command"
+
+    def _files(self, workload: Workload, row: Service, pod: Any) -> Iterator[str]:
+        secrets = self._secrets(row)
+        new: dict[str, str] = {}
+        for path, file in row.files.items():
+            names = self._settings.secrets_of(row) if file.secrets else ()
+            new |= {f"{path}/{name}": secrets[name] for name in names}
+            new[path] = secrets.get(file.secret or "", file.text or "")
+        for path, value in workload.files.items():
+            if new.get(path) not in (
+                self._old.translated(value.text),
+                self._old.translated(value.text, value.key),
+            ):
+                yield f"the content of {path}" if path in new else f"the file {path}"
+        mounted = {mount["mount_path"] for mount in pod["containers"][0]["volume_mounts"]}
+        for path, volume in workload.mounts.items():
+            sources = dig(volume, "projected", "sources") or [volume]
+            kinds = {kind for source in sources for kind in source} - {
+                "name",
+                "subPath",
+                "secret",
+                "configMap",
+            }
+            if kinds - {"emptyDir"} or (kinds and path not in mounted):
+                yield f"the mount {path} ({', '.join(sorted(kinds))})"
+
+    def _fields(self, workload: Workload, row: Service, pod: Any) -> Iterator[str]:
+        container = pod["containers"][0]
+        security = pod["security_context"] | container["security_context"]
+        for old, new in ((workload.spec, pod), (workload.container, container)):
+            yield from (
+                f"the field {path}" for path in _missing(old, {**new, "security_context": security})
+            )
+        for probe in ("readinessProbe", "startupProbe", "livenessProbe"):
+            for kind in {*workload.container.get(probe, ())} & {"exec", "grpc"}:
+                if not dig(container, to_snake(probe), kind):
+                    yield f"the field {probe}.{kind}"
+        users = (
+            dig(workload.container, "securityContext", "runAsUser"),
+            dig(workload.spec, "securityContext", "runAsUser"),
+            dig(workload.status, "user", "linux", "uid"),
+        )
+        if (user := next((user for user in users if user is not None), row.user)) != row.user:
+            yield f"the user {user or 'root'}: the row has {row.user}"
+        if (zone := workload.manifest["spec"].get("timeZone", "UTC")) not in ("UTC", "Etc/UTC"):
+            yield f"the time zone {zone}: a schedule is in UTC"
+
+    def _addresses(self, workload: Workload, row: Service) -> Iterator[str]:
+        """An address in a value is of no use unless the row may call it."""
+        for name, text in texts_of(workload):
+            for service in self._old.services_in(text, name):
+                is_redis = self._old.behind(service) is self._old.redis_workload
+                if (services.REDIS if is_redis else self._old.row_behind(service)) not in row.calls:
+                    yield f"its way to the Service {service}, which {name or 'its command'} names"
+            is_a_variable = name in workload.variables or self._old.translated(text, name) in (
+                REDIS_URL,
+                REDIS_PASSWORD,
+            )
+            if not is_a_variable and self._old.uses_redis(text, name):
+                yield f"the address and the password of Redis in {name or 'its command'}"
+
+    def _rights(self, workload: Workload, row: Service) -> Iterator[str]:
+        account = workload.spec.get("serviceAccountName", "default")
+        self._used.add(("ServiceAccount", account))
+        for binding in self._old.objects["RoleBinding"].values():
+            if [subject["name"] for subject in binding.get("subjects") or ()] == [account]:
+                self._used |= {
+                    ("RoleBinding", name_of(binding)),
+                    ("Role", binding["roleRef"]["name"]),
+                }
+        has = (
+            {("pods", "get"), ("pods", "list"), ("pods", "watch"), ("pods/log", "get")}
+            if row.reads_pods
+            else set()
+        )
+        lacking = {
+            resource
+            for rule in rights_of(self._old, workload)
+            for resource in rule.get("resources") or rule.get("nonResourceURLs") or ()
+            if any((resource, verb) not in has for verb in rule["verbs"])
+        }
+        if lacking:
+            yield f"its rights to {', '.join(sorted(lacking))}"
+
+    # Routes
+
+    def _rule(self, rule: IngressRule) -> Iterator[str]:
+        title = f"the route {rule.host or 'of every host to '}{rule.path}"
+        row = services.row_of(self._table, rule.host, rule.path)
+        is_in_force = rule in self._old.rules_for(rule.host)
+        if rule.condition:
+            yield f"{title} with {rule.condition}"
+        elif not row or (is_in_force and row != self._old.row_behind(rule.service)):
+            yield title
+        elif is_in_force:
+            if self._old.target_port(rule.service, rule.port) != self._table[row].port:
+                yield f"{title} to the port {rule.port}"
+            if rule.is_exact:
+                yield f"{title} is exact, and here a prefix"
+            yield from (
+                f"the middleware {name} of {title}" for name in self._missing_middlewares(rule, row)
+            )
+
+    def _missing_middlewares(self, rule: IngressRule, row: str) -> Iterator[str]:
+        chains = middlewares.chains(self._table)
+        routes_here = [
+            r
+            for r in chains
+            if (r.host, r.row) == (rule.host, row) and rule.path.startswith(r.path)
+        ]
+        new = [
+            {
+                entry.kind: entry.options
+                | ({"secret": self._settings.secret_values[entry.secret]} if entry.secret else {})
+            }
+            for entry in chains[max(routes_here, key=lambda route: len(route.path))]
+        ]
+        for name, item in self._middlewares.chain(rule.middlewares):
+            spec = json.loads(self._old.translated(json.dumps(dig(item, "spec"))))
+            secrets = [
+                options["secret"] for options in (spec or {}).values() if "secret" in options
+            ]
+            for options in spec.values() if secrets else ():
+                options["secret"] = users_of(self._old, item)
+            if spec not in new:
+                yield name.removesuffix("@kubernetescrd").removeprefix(f"{self._old.namespace}-")
+            elif item["metadata"]["namespace"] == self._old.namespace:
+                self._used |= {
+                    ("Middleware", name_of(item)),
+                    *(("Secret", name) for name in secrets),
+                }
+
+    def _ingress(self, item: Object) -> Iterator[str]:
+        """Its rules are compared one by one. Cloudflare's certificate replaces its own."""
+        tls = item["spec"].get("tls") or []
+        for entry in tls if isinstance(tls, list) else [tls]:
+            self._used.add(("Secret", entry.get("secretName", "")))
+            yield from (f"the field tls.{name}" for name in entry.keys() & {"options", "store"})
+
+    def _chain_object(self, item: Object) -> Iterator[str]:
+        if "chain" not in item["spec"]:  # Its links are compared.
+            yield _NO_COUNTERPART
+
+    # The rest
+
+    def _service(self, service: Object) -> Iterator[str]:
+        name, spec = name_of(service), service["spec"]
+        row = self._table.get(self._old.row_behind(name))
+        if not row:
+            yield _NO_COUNTERPART
+            return
+        if spec["type"] != "ClusterIP":
+            yield f"the type {spec['type']}: only HTTP comes from outside"
+        for port in spec.get("ports") or ():
+            if self._old.target_port(name, port["port"]) != row.port or port["protocol"] != "TCP":
+                yield f"the port {port['port']}: a row has one port"
+
+    def _network_policy(self, policy: Object) -> Iterator[str]:
+        """Calls are compared with the workloads. This looks at ports outside of the cluster."""
+        spec = policy["spec"]
+        ports = {
+            port.get("port")
+            for rule in spec.get("egress") or ()
+            if all("ipBlock" in peer for peer in rule.get("to") or ())
+            for port in rule.get("ports") or ()
+        }
+        rows = [
+            row
+            for workload, row in self._rows.items()
+            if selects(spec.get("podSelector") or {}, workload.labels)
+        ]
+        is_open = {53, 6443}.union(*(external_ports(self._settings, row) for row in rows))
+        if rows and (closed := sorted(map(str, ports - is_open - {None}))):
+            yield f"the port {', '.join(closed)} outside: a variable NAME_PORT opens one"
+
+    def _budget(self, budget: Object) -> Iterator[str]:
+        moved = [*self._rows, *filter(None, [self._old.redis_workload])]
+        if not any(
+            selects(budget["spec"].get("selector") or {}, workload.labels) for workload in moved
+        ):
+            yield _NO_COUNTERPART
+
+    def _other_namespaces(self) -> Iterator[Line]:
+        old = self._old
+        for kind, items in old.cluster.get(*workloads.KINDS[:-1], namespace="").items():
+            for item in items:
+                namespace = item["metadata"]["namespace"]
+                if namespace != old.namespace and not namespace.startswith("kube-"):
+                    yield f"{kind} {name_of(item)}", f"is in the namespace {namespace}"
+        if old.cluster.ask(
+            "GET", "/apis/helm.cattle.io/v1/namespaces/kube-system/helmchartconfigs/traefik"
+        ).ok:
+            yield "HelmChartConfig traefik", "Traefik has the settings of this program"
+
+
+def _annotations(item: Object) -> Iterator[str]:
+    for name in dig(item, "metadata", "annotations") or ():
+        if not name.startswith(_BOOKKEEPING) or name.endswith("tls.options"):
+            yield f"the annotation {name}"
+
+
+def _missing(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
+    """The paths of the fields that are set in `old` alone."""
+    for name, value in old.items():
+        if name in _COMPARED or not value or value == _API_DEFAULTS.get(name):
+            continue
+        if to_snake(name) not in new:
+            yield name
+        elif isinstance(value, dict) and isinstance(new[to_snake(name)], dict):
+            yield from (f"{name}.{path}" for path in _missing(value, new[to_snake(name)]))
+
+
+def _in_snake_case(value: Any) -> Any:
+    """A rendered pod has Python's spelling, and its `patch` that of Kubernetes."""
+    if isinstance(value, Mapping):
+        return {to_snake(key).rstrip("_"): _in_snake_case(item) for key, item in value.items()}
+    return [_in_snake_case(item) for item in value] if isinstance(value, list) else value

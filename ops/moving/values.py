@@ -1,0 +1,178 @@
+"""Sorts what the old pods are given into plain settings and secrets. In doubt, it is a secret."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from honeydue.config import validators
+from honeydue.config.variables import ENVIRONMENT, PUBLIC
+from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
+from ops.moving.workloads import Value, Workload
+
+KNOWN_AS_PLAIN: Final = {variable.name for variable in ENVIRONMENT}
+OF_THE_NEW_REDIS: Final = {REDIS_PASSWORD: "REDIS_PASSWORD", REDIS_URL: "REDIS_URL"}
+"""A value → the secret that the program makes for it."""
+_SECRET_NAME: Final = (
+    r"(?i:pass|pwd|pw\b|pin\b|secret|token|key|credential|auth(?!or\b)|dsn|salt|pepper|hook"
+    r"|private|licen[sc]e)"
+)
+_HARMLESS_WORD: Final = r"[A-Za-z]{1,20}\d{0,2}|\d{1,6}[a-z]{0,2}|[a-z]\d[a-z]"
+_CREDENTIALS: Final = (
+    rf"://[^/\s]*:(?!\$\()[^/\s]+@|PRIVATE KEY|Bearer \S"
+    rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=]\s*[\"']?(?!\$[({{]|%\{{|/)[^\s\"']"
+)
+
+
+def is_plain(name: str, value: Value, workload: Workload) -> bool:
+    """True for a variable that may stand in the repository in clear."""
+    if name in KNOWN_AS_PLAIN or name.startswith(PUBLIC):
+        return True
+    is_a_path = re.search("(PATH|FILE|DIR)$", name) and value.text.startswith("/")
+    if (
+        is_a_path
+        or value.text.startswith(tuple(workload.mounts))
+        or value.text in ("true", "false")
+    ):
+        return not value.is_secret
+    words = re.findall(r"[^\s/:.,_-]+", value.text)
+    is_harmless = all(re.fullmatch(_HARMLESS_WORD, word) for word in words)
+    return is_harmless and not value.is_secret and not re.search(_SECRET_NAME, name)
+
+
+def has_credentials(text: str) -> bool:
+    """For a configuration file, an argument, or the options of a middleware."""
+    return bool(re.search(_CREDENTIALS, text))
+
+
+def can_be_a_setting(text: str) -> bool:
+    try:
+        return bool(validators.filled_in(text))
+    except ValueError:
+        return False
+
+
+class SecretNames:
+    """The content of honeydue:secrets, as it grows."""
+
+    def __init__(self) -> None:
+        self.values: dict[str, str] = {}
+
+    def add(self, name: str, text: str, row: str = "", *, is_shared: bool = True) -> str:
+        """Returns the name under which it is kept. The rows with `secrets: all` get every secret,
+        so one that is not shared begins with the name of its row."""
+        if text in OF_THE_NEW_REDIS:
+            return OF_THE_NEW_REDIS[text]
+        name = _as_a_name(name)
+        own = (
+            name
+            if name.startswith(_as_a_name(row.upper()))
+            else _as_a_name(f"{row.upper()}_{name}")
+        )
+        names = [own, f"{own}_{len(self.values)}"]
+        if is_shared or self.values.get(name) == text:
+            names.insert(0, name)
+        name = next(name for name in names if self.values.get(name, text) == text)
+        self.values[name] = text
+        return name
+
+
+def _as_a_name(text: str) -> str:
+    return re.sub(r"^(?=\d)|\W", "_", text, flags=re.ASCII)
+
+
+class RowValues:
+    """The variables, files and arguments of one row."""
+
+    def __init__(self, old: OldApplication, row: str, secrets: SecretNames) -> None:
+        self._old, self._row, self._workload, self._secrets = old, row, old.rows[row], secrets
+        workload = self._workload
+        given = [*workload.variables.values(), *workload.files.values()]
+        of_the_primary = [*old.primary.variables.values(), *old.primary.files.values()]
+        wanted = {value.text for value in of_the_primary if value.is_secret}
+        shared = wanted & {value.text for value in given}
+        self.has_all = workload is old.primary or 2 * len(shared) > len(wanted)
+        """It gets all secrets, because it has most of the primary's."""
+        self.names: set[str] = set()
+        """Of its secrets."""
+        self.plain: dict[str, str] = {}
+        self.references: dict[str, str] = {}
+        """Variables whose values name a secret, as `$(NAME)`."""
+        self.files: dict[str, dict[str, str]] = {}
+        self._read_variables()
+        self._read_files()
+        self.entrypoint = [*self._words("command")]
+        self.arguments = [*self._words("args")]
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """All of them, as a row's `environment` would have them."""
+        escaped = {name: re.sub(r"\$(?=[$(])", "$$", text) for name, text in self.plain.items()}
+        return dict(sorted((escaped | self.references).items()))
+
+    def environment(self, shared: Mapping[str, str]) -> dict[str, str]:
+        """The row's own variables. `shared`: those that it gets from honeydue:environment."""
+        in_files = {file.get("secret") for file in self.files.values()}
+        has_a_folder = any("secrets" in file for file in self.files.values())
+        given = {n: f"$({n})" for n in self.references if not has_a_folder and n not in in_files}
+        given |= shared
+        return {name: text for name, text in self.variables.items() if given.get(name) != text}
+
+    def _keep(self, name: str, text: str) -> str:
+        name = self._secrets.add(name, text, self._row, is_shared=self.has_all)
+        if text not in OF_THE_NEW_REDIS:
+            self.names.add(name)
+        return name
+
+    def _read_variables(self) -> None:
+        for name, value in self._workload.variables.items():
+            text = self._old.translated(value.text, name)
+            if not can_be_a_setting(text) or not re.fullmatch(r"[A-Za-z_][\w.-]*", name):
+                continue
+            if REDIS_PASSWORD in text and text not in OF_THE_NEW_REDIS:
+                self.references[name] = text
+            elif text not in OF_THE_NEW_REDIS and is_plain(
+                name, value._replace(text=text), self._workload
+            ):
+                self.plain[name] = text
+            else:
+                self.references[name] = f"$({self._keep(name, text)})"
+
+    def _read_files(self) -> None:
+        for path, value in sorted(self._workload.files.items()):
+            text = self._old.translated(value.text, value.key)
+            if text not in OF_THE_NEW_REDIS:  # Nothing fills a password into a file.
+                text = self._old.translated(value.text)
+            if not can_be_a_setting(text):
+                continue
+            if value.is_secret or has_credentials(text) or text in OF_THE_NEW_REDIS:
+                is_a_name = re.fullmatch(validators.VARIABLE, value.key)
+                name = value.key if is_a_name else posixpath.splitext(value.key)[0].upper()
+                self.files[path] = {"secret": self._keep(name, text)}
+                if name in KNOWN_AS_PLAIN:  # The program reads these itself.
+                    self.plain.setdefault(name, text.strip())
+            else:
+                self.files[path] = {"text": text}
+        for folder in self._workload.mounts:
+            inside = {p: f for p, f in self.files.items() if p.startswith(f"{folder}/")}
+            by_name = all(
+                f.get("secret") == posixpath.relpath(p, folder) for p, f in inside.items()
+            )
+            if by_name and len(inside) > 1:
+                self.files = {path: self.files[path] for path in self.files if path not in inside}
+                self.files[folder] = {"secrets": "all"}
+
+    def _words(self, field: str) -> Iterator[Any]:
+        words = self._workload.container.get(field) or []
+        for before, word in zip(["", *words], words, strict=False):
+            text = self._old.translated(word)
+            start = "".join(re.findall(r"^--?[\w.-]+=", text))
+            follows_a_flag = re.fullmatch(r"--?[\w.-]+", before) and not word.startswith("-")
+            flag = start or (f"{before}=" if follows_a_flag else "")
+            rest = text.removeprefix(start)
+            if has_credentials(flag + rest) and not re.search(r"\$\(\w+\)", text):
+                name = self._keep(f"{self._row}_{flag.strip('-=') or field}".upper(), rest)
+                self.references[name], text = f"$({name})", f"{start}$({name})"
+            yield text

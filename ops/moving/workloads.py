@@ -1,0 +1,219 @@
+"""A Deployment, CronJob or Job of the old cluster, with everything that its container is given."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from base64 import b64decode
+from collections.abc import Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Final, NamedTuple
+
+from honeydue.k3s.cluster import Cluster
+from honeydue.kubernetes.client import Object, dig, is_true, name_of
+from ops.moving.pods import RunningContainer, healthiest_last
+
+KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job")
+_MIGRATES: Final = r"migrat|schema|goose|alembic|flyway|liquibase|dbmate"
+_SIDECARS: Final = r"proxy|sidecar|exporter|fluent|vector|promtail|alloy|otel|envoy|bouncer|agent"
+_READABLE: Final = {"name", "configMap", "secret", "projected", "emptyDir"}
+
+Objects = Mapping[str, Mapping[str, Object]]
+"""The objects of a namespace: kind → name → object."""
+
+
+class Value(NamedTuple):
+    """Of a variable, or of a file."""
+
+    text: str
+    is_secret: bool
+    """It comes from a Secret."""
+    key: str = ""
+    """In its Secret or ConfigMap."""
+
+
+class Workload:
+    def __init__(self, cluster: Cluster, objects: Objects, manifest: Object) -> None:
+        self._cluster, self._objects, self.manifest = cluster, objects, manifest
+        self.kind, self.name = str(manifest["kind"]), name_of(manifest)
+        job = dig(manifest, "spec", "jobTemplate") or manifest
+        self.template = job["spec"]["template"]
+        self.labels: dict[str, str] = dig(self.template, "metadata", "labels") or {}
+        self.spec = self.template["spec"]
+        self.services = [
+            service
+            for service in objects["Service"].values()
+            if (selector := service["spec"].get("selector")) and self.kind not in ("Job", "CronJob")
+            if selector.items() <= self.labels.items()
+        ]
+        self.container = max(self.spec["containers"], key=self._signs_of_the_main_container)
+        self.image = str(self.container["image"])
+        self.sources: set[tuple[str, str]] = set()
+        """Kind and name of the Secrets and ConfigMaps that have been read for it."""
+
+    def __str__(self) -> str:
+        return f"{self.kind} {self.name}"
+
+    def _signs_of_the_main_container(self, container: Object) -> tuple[bool, ...]:
+        """A sidecar may come first."""
+        default = "kubectl.kubernetes.io/default-container"
+        targets = [port["targetPort"] for s in self.services for port in s["spec"].get("ports", ())]
+        ports = [value for port in container.get("ports") or () for value in port.values()]
+        image = repository_of(container["image"]).rpartition("/")[2]
+        return (
+            container["name"] == dig(self.template, "metadata", "annotations", default),
+            not re.search(_SIDECARS, f"{container['name']} {image}") or image in self.name,
+            container["name"] == self.name or image.endswith(self.name),
+            any(target in ports for target in targets),
+            len(container.get("envFrom") or ()) > 0,
+        )
+
+    @property
+    def is_a_migration(self) -> bool:
+        words = " ".join([self.name, self.image.rpartition("/")[2], *self.command])
+        return self.kind == "Job" and bool(re.search(_MIGRATES, words, re.IGNORECASE))
+
+    @property
+    def command(self) -> list[str]:
+        return [*self.container.get("command", ()), *self.container.get("args", ())]
+
+    @property
+    def has_a_volume(self) -> bool:
+        """True when it keeps data that outlives its pod."""
+        volumes = self.spec.get("volumes") or ()
+        return any(
+            volume.keys() & {"persistentVolumeClaim", "hostPath", "nfs"} for volume in volumes
+        )
+
+    @cached_property
+    def pod(self) -> Object:
+        """Its healthiest and newest pod. None when it has none."""
+        pods = [pod for pod in self._objects["Pod"].values() if self._owns(pod)]
+        return max(pods, key=healthiest_last, default=None)
+
+    def _owns(self, item: Object) -> bool:
+        owner = dig(item, "metadata", "ownerReferences", 0)
+        if not owner or (owner["kind"], owner["name"]) == (self.kind, self.name):
+            return bool(owner)
+        return self._owns(self._objects[owner["kind"]].get(owner["name"]))
+
+    @property
+    def status(self) -> Object:
+        """Of its main container. Empty when that has never run."""
+        statuses = dig(self.pod, "status", "containerStatuses") or ()
+        return next((s for s in statuses if s["name"] == self.container["name"]), {})
+
+    @property
+    def running(self) -> RunningContainer | None:
+        if not is_true(self.pod, "Ready"):
+            return None
+        return RunningContainer(self._cluster, self.pod, self.container["name"])
+
+    def port_number(self, port: int | str | None) -> int | None:
+        """A port of the container, by its name or its number."""
+        named = {p.get("name"): p["containerPort"] for p in self.container.get("ports") or ()}
+        return named.get(port) if isinstance(port, str) else port
+
+    # Variables
+
+    @cached_property
+    def variables(self) -> dict[str, Value]:
+        """Those that it declares, without empty ones. A pod that runs knows their values best:
+        somebody may have edited a Secret since it started."""
+        declared: dict[str, Value] = {}
+        for source in self.container.get("envFrom") or ():
+            for key, value in self._data(source).items():
+                declared[source.get("prefix", "") + key] = value
+        for variable in self.container.get("env") or ():
+            source = variable.get("valueFrom") or {}
+            if not source:
+                declared[variable["name"]] = _expanded(variable.get("value", ""), declared)
+            elif (key := next(iter(source.values())).get("key")) in (data := self._data(source)):
+                declared[variable["name"]] = data[key]
+        actual = self.running.variables() if self.running else {}
+        values = {
+            n: value._replace(text=actual.get(n, value.text)) for n, value in declared.items()
+        }
+        return {name: value for name, value in values.items() if value.text}
+
+    @property
+    def field_variables(self) -> list[Object]:
+        """Those that Kubernetes takes from the pod itself, such as its address."""
+        variables = self.container.get("env") or ()
+        return [
+            v for v in variables if {"fieldRef", "resourceFieldRef"} & {*v.get("valueFrom", ())}
+        ]
+
+    # Files
+
+    @cached_property
+    def mounts(self) -> dict[str, Object]:
+        """Path → its volume, with the `subPath` of the mount."""
+        volumes = {volume["name"]: volume for volume in self.spec.get("volumes") or ()}
+        return {
+            posixpath.normpath(mount["mountPath"]): volumes.get(mount["name"], {})
+            | {key: mount[key] for key in mount.keys() & {"subPath"}}
+            for mount in self.container.get("volumeMounts") or ()
+        }
+
+    @cached_property
+    def files(self) -> dict[str, Value]:
+        """Path → content, of those that come from a Secret or a ConfigMap."""
+        return {
+            posixpath.normpath(f"{path}/{posixpath.relpath(name, inside)}"): value
+            for path, volume in self.mounts.items()
+            for inside in [volume.get("subPath") or "."]
+            for name, value in self._in_volume(volume)
+            if not posixpath.relpath(name, inside).startswith("..")
+        }
+
+    @property
+    def is_fully_read(self) -> bool:
+        """False when something else may give it settings: another container, or a driver."""
+        is_alone = len(self.spec["containers"]) == 1 and not self.spec.get("initContainers")
+        return all(
+            volume.keys() - {"subPath"} <= _READABLE and (is_alone or "emptyDir" not in volume)
+            for volume in self.mounts.values()
+        ) and all(name in self._objects[kind] for kind, name in self.sources)
+
+    def _in_volume(self, volume: Object) -> Iterator[tuple[str, Value]]:
+        for source in dig(volume, "projected", "sources") or [volume]:
+            data = self._data(source)
+            items = dig(source.get("secret") or source.get("configMap"), "items")
+            for item in items or [{"key": key, "path": key} for key in data]:
+                if item["key"] in data:
+                    yield item["path"], data[item["key"]]
+
+    def _data(self, source: Object) -> dict[str, Value]:
+        """The content of the Secret or ConfigMap that a variable or a volume names."""
+        for field, reference in source.items():
+            if field.startswith(("secret", "configMap")):
+                kind = "Secret" if field.startswith("secret") else "ConfigMap"
+                name = reference.get("secretName") or reference["name"]
+                self.sources.add((kind, name))
+                return data_of(self._objects[kind].get(name), is_secret=kind == "Secret")
+        return {}
+
+
+def data_of(item: Object, *, is_secret: bool) -> dict[str, Value]:
+    """Bytes that are no text become surrogates, which no setting can hold."""
+    encoded = dig(item, "data" if is_secret else "binaryData") or {}
+    texts = {key: b64decode(encoded[key]).decode(errors="surrogateescape") for key in encoded}
+    texts |= {} if is_secret else dig(item, "data") or {}
+    return {key: Value(text, is_secret, key) for key, text in texts.items()}
+
+
+def repository_of(image: str) -> str:
+    """The name of an image without its tag and its digest."""
+    return re.sub(r"(:[^/:@]+)?(@.*)?$", "", image)
+
+
+def expand(text: str, values: Mapping[str, str]) -> str:
+    """Fills in `$(NAME)`, as Kubernetes does."""
+    return re.sub(r"\$(\$)|\$\(([^()]+)\)", lambda it: it[1] or values.get(it[2], it[0]), text)
+
+
+def _expanded(text: str, earlier: Mapping[str, Value]) -> Value:
+    names: Sequence[str] = re.findall(r"\$\(([^()]+)\)", text)
+    is_secret = any(earlier[name].is_secret for name in names if name in earlier)
+    return Value(expand(text, {name: value.text for name, value in earlier.items()}), is_secret)

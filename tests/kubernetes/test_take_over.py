@@ -1,0 +1,160 @@
+"""`ops init --from` reads an old cluster of an unknown shape, on a real API server."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import time
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, NamedTuple
+from unittest import mock
+
+import pytest
+import yaml
+
+from honeydue.config.settings import Settings, parse
+from honeydue.config.variables import fingerprint
+from honeydue.k3s.cluster import Cluster
+from ops.moving import images
+from ops.moving.application import OldApplication
+from ops.moving.pods import RunningContainer
+from ops.moving.subtraction import Subtraction
+from ops.moving.take_over import TakeOver
+from rehearsal import old as rehearsals
+from rehearsal.traffic.definitions import definitions
+from tests.settings import sample
+
+pytestmark = pytest.mark.cluster
+
+HOST = "myhoneydue.com"
+SHAPES = Path(__file__).with_name("other_shapes.yaml")
+
+
+class Result(NamedTuple):
+    old: OldApplication
+    taken: TakeOver
+    settings: Settings
+
+
+@pytest.fixture(scope="module")
+def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Result]:
+    folder = tmp_path_factory.mktemp("take-over")
+    (folder / "kubeconfig").write_text(kubeconfig)
+
+    def kubectl(*words: str, typed: str = "") -> bool:
+        command = ["kubectl", f"--kubeconfig={folder}/kubeconfig", "--namespace=shapes", *words]
+        return not subprocess.run(command, input=typed, text=True, check=False).returncode
+
+    system = yaml.safe_load_all(rehearsals.OBJECTS[0].read_text())
+    kinds = [*definitions(), *(o for o in system if o["kind"] == "CustomResourceDefinition")]
+    assert kubectl("create", "namespace", "shapes")
+    assert kubectl("apply", "--server-side", "--force-conflicts", "-f-", typed=yaml.dump_all(kinds))
+    while not kubectl("apply", f"--filename={SHAPES}"):  # until the new kinds are served
+        time.sleep(1)
+    assert kubectl("wait", "deployments", "--all", "--for=condition=Available", "--timeout=5m")
+    config: dict[str, Any] = {"honeydue:dns": {"zone": HOST}}
+    with (
+        mock.patch.object(images, "ask", return_value=""),
+        mock.patch.object(RunningContainer, "variables", return_value={}),  # There is no `cat`.
+    ):
+        old = OldApplication(Cluster(kubeconfig), [HOST], tls=False)
+        taken = TakeOver(
+            old, images.ImageSources(old, folder / "infra", ""), [HOST], config, "prod"
+        )
+        own = {"services": taken.table, "environment": taken.environment, "secrets": taken.secrets}
+        yield Result(old, taken, parse("prod", {**sample.CONFIG, **own}))
+    kubectl("delete", "namespace", "shapes", "--wait=false")
+
+
+def test_each_workload_becomes_a_row(result: Result) -> None:
+    table = result.settings.services
+    assert [*table] == ["shop", "celery", "identity", "invoices", "migrate"]
+    assert str(table["shop"].image).startswith("ghcr.io/somebody/shop:2.1@sha256:")
+    assert (table["shop"].port, table["shop"].replicas) == (8080, 2)
+    assert table["identity"].hosts == (f"{HOST}/login",)
+    assert table["identity"].healthcheck == "/health/ready"
+    assert table["invoices"].schedule == "0 0 * * *"
+    assert [(m.kind, m.path) for m in table["shop"].middlewares] == [("basicAuth", "/staff")]
+    assert result.taken.workers == {"celery": "celery", "invoices": "invoices"}
+
+
+def test_a_migration_with_another_entrypoint_is_a_row_without_pods(result: Result) -> None:
+    row = result.settings.services["migrate"]
+    assert row.replicas == 0
+    assert row.gate
+    assert [*row.patch["containers"][0]["command"], *row.gate.command] == [
+        "python",
+        "manage.py",
+        "migrate",
+    ]
+
+
+def test_calls_get_their_new_addresses(result: Result) -> None:
+    shop = result.settings.services["shop"]
+    assert result.settings.values_of(shop)["LOGIN_URL"] == "http://identity:4433/self-service"
+    assert "identity" in shop.calls
+
+
+def test_two_secrets_of_one_name_both_arrive_and_none_is_in_clear(result: Result) -> None:
+    identity = result.settings.services["identity"]
+    assert identity.environment == {"DATABASE_URL": "$(IDENTITY_DATABASE_URL)"}
+    assert "canary-identity" in result.taken.secrets["IDENTITY_DATABASE_URL"]
+    assert "canary-database" in result.taken.secrets["DATABASE_URL"]
+    lines = Subtraction(result.old, result.settings).lines()
+    assert "canary" not in json.dumps([result.taken.table, result.taken.environment, lines])
+
+
+def test_everything_without_a_counterpart_is_named(result: Result) -> None:
+    lines = {
+        f"{title}: {rest}"
+        for title, rest in Subtraction(result.old, result.settings).lines()
+        if "namespace" not in rest and "HelmChart" not in title
+    }
+    assert lines == {
+        "CronJob invoices: the time zone Europe/Berlin: a schedule is in UTC",
+        "Deployment identity: the file /etc/kratos/logo.png",
+        "Deployment identity: the user root: the row has 1000",
+        "Deployment shop: the annotation prometheus.io/scrape",
+        "Deployment shop: the annotation reloader.stakater.com/auto",
+        "Deployment shop: the container envoy",
+        "Deployment shop: the field hostAliases",
+        "Deployment shop: the field lifecycle.postStart",
+        "Deployment shop: the init container assets",
+        *(
+            f"{title}: its way to the Service postgres, which DATABASE_URL names"
+            for title in ("Deployment shop", "Deployment celery", "Job shop-migrate-41")
+        ),
+        "HorizontalPodAutoscaler shop: has no counterpart",
+        "IngressRoute shop: the middleware compress@file of the route myhoneydue.com/",
+        "IngressRoute shop: the middleware token of the route myhoneydue.com/",
+        "IngressRoute shop: the route myhoneydue.com/ with Method",
+        "IngressRoute shop: the route shop.other.org/",
+        "Job delete-test-orders: has no row: it ran once, and is no migration",
+        "Middleware token: has no counterpart",
+        "Schedule nightly: has no counterpart",
+        "Service login: the port 4434: a row has one port",
+        "Service postgres: has no counterpart",
+        "StatefulSet postgres: has no row: no row is of this kind",
+    }
+
+
+def test_what_the_operator_takes_out_of_the_settings_is_named(result: Result) -> None:
+    table = {row: {**fields} for row, fields in result.taken.table.items() if row != "celery"}
+    del table["shop"]["middlewares"]
+    secrets = {name: text for name, text in result.taken.secrets.items() if name != "SIGNING_KEY"}
+    own = {"services": table, "environment": {"LOG_LEVEL": "debug"}, "secrets": secrets}
+    lines = Subtraction(result.old, parse("prod", {**sample.CONFIG, **own})).lines()
+    assert {*lines} >= {
+        ("Deployment celery", "has no row"),
+        ("Deployment shop", "the variable SIGNING_KEY"),
+        ("Deployment shop", "its value of LOG_LEVEL"),
+        ("IngressRoute shop", "the middleware staff of the route myhoneydue.com/staff"),
+    }
+
+
+def test_a_secret_that_may_be_in_an_unread_volume_is_still_required(result: Result) -> None:
+    absent, primary = fingerprint("SECRET_KEY", None), result.old.primary
+    assert absent in result.taken.fingerprints
+    with mock.patch.dict(primary.mounts, {"/run/secrets": {"name": "vault", "csi": {}}}):
+        assert absent not in result.taken.fingerprints

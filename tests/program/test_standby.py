@@ -1,0 +1,71 @@
+"""While an old cluster exists, no run of the program moves users or workers."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from honeydue.cloudflare.client import MADE_BY, Cloudflare
+from honeydue.errors import OpsError
+from honeydue.mode import ROLLBACK
+from honeydue.moving import standby
+from tests.settings import sample
+
+from .recording import Recording
+from .test_whole_program import run_anew
+
+API, ADMIN = "api.myhoneydue.com", "admin.myhoneydue.com"
+
+
+def move(users: str, worker: str) -> sample.Change:
+    return sample.config("move", {"users": users, "worker": worker, "kubeconfig": "old.yaml"})
+
+
+def dns(monkeypatch: pytest.MonkeyPatch, *, ours: list[str], theirs: list[str]) -> None:
+    records = [{"name": name, "comment": MADE_BY} for name in ours]
+    records += [{"name": name} for name in theirs]
+    monkeypatch.setattr(Cloudflare, "records", lambda _: records)
+
+
+def names(recording: Recording) -> set[str]:
+    return {record.inputs["name"] for record in recording.all("DnsRecord")}
+
+
+@pytest.mark.parametrize(("said", "ours"), [("old", API), ("new", f"standby-{API}")])
+def test_settings_that_have_users_elsewhere_are_refused(
+    monkeypatch: pytest.MonkeyPatch, said: str, ours: str
+) -> None:
+    dns(monkeypatch, ours=[ours], theirs=[])
+    with pytest.raises(OpsError, match="git pull"):
+        run_anew(monkeypatch, move(said, said))
+
+
+@pytest.mark.parametrize("is_rollback", [False, True])
+def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
+    monkeypatch: pytest.MonkeyPatch, is_rollback: bool
+) -> None:
+    dns(monkeypatch, ours=[API], theirs=[])
+    if is_rollback:
+        monkeypatch.setenv(ROLLBACK, "1")
+    root: Any = ("pulumi:pulumi:Stack", {"adminKubeconfig": ""})
+    monkeypatch.setattr("honeydue.deployed.resources_now", lambda: [root])
+    monkeypatch.setattr(standby, "Kubernetes", str)
+    monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
+    with pytest.raises(OpsError, match="git pull"):
+        run_anew(monkeypatch, move("new", "none"))
+
+
+def test_to_remove_the_setting_too_early_moves_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
+    dns(monkeypatch, ours=[f"standby-{API}"], theirs=[API])
+    before = run_anew(monkeypatch, move("old", "old"))
+    with pytest.raises(OpsError, match="users are still at the old cluster"):
+        run_anew(monkeypatch, state=before)
+
+
+def test_a_host_that_is_added_later_waits_for_the_next_move(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    dns(monkeypatch, ours=[API], theirs=[ADMIN])
+    declared = names(run_anew(monkeypatch, move("new", "new")))
+    assert declared == {API, f"standby-{ADMIN}", "myhoneydue.com"}
