@@ -33,7 +33,8 @@ from typing import Any, Final
 import yaml
 from pulumi import Output, RunError, automation, log, runtime
 from pulumi.automation import errors, events
-from ruamel.yaml import YAML, CommentedMap, CommentedSeq
+from ruamel.yaml import YAML
+from ruamel.yaml.comments import CommentedMap, CommentedSeq
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString
 
 from honeydue.config import stacks
