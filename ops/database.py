@@ -24,7 +24,7 @@ from honeydue.config.table import filled
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, is_true, name_of
+from honeydue.kubernetes.client import Object, dig, is_true, name_of
 from honeydue.kubernetes.log_lines import harmless
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, Here, Yes
@@ -37,11 +37,22 @@ FIXES: Final = (
     ("password authentication failed", "correct POSTGRES_PASSWORD in honeydue:secrets"),
     ("is a pooler", f"name the database itself: {BOOK}#set-it-up"),
     ("hides rows", "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS"),
-    ("a migration waited", "run the same again when the release is out"),
+    (
+        "the dump gave way",
+        "if that was a migration, run the same again. If the application does it all the time, "
+        "let it DELETE, or let it wait longer: pulumi config set --path "
+        "honeydue:database.backups.lockSeconds 600",
+    ),
     ("server version mismatch", "make update, then: pulumi up"),
     ("permission denied to create database", "on the server: ALTER ROLE … CREATEDB"),
     ("already exists", "choose another name, or use that one if an earlier run has made it"),
     ("No space left on device", f"a disk is full, of the server or the pod ({BOOK}#sizes)"),
+    (
+        "does not come back whole",
+        "correct the cause of each ERROR, in the server or the present database. To restore it as "
+        "far as it goes, add --force to `ops database restore`",
+    ),
+    ("locale", "take a server with that locale; or, for the server's own, add --force"),
 )
 """Words in the log of a failed step → the fix."""
 
@@ -53,8 +64,12 @@ app = Commands()
 def list_(stack: Here) -> None:
     """List the backups, newest first."""
     found = snapshots(stack)[BACKUP]
-    rows = [(each.id, ago(each.at), each.note) for each in found]
-    print(table(("Backup", "Age", "Database"), rows) if rows else "There is no backup yet.")
+    rows = [(b.id, f"{b.at.astimezone():%d %b %H:%M}", ago(b.at), b.note, b.purpose) for b in found]
+    print(
+        table(("Backup", "Taken", "Age", "Size", "Purpose"), rows)
+        if rows
+        else "There is no backup yet."
+    )
 
 
 @app.add
@@ -107,7 +122,7 @@ def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
 @app.add
 def backup(stack: Here) -> None:
     """Take a backup now."""
-    print(run(stack, "backup"))
+    print(run(stack, "backup", PURPOSE="by hand"))
 
 
 @app.add
@@ -125,6 +140,9 @@ def restore(
     server: Annotated[
         str, typer.Option(metavar="HOST:PORT", show_default="the server of the present database")
     ] = "",
+    force: Annotated[
+        bool, typer.Option("--force", help="Keep it although it lacks a key or has another locale.")
+    ] = False,
     yes: Yes = False,
 ) -> bool:
     """Restore a backup as a new database. The present database stays as it is, and in use."""
@@ -137,9 +155,10 @@ def restore(
         "First check on your vendor's page that its disk has room: when it is full, PostgreSQL "
         "stops, with all its databases."
     )
-    if not confirmed(f"Restore {chosen.id}, taken {ago(chosen.at)}, as {name}?", yes=yes):
+    question = f"Restore {chosen.id}, taken {ago(chosen.at)} ({chosen.purpose}), as {name}?"
+    if not confirmed(question, yes=yes):
         return False
-    print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server))
+    print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE="yes" * force))
     print("Nothing uses it yet. To move the application over:")
     host, _, port = server.partition(":")
     for variable, new in (("DB_HOST", host), ("DB_PORT", port), ("POSTGRES_DB", name)):
@@ -160,7 +179,10 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
     if last := cluster.find("Job", name):
         if not is_true(last, "Complete") and not is_true(last, "Failed"):
             print("This job runs already.")
-            return _follow(cluster, last)
+            if _is_for(last, variables):
+                return _follow(cluster, last)
+            with suppress(OpsError):  # It is about another backup, or began before this release.
+                _follow(cluster, last)
         cluster.delete("Job", name, uid=last["metadata"]["uid"])
     # The cluster's Secrets may have yesterday's password, so this job gets those of the settings.
     for secret, login in secrets.items():
@@ -174,6 +196,11 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
             source["secretRef"]["name"] += f"-{verb}"
     spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
     return _follow(cluster, cluster.create("Job", name, spec=spec))
+
+
+def _is_for(job: Object, variables: Mapping[str, str]) -> bool:
+    given = dig(job, "spec", "template", "spec", "containers", 0, "env") or ()
+    return variables.items() <= {entry["name"]: entry.get("value", "") for entry in given}.items()
 
 
 def _follow(cluster: Cluster, started: Object) -> str:
@@ -198,7 +225,7 @@ def _follow(cluster: Cluster, started: Object) -> str:
         if not steps and (is_true(job, "Failed") or time.monotonic() - began > 120):
             raise OpsError("its pod does not start", "ops status")
         if is_true(job, "Failed"):
-            log = "".join(cluster.log(name_of(p), container=steps[-1], tailLines=5) for p in pods)
+            log = "".join(cluster.log(name_of(p), container=steps[-1], tailLines=20) for p in pods)
             fix = next((fix for said, fix in FIXES if said in log), "correct that, and try again")
             raise OpsError(f"the step {steps[-1]} failed\n{_quoted(log)}", fix)
         time.sleep(1)

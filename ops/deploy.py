@@ -41,6 +41,9 @@ def deploy(
         bool,
         typer.Option("--no-rollback", help="After a failure, keep the new release."),
     ] = False,
+    no_backup: Annotated[
+        bool, typer.Option("--no-backup", help="Take no backup before a release that may migrate.")
+    ] = False,
     canary: Annotated[
         bool, typer.Option("--canary", help="Stop after the primary's first new pod, and ask you.")
     ] = False,
@@ -58,8 +61,10 @@ def deploy(
     begin(stack, dry_run=dry_run, break_lock=break_lock)
     recorded = updates(stack, secrets=True)
     options = scope.option + " --no-rollback" * no_rollback + " --canary" * canary
+    options += " --no-backup" * no_backup
+    title = f"deploy {new or 'the settings'}{scope.option}"
     order = Order(
-        f"deploy {new or 'the settings'}{scope.option}",
+        title,
         f"deploy {new}".strip() + options,
         {**_first_commits(stack, scope), **scope.releasing(new, config)},
         scope=scope,
@@ -68,7 +73,7 @@ def deploy(
         dry_run=dry_run,
         roll_back=not no_rollback,
         canary=_primary(scope, config) if canary else "",
-        first=partial(save_database, yes=yes),
+        first=(lambda _: None) if no_backup else partial(save_database, title=title, yes=yes),
     )
     return apply(stack, order, recorded)
 
@@ -110,26 +115,32 @@ def _primary(scope: Scope, config: Config) -> str:
     )
 
 
-def save_database(plan: Plan, *, yes: bool) -> None:
+def save_database(plan: Plan, *, title: str, yes: bool) -> None:
     """Takes a backup before a release that may migrate the database: no rollback undoes that."""
     if not (plan.config.get("honeydue:database") or {}).get("backups") or not _may_migrate(plan):
         return
     try:
-        database.run(plan.draft, "backup")
+        database.run(plan.draft, "backup", PURPOSE=f"before {title}")
     except OpsError as error:
         print(paint(f"the release may migrate the database. Its backup failed: {error}", "red"))
         if yes or not confirmed("Release it without a backup?", yes=False):
-            raise OpsError("nothing was released", error.fix) from None
+            fix = f"{error.fix}\n       To release without a backup, add --no-backup"
+            raise OpsError("nothing was released", fix) from None
 
 
 def _may_migrate(plan: Plan) -> bool:
-    """True when a `preDeploy` runs, unless only variables change that do not lead to another
-    database. Without one, the application may migrate when it starts, and the names of the changed
-    files decide."""
+    """True when a `preDeploy` runs, unless its image stays and only variables change that do not
+    lead to another database. Without one, the application may migrate when it starts, and the names
+    of the changed files decide."""
     if not plan.good:
         return True
     if any(step.type == JOB and step.op.value != "delete" for step in plan.steps or ()):
         paths = EVERYTHING.difference(plan.good.config, plan.config)
-        return not paths or any(is_login(path) or not is_variable(path) for path in paths)
+        has_a_new_image = any("Command::release" in step.urn for step in plan.steps or ())
+        return (
+            has_a_new_image
+            or not paths
+            or any(is_login(path) or not is_variable(path) for path in paths)
+        )
     commit = EVERYTHING.commit(plan.config)
     return bool(commit) and Checkout(plan.draft).may_migrate(plan.good.commit, commit)

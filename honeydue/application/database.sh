@@ -2,11 +2,12 @@
 # The steps of the database's backups. Each runs in a container of its own, in $HOME:
 #
 #   dump      PostgreSQL → the file `database`
-#   store     `database` → the bucket; deletes what is too old there
+#   store     `database` → the bucket, tagged with its $PURPOSE; deletes what is too old there
 #   fetch     the bucket → `database`, and `rows` from the last test
 #   test      restores it into a PostgreSQL that ends with the pod, and compares its rows with `rows`
 #   record    checks what restic has in the bucket, and adds `rows`
-#   restore   restores it as the new database $INTO, on $SERVER (host:port) if that is set
+#   restore   restores it as the new database $INTO, on $SERVER (host:port) if that is set.
+#             With $FORCE it stays although it differs from the backup
 #
 # `sh` is BusyBox's, which knows pipefail.
 # shellcheck disable=SC3040
@@ -25,11 +26,29 @@ trap 'exit 143' TERM
 
 ask() { psql --no-psqlrc --quiet --tuples-only --no-align --set=ON_ERROR_STOP=1 "$@"; }
 
+# A pooler would give the settings of our session to the application's next query. Only a session
+# of our own has begun with the name that we gave at the login; a pooler sets it afterwards.
+refuse_a_pooler() {
+  case $PGHOST in *-pooler.*) echo "$PGHOST is a pooler" && exit 1 ;; esac
+  name=honeydue-$(head -c 8 /dev/urandom | md5sum | cut -c 1-12)
+  own=$(PGAPPNAME=$name ask --command="SELECT count(*) FROM pg_settings
+    WHERE name = 'application_name' AND source = 'client' AND setting = '$name'")
+  [ "${SESSION_POOLER-}" ] || [ "$own" = 1 ] || { echo "$PGHOST is a pooler" && exit 1; }
+}
+
+# CREATE DATABASE and its settings, of a dump. psql's variable :"into" takes the place of its name.
+database_sql() {
+  pg_restore --create --use-list=/dev/null --no-owner --no-privileges --no-tablespaces --file=- "$1" |
+    sed -nE 's/^(CREATE DATABASE|ALTER DATABASE|ALTER ROLE .* IN DATABASE) (("[^"]*")+|[^ ]+) /\1 :"into" /p'
+}
+
 # The SQL of one section of the dump. Two settings of its head would fail: older servers
 # lack transaction_timeout, and with an empty search path a generated column's function may not find
-# what it calls. From there on `cat` passes everything on: users' data is never searched or changed.
+# what it calls. From there on `cat` passes everything on: users' data is never changed.
 sql() {
-  pg_restore --no-owner --no-privileges --section="$1" --file=- database | {
+  echo "SET default_transaction_read_only = off;
+    SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'transaction_timeout';"
+  pg_restore --no-owner --no-privileges --no-tablespaces --section="$1" --file=- database | {
     while IFS= read -r line; do
       case $line in
         *transaction_timeout* | *search_path*) ;;
@@ -41,21 +60,92 @@ sql() {
   }
 }
 
-# Every row has to come back. A vendor's extension, publication or role may not, and is listed.
+# With the old one's encoding and locale. From template0, because a copy of template1 is refused
+# after the server's collation has changed. With $2, another locale will do.
+create() {
+  database_sql database > settings
+  grep '^CREATE' settings | ask --set=into="$1" 2> refusal && return
+  cat refusal
+  { [ "$2" ] && grep -qiE 'locale|collat|ICU' refusal; } || exit 1
+  encoding=$(sed -nE "s/^CREATE.* ENCODING = '([^']*)'.*/\1/p" settings)
+  createdb --template=template0 --encoding="$encoding" "$1" 2> /dev/null ||
+    createdb --template=template0 --encoding="$encoding" --locale=C --locale-provider=libc "$1"
+  echo "$1 has another locale than the backup"
+}
+
+# Errors do not stop the schema: `compare` decides whether what they have left out may be missing.
 fill() {
-  sql pre-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --echo-errors
+  sed '/^CREATE/d' settings | ask --set=into="$1" --set=ON_ERROR_STOP=0
+  sql pre-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse
   sql data | ask --dbname="$1" --output=/dev/null
-  sql post-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --echo-errors
+  sql post-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse
+}
+
+# A dump's own list: a line "type|schema.name|owner" for each object.
+objects() {
+  pg_restore --no-privileges --no-tablespaces --section=pre-data --section=post-data --file=- "$1" |
+    sed -nE 's/^-- Name: (.*); Type: (.*); Schema: (.*); Owner: ?(.*)$/\2|\3.\1|\4/p'
+}
+
+# A vendor's object is of a type that an application's role may not create, or is a function or a
+# view whose owner has no table.
+missing_objects() {
+  objects restored.schema > restored.list
+  objects database > database.list
+  awk -F '|' '
+    FILENAME == "restored.list" { has[$1 $2]; next }
+    pass == 1 { if ($1 == "TABLE") application[$NF]; next }
+    ($1 $2) in has || $1 == "SCHEMA" || $1 == "COMMENT" { next }
+    { theirs = $1 ~ /^(EXTENSION|PUBLICATION|SUBSCRIPTION|EVENT TRIGGER|POLICY|FOREIGN|SERVER|USER MAPPING|SECURITY LABEL)/ }
+    $1 ~ /^(FUNCTION|PROCEDURE|AGGREGATE|VIEW)$/ { theirs = !($NF in application) }
+    { name = $2; sub(/^-\./, "", name); print (theirs ? "left out, of the vendor: " : "missing: ") $1 " " name }
+  ' restored.list pass=1 database.list pass=2 database.list
+}
+
+# A setting is the vendor's when this role may not make it, or when it is another role's.
+missing_settings() {
+  database_sql restored.schema > restored.settings
+  ask --command="SELECT name FROM pg_settings WHERE context = 'user'" > allowed
+  awk -v role="$(ask --command='SELECT quote_ident(current_user)')" '
+    FILENAME == "restored.settings" { has[$0]; next }
+    FILENAME == "allowed" { allowed[tolower($0)]; next }
+    ($0 in has) || !match($0, / SET [^ ]+/) { next }
+    { name = substr($0, RSTART + 5, RLENGTH - 5); gsub(/"/, "", name) }
+    { ours = (tolower(name) in allowed) && ($2 == "DATABASE" || $3 == role) }
+    { print (ours ? "missing: " : "left out, of the vendor: ") "the setting " name }
+  ' restored.settings allowed settings
+}
+
+# Counts the rows of each table in the dump, and asks the database for them and for its sequences.
+missing_rows() {
+  pg_restore --data-only --file=- database | awk -v q="'" '
+    function literal(text) { gsub(q, q q, text); return q text q }
+    /^SET client_encoding/ && table == "" { print }
+    table != "" && $0 != "\\." { rows++; next }
+    table != "" {
+      print "SELECT format(" literal("missing: %s of %s rows of %s") ", " rows " - count(*), " rows ", " \
+        literal(table) ") FROM ONLY " table " HAVING count(*) < " rows ";"
+      table = ""
+    }
+    match($0, /^COPY ("[^"]*"|[^ "])+/) { table = substr($0, 6, RLENGTH - 5); rows = 0 }
+    sub(/^SELECT pg_catalog.setval\(/, "") && sub(/, true\);$/, "") && match($0, /, -?[0-9]+$/) {
+      name = substr($0, 1, RSTART - 1)
+      print "SELECT " literal("missing: the value of the sequence ") " || " name \
+        " WHERE pg_sequence_last_value(" name ") IS DISTINCT FROM " substr($0, RSTART + 2) ";"
+    }' | ask --dbname="$1" --command='SET statement_timeout = 0' --file=-
+}
+
+# Prints what the new database lacks. Sets `is_whole` when all of that is a vendor's.
+compare() {
+  pg_dump --format=custom --section=pre-data --section=post-data --file=restored.schema "$1"
+  { missing_objects; missing_settings; missing_rows "$1"; } > differences
+  sort differences
+  is_whole=$(grep -q '^missing' differences || echo yes)
 }
 
 case $1 in
   dump)
-    # A pooler would give pg_dump's empty search path to the application's next query. It shows by
-    # the process id that it tells at the login, which is not the server's.
-    ask --command='\conninfo' --command="SELECT 'Backend PID', pg_backend_pid()" > login
-    if [ -z "${SESSION_POOLER-}" ] && [ -z "$(sort login | uniq -d)" ]; then
-      echo "$PGHOST is a pooler" && exit 1
-    fi
+    refuse_a_pooler
     ask --command="SELECT format('%s hides rows from the role %s', oid::regclass, current_user)
       FROM pg_class WHERE row_security_active(oid)" | awk '{ print } END { exit NR > 0 }'
     ask --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
@@ -63,19 +153,28 @@ case $1 in
     PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \
       --file=database &
     # A migration would wait until the dump ends, and all readers behind it. So the dump gives way.
+    # The statement is shown up to its first string, which may be a user's data.
+    : > gave-way
     while kill -0 $! 2> /dev/null; do
       sleep 1
-      ask --command="SELECT CASE WHEN pg_terminate_backend(dump.pid) THEN 'a migration waited' END
-        FROM pg_stat_activity dump, pg_locks waiting WHERE dump.application_name = 'honeydue-backup'
-        AND NOT waiting.granted AND dump.pid = ANY (pg_blocking_pids(waiting.pid))" || true
+      ask --command="SELECT CASE WHEN pg_terminate_backend(dump.pid) THEN
+          format('the dump gave way: the table %s was needed by: %s', waiting.relation::regclass,
+            left(regexp_replace(split_part(other.query, chr(39), 1), '\s+', ' ', 'g'), 100)) END
+        FROM pg_stat_activity dump, pg_locks waiting JOIN pg_stat_activity other USING (pid)
+        WHERE dump.application_name = 'honeydue-backup' AND dump.datname = current_database()
+        AND NOT waiting.granted AND dump.pid = ANY (pg_blocking_pids(waiting.pid))
+        AND waiting.waitstart < now() - interval '${LOCK_SECONDS:-5} s'" >> gave-way || true
     done
-    wait $!
+    wait $! || { uniq gave-way; exit 1; }
     ;;
   store)
     restic cat config --no-lock > /dev/null || [ $? != 10 ] || restic init # 10: there is none yet
     restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)
-    restic backup --quiet --stdin --stdin-filename=database --tag="$(cat size)" < database
-    restic forget --quiet --group-by=paths --keep-daily=14 --keep-weekly=8 --keep-monthly=12 --prune
+    restic backup --quiet --stdin --stdin-filename=database --tag="$(cat size)" \
+      --tag="purpose=${PURPOSE:-nightly}" < database
+    # "Daily" keeps the last of a day, and the one before a mistake is not the last.
+    restic forget --quiet --group-by=paths --prune \
+      --keep-within=8d --keep-daily=14 --keep-weekly=8 --keep-monthly=12
     echo "stored: $(cat size)"
     ;;
   fetch)
@@ -86,20 +185,24 @@ case $1 in
     ;;
   test)
     PGHOST=$(mktemp -d) # a socket's path must be short
-    export PGHOST PGUSER=postgres PGDATABASE=postgres
-    initdb --pgdata=data --username=postgres --auth=trust --encoding=UTF8 --locale=C.UTF-8 \
+    export PGHOST PGUSER=superuser PGDATABASE=postgres
+    initdb --pgdata=data --username=superuser --auth=trust --encoding=UTF8 --locale=C.UTF-8 \
       --locale-provider=builtin > /dev/null
     pg_ctl --pgdata=data --silent --log=log \
       --options="-c listen_addresses= -c unix_socket_directories=$PGHOST -c fsync=off" start || { cat log; exit 1; }
     trap 'pg_ctl --pgdata=data --silent --mode=immediate stop; rm -r "$PGHOST"' EXIT
-    createuser --createdb application # no superuser, as the real one
-    export PGUSER=application
-    createdb restored
+    owner=$(objects database | awk -F '|' '$1 == "TABLE" && !seen++ { print $NF }')
+    createuser --createdb "${owner:=application}" # no superuser, as the real one
+    export PGUSER="$owner"
+    create restored anyway # This PostgreSQL need not know the vendor's locales.
     fill restored
+    compare restored
+    [ "$is_whole" ] || { echo "the backup does not come back whole" && exit 1; }
     touch rows
     mv rows before
     echo "SELECT format('SELECT %L, count(*) FROM %s', relid::regclass, relid::regclass)
-      FROM pg_stat_user_tables \\gexec" | ask --dbname=restored --username=postgres > rows
+      FROM pg_stat_user_tables \\gexec" | ask --dbname=restored --username=superuser \
+      --command='SET statement_timeout = 0' --file=- > rows
     awk -F '|' '{ rows += $2 } END { print "restored " NR " tables with " rows " rows"; exit !NR }' rows
     awk -F '|' 'NR == FNR { now[$1] = $2; next }
       !($1 in now) { print $1 " is gone" }
@@ -113,11 +216,17 @@ case $1 in
     ;;
   restore)
     [ -z "${SERVER-}" ] || export PGHOST="${SERVER%:*}" PGPORT="${SERVER#*:}"
-    # A copy of template1, the default, is refused after the server's collation has changed.
-    createdb --template=template0 "$INTO"
+    refuse_a_pooler
+    create "$INTO" "${FORCE-}"
     trap 'dropdb "$INTO"' EXIT # what is half done must not look whole
     fill "$INTO"
+    compare "$INTO"
+    [ "$is_whole${FORCE-}" ] || { echo "the backup does not come back whole" && exit 1; }
     trap - EXIT
-    echo "$INTO on $PGHOST has all rows. Each ERROR above, if any, is something else that it lacks."
+    if [ "$is_whole" ]; then
+      echo "$INTO on $PGHOST has all rows, tables, keys, indexes, sequences and settings."
+    else
+      echo "$INTO on $PGHOST lacks what is missing above."
+    fi
     ;;
 esac

@@ -119,6 +119,7 @@ def libpq_variables(settings: Settings) -> dict[str, str]:
         "PGCONNECT_TIMEOUT": "10",
         "CA": settings.database.ca or "",
         "SESSION_POOLER": "true" if backups and backups.session_pooler else "",
+        "LOCK_SECONDS": str(backups.lock_seconds if backups else 0),
     }
 
 

@@ -17,6 +17,7 @@ from ops.pulumi.state import pending_types
 _COMMAND: Final = re.compile(
     r"(?P<name>deploy|rollback)(?: (?P<commit>[0-9a-f]{7,40}|inherited))?"
     r"(?: --service (?P<service>[a-z][a-z0-9-]*))?(?: --no-rollback)?(?: --canary)?"
+    r"(?: --no-backup)?"
 )
 _CLOCKS: Final = timedelta(seconds=1)
 """The lock's time is the cluster's, and Pulumi's is that of the operator's machine."""

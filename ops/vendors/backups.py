@@ -26,6 +26,7 @@ from ops.terminal import ago
 BOOK: Final = "docs/book/14-the-data.md"
 PATIENCE: Final = 20  # seconds until the bucket answers
 BACKUP, TEST = "/database", "/rows"  # what restic calls them (database.sh)
+_PURPOSE: Final = "purpose="
 # The limits expire at noon UTC, so that no alert comes at night.
 BACKUP_LIMIT, TEST_LIMIT = timedelta(hours=34), timedelta(hours=200)
 
@@ -37,6 +38,8 @@ class Snapshot:
     id: str
     at: datetime
     note: str
+    purpose: str
+    """Of a backup: "nightly", "by hand", or "before deploy 237c6b8"."""
 
 
 def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
@@ -63,10 +66,13 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
         raise OpsError(f"restic: {done.stderr.strip()}", fix)
     found: dict[str, list[Snapshot]] = {BACKUP: [], TEST: []}
     for each in reversed(json.loads(done.stdout or "[]")):
-        at, note = datetime.fromisoformat(each["time"]), ", ".join(each.get("tags") or ())
-        found.setdefault(each["paths"][0], []).append(
-            Snapshot(each["short_id"], at, harmless(note))
+        tags = [harmless(tag) for tag in each.get("tags") or ()]
+        note = ", ".join(tag for tag in tags if not tag.startswith(_PURPOSE))
+        purpose = next(
+            (t.removeprefix(_PURPOSE) for t in tags if t.startswith(_PURPOSE)), "unknown"
         )
+        at = datetime.fromisoformat(each["time"])
+        found.setdefault(each["paths"][0], []).append(Snapshot(each["short_id"], at, note, purpose))
     return found
 
 

@@ -8,10 +8,13 @@ import shutil
 import signal
 import socket
 import subprocess
+import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
 from pathlib import Path
+from socketserver import BaseRequestHandler, ThreadingTCPServer
 from typing import Final
 
 import pytest
@@ -19,6 +22,7 @@ import pytest
 from rehearsal.database import NAME, Postgres, as_postgres, path
 from rehearsal.tools import cache
 from rehearsal.tools.programs import POSTGRES, RESTIC
+from rehearsal.traffic.pods import splice
 from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner
 
@@ -75,6 +79,9 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Postgres]:
 def pods(tmp_path: Path, server: Postgres) -> Iterator[Pods]:
     yield Pods(tmp_path, server)
     server.admin("DROP DATABASE IF EXISTS restored")
+    server.admin(f"ALTER DATABASE {NAME} RESET ALL")
+    server.admin(f"ALTER ROLE {NAME} RESET ALL")
+    server.admin(f"ALTER ROLE {NAME} IN DATABASE {NAME} RESET ALL")
     server.ask(f"DROP OWNED BY {NAME}; GRANT ALL ON SCHEMA public TO PUBLIC", user="postgres")
 
 
@@ -126,12 +133,12 @@ def test_the_lines_of_the_book_restore_without_this_program(pods: Pods, server: 
     server.ask("CREATE TABLE notes AS SELECT 1 AS n")
     pods.job("dump", "store")
     (block,) = re.findall(r"```sh\n(restic.*?)```", BOOK.read_text(), re.DOTALL)
-    lines = block.replace("honeydue_2", "restored")
+    server.admin(f"DROP DATABASE {NAME}")
     subprocess.run(
-        as_postgres("sh", "-ec", lines), cwd=pods.folder, check=True,
+        as_postgres("sh", "-ec", block), cwd=pods.folder, check=True,
         env={"PATH": pods.clients, **pods.environment},
     )  # fmt: skip
-    assert server.ask("SELECT n FROM notes", database="restored") == "1"
+    assert server.ask("SELECT n FROM notes") == "1"
 
 
 def test_rows_and_tables_that_vanished_are_said(pods: Pods, server: Postgres) -> None:
@@ -153,23 +160,24 @@ def test_a_backup_without_a_table_is_an_error(pods: Pods) -> None:
     assert pods.step("test").returncode
 
 
-def test_a_migration_ends_the_dump_and_readers_wait_a_moment_only(
-    pods: Pods, server: Postgres
+@pytest.mark.parametrize("statement", ["ALTER TABLE notes ADD done boolean", "TRUNCATE notes"])
+def test_a_dump_gives_way_and_names_the_table_and_the_statement(
+    pods: Pods, server: Postgres, statement: str
 ) -> None:
     server.ask("CREATE TABLE notes AS SELECT repeat('x', 99) FROM generate_series(1, 9999)")
     with ThreadPoolExecutor() as pool:
         os.mkfifo(pods.folder / "database")
-        dump = pool.submit(pods.step, "dump")
+        dump = pool.submit(pods.step, "dump", LOCK_SECONDS="0")
         with (pods.folder / "database").open("rb") as half_read:
             half_read.read(1)  # it has its locks, and cannot go on
-            migration = pool.submit(server.ask, "ALTER TABLE notes ADD done boolean")
+            migration = pool.submit(server.ask, statement)
             while "t" not in server.ask("SELECT true FROM pg_locks WHERE NOT granted"):
                 time.sleep(0.05)
-            assert server.ask("SELECT count(*) FROM notes") == "9999"
+            assert server.ask("SELECT count(*) FROM notes")
             migration.result()
             half_read.read()
         assert dump.result().returncode
-        assert "a migration waited" in dump.result().stdout
+        assert f"the table notes was needed by: {statement}" in dump.result().stdout
     (pods.folder / "database").unlink()
     pods.job("dump")
 
@@ -206,6 +214,143 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
             pooler.terminate()
 
 
+@contextmanager
+def proxy_with_its_own_cancel_key(server: Postgres) -> Iterator[str]:
+    """As before Neon's direct host: each client has a session of its own. Yields its port."""
+
+    class Connection(BaseRequestHandler):
+        def handle(self) -> None:
+            with socket.socket(socket.AF_UNIX) as backend, suppress(OSError):
+                backend.connect(f"{server.address['PGHOST']}/.s.PGSQL.5432")
+                backend.sendall(self.request.recv(9999))
+                greeting = b""
+                while not greeting.endswith(b"Z\0\0\0\5I"):
+                    greeting += backend.recv(9999)
+                key = greeting.rindex(b"K\0\0\0\x0c") + 5
+                self.request.sendall(greeting[:key] + os.urandom(8) + greeting[key + 8 :])
+                splice(self.request, backend)
+
+    with ThreadingTCPServer(("127.0.0.1", 0), Connection) as proxy:
+        threading.Thread(target=proxy.serve_forever, daemon=True).start()
+        yield str(proxy.server_address[1])
+        proxy.shutdown()
+
+
+def test_a_direct_host_behind_a_proxy_works_and_a_poolers_name_never(
+    pods: Pods, server: Postgres
+) -> None:
+    server.ask("CREATE TABLE notes ()")
+    with proxy_with_its_own_cancel_key(server) as port:
+        pods.job("dump", PGHOST="127.0.0.1", PGPORT=port, PGGSSENCMODE="disable")
+    for step in ("dump", "restore"):
+        done = pods.step(step, PGHOST="ep-a-pooler.vendor.invalid", SESSION_POOLER="true")
+        assert (done.returncode, done.stdout) == (1, "ep-a-pooler.vendor.invalid is a pooler\n")
+
+
+def test_every_backup_of_a_day_stays_with_its_purpose(pods: Pods, server: Postgres) -> None:
+    server.ask("CREATE TABLE notes AS SELECT 1 AS n")
+    purposes = ["nightly", "before deploy aaaaaaa", "by hand", "before deploy bbbbbbb"]
+    pods.job("dump")
+    for purpose in purposes:
+        assert pods.step("store", PURPOSE=purpose).returncode == 0
+    variables = {"PATH": path(), **pods.environment}
+    listed = subprocess.check_output(["restic", "snapshots", "--json"], env=variables, text=True)
+    assert re.findall('"purpose=([^"]*)"', listed) == purposes
+
+
+def test_a_restored_database_has_the_settings_of_the_old_one(pods: Pods, server: Postgres) -> None:
+    old = '"Shop ""1"""'
+    server.admin(
+        f"CREATE DATABASE {old} OWNER {NAME} TEMPLATE template0 ENCODING LATIN1 LOCALE 'C'"
+    )
+    server.ask(
+        "CREATE SCHEMA shop; CREATE TABLE shop.orders AS SELECT chr(228) AS n", database='Shop "1"'
+    )
+    for setting in (
+        "search_path = shop, public",
+        "TimeZone = 'Europe/Berlin'",
+        "log_statement = ddl",
+    ):
+        server.admin(f"ALTER DATABASE {old} SET {setting}")
+    server.admin(f"ALTER ROLE {NAME} IN DATABASE {old} SET default_transaction_read_only = on")
+    said = pods.job("dump", "restore", "test", PGDATABASE='Shop "1"', INTO="restored")
+    server.admin(f"DROP DATABASE {old}")
+    assert "left out, of the vendor: the setting log_statement" in said
+    names = ("TimeZone", "server_encoding", "default_transaction_read_only")
+    query = (
+        f"SELECT ascii(n), {', '.join(f'current_setting({name!r})' for name in names)} FROM orders"
+    )
+    assert server.ask(query, database="restored") == "228|Europe/Berlin|LATIN1|on"
+
+
+def test_a_key_that_cannot_be_built_is_an_error_unless_forced(pods: Pods, server: Postgres) -> None:
+    server.ask(
+        "CREATE TABLE people AS SELECT md5(n::text) AS id FROM generate_series(1, 100000) AS n;"
+        "ALTER TABLE people ADD PRIMARY KEY (id); CREATE TABLE homes (owner text REFERENCES people)"
+    )
+    pods.job("dump")
+    server.admin(f"ALTER ROLE {NAME} SET temp_file_limit = '1MB'")
+    server.admin(f"ALTER ROLE {NAME} SET maintenance_work_mem = '1MB'")
+    done = pods.step("restore", INTO="restored")
+    assert done.returncode == 1
+    assert "temp_file_limit" in done.stdout
+    assert "missing: CONSTRAINT public.people people_pkey" in done.stdout
+    assert "missing: FK CONSTRAINT public.homes homes_owner_fkey" in done.stdout
+    assert server.ask("SELECT count(*) FROM pg_database WHERE datname = 'restored'") == "0"
+    assert "lacks what is missing" in pods.step("restore", INTO="restored", FORCE="yes").stdout
+    assert server.ask("SELECT count(*) FROM people", database="restored") == "100000"
+
+
+def test_equal_values_under_a_unique_index_fail_the_restore_and_the_test(
+    pods: Pods, server: Postgres
+) -> None:
+    """As after a change of the system's collation."""
+    server.ask("CREATE TABLE people (mail text); CREATE UNIQUE INDEX once ON people (mail)")
+    server.ask(
+        "UPDATE pg_index SET indisunique = false WHERE indexrelid = 'once'::regclass",
+        user="postgres",
+    )
+    server.ask("INSERT INTO people VALUES ('a'), ('a')")
+    server.ask(
+        "UPDATE pg_index SET indisunique = true WHERE indexrelid = 'once'::regclass",
+        user="postgres",
+    )
+    pods.job("dump")
+    for step in ("restore", "test"):
+        done = pods.step(step, INTO="restored")
+        assert (done.returncode, "missing: INDEX public.once" in done.stdout) == (1, True)
+
+
+def test_the_comparison_finds_rows_and_sequences_that_did_not_arrive(
+    pods: Pods, server: Postgres
+) -> None:
+    server.ask(
+        """CREATE TABLE "it's a. ""table""" + '""" (id serial PRIMARY KEY, n int);'
+        """INSERT INTO "it's a. ""table""" + '""" (n) SELECT generate_series(1, 5);'
+        "CREATE TABLE parts (n int) PARTITION BY RANGE (n); CREATE INDEX ON parts (n);"
+        "CREATE TABLE part PARTITION OF parts DEFAULT; INSERT INTO parts VALUES (1);"
+        "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM parts"
+    )
+    assert "missing" not in pods.job("dump", "test")
+    # A server that says yes, and drops the third row and the sequence's value.
+    lossy = pods.folder / "psql"
+    real = shutil.which("psql", path=pods.clients)
+    lossy.write_text(f"""#!/bin/sh
+case "$*" in *--output*) ;; *) exec {real} "$@" ;; esac
+grep -v -e '^3\t3' -e setval -e ^REFRESH | {real} "$@"
+""")
+    lossy.chmod(0o755)
+    pods.clients = f"{pods.folder}:{pods.clients}"
+    done = pods.step("restore", INTO="restored")
+    assert done.returncode == 1
+    for missing in (
+        "1 of 5 rows",
+        "the value of the sequence",
+        "MATERIALIZED VIEW DATA public.total",
+    ):
+        assert f"missing: {missing}" in done.stdout
+
+
 def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes AS SELECT 1 AS n; ALTER TABLE notes ADD PRIMARY KEY (n)")
     server.ask(
@@ -219,8 +364,8 @@ def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server
     gone = "DROP PUBLICATION sync; DROP FUNCTION hook CASCADE; DROP OWNED BY anon; DROP ROLE anon"
     server.ask(gone, user="postgres")
     said = pods.step("restore", INTO="restored").stdout
-    for lacks in ("CREATE POLICY theirs", "CREATE PUBLICATION sync", "CREATE EVENT TRIGGER watch"):
-        assert lacks in said
+    for lacks in ("POLICY public.notes theirs", "PUBLICATION sync", "EVENT TRIGGER watch"):
+        assert f"left out, of the vendor: {lacks}" in said
     assert server.ask("SELECT n, 'notes_pkey'::regclass FROM notes", database="restored")
     assert pods.step("test").returncode == 0
 

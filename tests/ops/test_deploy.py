@@ -8,16 +8,18 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from honeydue.errors import OpsError
 from ops.cluster import health, urls
 from ops.cluster.operation import alone
-from ops.deploy import deploy
+from ops.deploy import _may_migrate, deploy
 from ops.pulumi.changes import difference
 from ops.pulumi.failures import LockedError, UpdateError
 from ops.pulumi.stack import Stack
+from ops.pulumi.state import JOB
 from ops.release import plan
 from ops.release.rollout import Rollout
 from ops.rollback import rollback
@@ -359,3 +361,18 @@ def test_replicas_that_never_get_ready_do_not_hold_the_lock_for_ever(
     rollout = Rollout(production.stack, production.cluster, Clock(), end_early=False)
     with pytest.raises(OpsError, match="api: its new pods do not get ready"):
         rollout._wait_for({"api"})
+
+
+def test_a_new_image_of_a_row_with_pre_deploy_gets_a_backup_whatever_its_files_are_called() -> None:
+    table = {"api": {"build": {}, "preDeploy": ["migrate"]}}
+    before = {"honeydue:services": table, "honeydue:release": "aaaaaaa"}
+    job = mock.Mock(type=JOB, urn="::api-pre-deploy", op=mock.Mock(value="replace"))
+    build = mock.Mock(type="command", urn="Command::release")
+    variable = {"honeydue:environment": {"NEXT_PUBLIC_NAME": "b"}}
+    for change, steps, expected in (
+        ({"honeydue:release": "bbbbbbb"}, [job, build], True),
+        (variable, [job, build], True),
+        (variable, [job], False),
+    ):
+        plan = mock.Mock(good=mock.Mock(config=before), config=before | change, steps=steps)
+        assert _may_migrate(plan) == expected
