@@ -25,7 +25,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import chdir, contextmanager, suppress
-from datetime import datetime
+from datetime import datetime, timedelta
 from functools import cache, cached_property
 from pathlib import Path
 from typing import Any, Final
@@ -564,11 +564,21 @@ def local_folder() -> Path:
 
 
 def keep(name: str, text: str) -> Path:
-    """Writes a file that the operator may need later."""
-    file = local_folder() / f"{datetime.now():%Y-%m-%dT%H-%M-%S}-{name}"
-    file.touch(mode=0o600)
-    file.write_text(text)
-    return file
+    """Writes a new file that the operator may need later. Copies of the settings stay for ever."""
+    _delete_old_logs()
+    prefix = f"{datetime.now():%Y-%m-%dT%H-%M-%S}-"
+    descriptor, file = tempfile.mkstemp(f"-{name}", prefix, local_folder())
+    with open(descriptor, "w") as written:
+        written.write(text)
+    return Path(file)
+
+
+def _delete_old_logs() -> None:
+    """Those of the last month stay, and the newest hundred whatever their age."""
+    for file in sorted(local_folder().glob("*.log"))[:-100]:
+        with suppress(OSError):  # Another command may be as fast.
+            if datetime.now() - datetime.fromtimestamp(file.stat().st_mtime) > timedelta(days=30):
+                file.unlink()
 
 
 def _selected(folder: Path) -> str:

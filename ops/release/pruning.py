@@ -9,10 +9,12 @@ from typing import Final
 
 from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import jobs
-from honeydue.kubernetes.client import dig, name_of
+from honeydue.kubernetes.client import dig, is_true, name_of
+from honeydue.kubernetes.log_lines import masking
 from ops.cluster.diagnosis import moment
 from ops.cluster.one_off import delete_ended
-from ops.pulumi.stack import Stack
+from ops.pulumi.stack import Stack, keep
+from ops.terminal import say
 
 _HASHED: Final = re.compile(r"honeydue-(config|files|secrets)(-[a-z0-9-]+)?-[0-9a-f]{10}")
 _USERS: Final = ("ReplicaSet", "CronJob", "Job", "Pod")
@@ -45,4 +47,9 @@ def forget_gates(stack: Stack, cluster: Cluster) -> None:
     current = (stack.outputs().get("preDeploy") or {}).values()
     for job in jobs.gates(cluster):
         if jobs.has_ended(job) and name_of(job) not in current:
+            if is_true(job, "Failed"):  # Its log goes with it.
+                mask, pods = masking(cluster), jobs.pods_of(cluster, name_of(job))
+                log = "".join(cluster.log(name_of(pod)) for pod in pods)
+                lines = "\n".join(map(mask, log.splitlines()))
+                say(f"The whole log of {name_of(job)}: {keep(f'{name_of(job)}.log', lines)}")
             cluster.delete("Job", name_of(job), uid=job["metadata"]["uid"])

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from honeydue.config.services import built
@@ -13,10 +14,11 @@ from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.cluster import Cluster
 from honeydue.registry import Login, RegistryError
 from ops.pulumi.changes import RELEASE, Config, table_of
-from ops.pulumi.history import updates
+from ops.pulumi.history import PastRelease, updates
 from ops.pulumi.stack import Stack
 
-KEPT: Final = 30  # releases
+KEPT: Final = 30  # good releases
+RECENT: Final = timedelta(days=7)  # every release of this time stays, too
 _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
 
 
@@ -41,7 +43,7 @@ def prune(stack: Stack, cluster: Cluster) -> None:
     """After a good deploy: deletes old images that the cluster does not use. Gitea frees the space
     within a day."""
     config = stack.config(secrets=True)
-    if not (rows := built(table_of(config))):
+    if not (rows := built(table_of(config))) or "honeydue:move" in config:  # Its images are here.
         return
     place, section = config["docker:registryAuth"][0], config["honeydue:registry"]
     login = Login(place["address"], place["username"], section["token"])
@@ -50,14 +52,12 @@ def prune(stack: Stack, cluster: Cluster) -> None:
         tags = {row: _releases(login, name) for row, name in names.items()}
         if max(map(len, tags.values())) < KEPT + 10:  # a bucket's history is slow to read
             return
-        history = [_commits(update.config, names) for update in updates(stack, 200)]
+        history = [(update, _commits(update.config, names)) for update in updates(stack, 200)]
         objects = json.dumps(cluster.get("Pod", "Deployment", "ReplicaSet", "CronJob", "Job"))
         in_use = {image.partition("/")[2] for image in _IMAGE.findall(objects)}
         for row, name in names.items():
-            newest = list(dict.fromkeys(past[row] for past in history if row in past))[:KEPT]
-            if len(newest) < KEPT:  # nobody knows what the others are
-                continue
-            for tag in tags[row].difference(newest):
+            own = [(update, commits[row]) for update, commits in history if row in commits]
+            for tag in _unneeded(tags[row], own):
                 manifest = f"/v2/{name}/manifests/{tag}"
                 digest = login.ask("HEAD", manifest).headers.get("Docker-Content-Digest")
                 if digest and f"{name}@{digest}" not in in_use:
@@ -66,6 +66,15 @@ def prune(stack: Stack, cluster: Cluster) -> None:
         raise OpsError(
             f"old images stay in {login.server}: {error}", "the next deploy tries it again"
         ) from None
+
+
+def _unneeded(tags: set[str], history: Sequence[tuple[PastRelease, str]]) -> set[str]:
+    """`history`: the newest first, each with its commit. Failed releases do not count, or a bad day
+    would take the image to which a rollback goes."""
+    good = [*dict.fromkeys(commit for update, commit in history if update.result == "succeeded")]
+    recent = [commit for update, commit in history if datetime.now(UTC) - update.at < RECENT]
+    # With a shorter history, nobody knows what the others are.
+    return tags.difference(good[:KEPT], recent) if len(good) >= KEPT else set()
 
 
 def _commits(config: Config, today: Iterable[str]) -> dict[str, str]:

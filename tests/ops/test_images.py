@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
@@ -47,8 +47,8 @@ def cluster(*commits: str) -> Any:
     )
 
 
-def stack(*commits: str) -> Any:
-    """That has had these releases, the newest first."""
+def stack(*commits: str, failed: int = 0, days: int = 30) -> Any:
+    """That has had these releases, the newest first. So many before the newest have failed."""
     config = {
         "docker:registryAuth": [{"address": LOGIN.server, "username": "a", "password": "c"}],
         "honeydue:services": {row: {"build": {}} for row in ("api", "worker", "admin")},
@@ -57,10 +57,11 @@ def stack(*commits: str) -> Any:
     updates = [
         SimpleNamespace(
             config={"honeydue:release": SimpleNamespace(value=commit)},
-            **{"kind": "update", "result": "succeeded", "message": "", "environment": {}},
-            start_time=datetime.now(UTC),
+            **{"kind": "update", "message": "", "environment": {}},
+            result="failed" if 0 < number <= failed else "succeeded",
+            start_time=datetime.now(UTC) - timedelta(days=days),
         )
-        for commit in commits
+        for number, commit in enumerate(commits)
     ]
     return SimpleNamespace(
         config=lambda **_: config,
@@ -99,3 +100,15 @@ def test_nothing_is_deleted_while_the_history_is_younger_than_the_images(folder:
     push(folder, *(f"{number:07}" for number in range(50)))
     images.prune(stack("0000049", "0000048"), cluster("0000049"))
     assert len(list((folder / "honeydue-api").iterdir())) == 50
+
+
+def test_neither_failed_releases_nor_a_busy_week_take_a_rollbacks_image(folder: Path) -> None:
+    commits = [f"{number:07}" for number in range(80, 0, -1)]
+    push(folder, *commits)
+    images.prune(stack(*commits, days=6), cluster())
+    assert len(list((folder / "honeydue-api").iterdir())) == 80
+    images.prune(stack(*commits, failed=35), cluster())
+    assert {file.name for file in (folder / "honeydue-api").iterdir()} == {
+        commits[0],
+        *commits[36:65],
+    }

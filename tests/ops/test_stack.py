@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import resource
 import subprocess
 from pathlib import Path
@@ -9,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from honeydue.errors import OpsError
-from ops.pulumi.stack import Stack
+from ops.pulumi.stack import Stack, keep
 from tests.ops.production import Production
 
 
@@ -112,3 +113,15 @@ def test_outputs_that_an_update_writes_are_not_replaced_by_an_older_answer(
 
     monkeypatch.setattr(stack, "_cli", answer)
     assert stack.outputs() == urls
+
+
+def test_only_old_logs_are_deleted_and_no_kept_file_replaces_another(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    old = [keep(name, "") for name in ("Pulumi.prod.yaml", *["prod.log"] * 150)]
+    assert sum(file.exists() for file in {*old}) == 151
+    for file in old:
+        os.utime(file, (0, 0))
+    keep("prod.log", "")
+    assert (old[0].exists(), sum(file.exists() for file in old[1:])) == (True, 100)
