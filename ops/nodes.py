@@ -20,13 +20,14 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from honeydue.config.services import REDIS
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.client import Hetzner, Thing
 from honeydue.hetzner.joining import BOOT_SECONDS
 from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node
 from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, check_step, minor, numbers
-from honeydue.kubernetes.client import dig
+from honeydue.kubernetes.client import HANDS_OVER, dig
 from honeydue.patience import Patience
 from ops import rebuild
 from ops.cluster.losses import Losses
@@ -164,6 +165,8 @@ def run(
         # Kubernetes supports no worker that is newer than a manager.
         order = sorted(steps, key=lambda name: (name not in at.cluster.servers, name))
         rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
+        if steps:
+            _check_redis_would_hand_over(at)
         if rebuilt:
             _check_new_nodes_would_work(stack, at)
         if not _agreed(order, steps, yes=yes):
@@ -175,6 +178,13 @@ def run(
             return rebuild.run(stack, anew=True, yes=yes, break_lock=break_lock)
         _carry_out(at, plan or begin(at.cluster, verb, steps, str(at.k3s)), order)
     return True
+
+
+def _check_redis_would_hand_over(at: Maintenance) -> None:
+    redis = at.cluster.find("Deployment", REDIS)
+    if redis and not dig(redis, "spec", "template", "metadata", "labels", HANDS_OVER):
+        what = "Redis is that of an older version of this program, and a drain would lose its keys"
+        raise OpsError(what, "pulumi up; that loses none. Then run this again")
 
 
 def _check_new_nodes_would_work(stack: Stack, at: Maintenance) -> None:

@@ -24,6 +24,7 @@ from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home, RehearsalError
 from rehearsal.old import OldProduction
 from rehearsal.plugins import PACKAGES
+from rehearsal.redis import RedisPods
 from rehearsal.registry.made_up import RegistryStandIn
 from rehearsal.registry.service import Forge
 from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, serving, write
@@ -71,7 +72,9 @@ def serve(home: Home) -> None:
         store = cloudflare.app.store
         way = Way(home, port=at.edge, block=at.block, store=store, cluster=cluster)
         running.callback(way.stop)
-        old = OldProduction(home, at.block, store, cluster, way)
+        redis = RedisPods(home.nodes / "redis", at.block, cluster)
+        running.callback(redis.stop)
+        old = OldProduction(home, at.block, store, cluster, way=way, redis=redis)
         running.callback(old.stop)
         _declare_old(hetzner, old)
         running.callback(_s3_vendor(home, at).stop)
@@ -126,6 +129,11 @@ def _declare_old(hetzner: HetznerStandIn, old: OldProduction) -> None:
         old.start()
         call.after(old.wait)
         return Reply({"kubeconfig": str(old.kubeconfig)})
+
+    @hetzner.app.operator("POST", "/application")
+    def _run_the_application(_: Call) -> Reply:
+        old.run_the_application()
+        return Reply({})
 
     @hetzner.app.operator("DELETE", "/old")
     def _switch_off(_: Call) -> Reply:

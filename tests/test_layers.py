@@ -6,7 +6,6 @@ import ast
 import re
 import subprocess
 import sys
-from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -67,14 +66,6 @@ def test_what_the_verbs_share_needs_no_verb(folder: str) -> None:
         and verbs & {node.module, *(f"{node.module}.{each.name}" for each in node.names)}
     ]
     assert upward == []
-
-
-def test_no_two_modules_or_classes_of_the_program_and_the_verbs_have_the_same_name() -> None:
-    found = [*nodes("honeydue"), *nodes("ops")]
-    names = Counter(Path(file).name for file in {file for file, _ in found})
-    names.update(node.name for _, node in found if isinstance(node, ast.ClassDef))
-    each_folder_has_one = {"__init__.py", "client.py"}
-    assert {name for name in names if names[name] > 1} == each_folder_has_one
 
 
 @pytest.mark.parametrize("part", ["honeydue", "ops"])

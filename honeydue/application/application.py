@@ -74,7 +74,10 @@ class Application(pulumi.ComponentResource):
         admission = Admission("admission", admission_args, child)
         redis = None
         if services.has_redis(table):
-            redis = Redis("redis", RedisArgs(namespace=namespace, after=(admission,)), child)
+            redis_args = RedisArgs(
+                namespace=namespace, settings=settings.redis, after=(admission, policies)
+            )
+            redis = Redis("redis", redis_args, child)
         configuration_args = ConfigurationArgs(
             namespace=namespace, settings=settings, generated=redis.secrets if redis else {}
         )

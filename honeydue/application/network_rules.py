@@ -81,6 +81,7 @@ def network_policies(settings: Settings) -> dict[str, Policy]:
     pods = services.with_gates(settings.services)
     pods.sort(key=lambda pod: pod.secrets != ALL)
     everybody = [*(pod.name for pod in pods), DATABASE]
+    everybody += [REDIS.name] if services.has_redis(settings.services) else []
     return {
         "default-deny": {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]},
         "allow-dns": _egress(
@@ -138,6 +139,8 @@ def _calls(table: Table, pods: Sequence[Service]) -> dict[str, Policy]:
     for pod in pods:
         for name in dict.fromkeys(pod.calls):
             callers[name].append(pod.name)
+    if REDIS.name in callers:  # A new pod replicates the old one, and then the other way round.
+        callers[REDIS.name].append(REDIS.name)
     policies = {}
     for name, clients in callers.items():
         port = REDIS.port if name == services.REDIS else table[name].port
@@ -166,7 +169,9 @@ def _ingress(name: str, peers: Sequence[Peer], port: int) -> Policy:
 def _any_of(names: Iterable[str]) -> LabelSelectorArgsDict:
     """Also the pods of `ops run` for these rows."""
     values = list(names)
-    values += [name + RUN for name in values if not name.endswith(PRE_DEPLOY)]
+    values += [
+        name + RUN for name in values if name != REDIS.name and not name.endswith(PRE_DEPLOY)
+    ]
     return {"match_expressions": [{"key": NAME, "operator": "In", "values": values}]}
 
 

@@ -1,8 +1,8 @@
 """Redis: a cache and a queue for the rows that call it.
 
-What it holds is expendable. When its *pod* is replaced (a lost or drained node, another version) it
-begins empty, elsewhere, within a minute; a restart of its process loses nothing. Everything that
-must not be lost is in PostgreSQL.
+A new pod takes over every key from the old one (redis.sh), and a restart of its process loses
+nothing. After a lost node it begins empty, elsewhere, within a minute. So everything that must not
+be lost is in PostgreSQL.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.manifests import encoded, metadata, name_of
-from honeydue.application.redis_manifests import REDIS, redis_conf, redis_deployment, redis_service
+from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files, redis_service
 from honeydue.config.hashing import content_hash
+from honeydue.config.settings import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS, WAIT_LONGER_SECONDS
 from honeydue.kubernetes.namespace import Namespace
 
@@ -26,6 +27,7 @@ class RedisArgs:
     """`after`: what must be there before its pod is."""
 
     namespace: Namespace
+    settings: RedisSettings
     after: tuple[pulumi.Resource, ...] = ()
 
 
@@ -51,7 +53,7 @@ class Redis(pulumi.ComponentResource):
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
             deleted_with=namespace.resource,
         )
-        conf = {"redis.conf": redis_conf()}
+        conf = redis_files(args.settings)
         config = core.ConfigMap(
             f"{name}-config",
             metadata=metadata(
@@ -62,24 +64,21 @@ class Redis(pulumi.ComponentResource):
             opts=child,
         )
         # No key needed for this hash: 40 random characters cannot be guessed from ten hex digits.
-        digest = password.apply(lambda text: content_hash({"password": text}))
+        digest = password.apply(lambda text: content_hash({"password": encoded(text)}))
         secret_name = pulumi.Output.unsecret(pulumi.Output.concat("honeydue-redis-", digest))
         secret = core.Secret(
             f"{name}-secret",
             metadata=metadata(secret_name, namespace.namespace, REDIS.name),
             immutable=True,
             type="Opaque",
-            data={
-                "password": password.apply(encoded),
-                "auth.conf": password.apply(lambda text: encoded(f"requirepass {text}\n")),
-            },
+            data={"password": password.apply(encoded)},
             opts=child,
         )
         timeout = f"{ROLLOUT_SECONDS + WAIT_LONGER_SECONDS}s"
         server = apps.Deployment(
             f"{name}-server",
             metadata=metadata(REDIS.name, namespace.namespace, REDIS.name),
-            spec=redis_deployment(config=name_of(config), secret=name_of(secret)),
+            spec=redis_deployment(args.settings, config=name_of(config), secret=name_of(secret)),
             opts=pulumi.ResourceOptions.merge(
                 child,
                 pulumi.ResourceOptions(

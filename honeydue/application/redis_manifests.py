@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Final
 
 import pulumi
@@ -12,9 +14,10 @@ from pulumi_kubernetes.core import v1 as core
 from honeydue.application import manifests
 from honeydue.application.manifests import SERVING, TOLERATIONS, labels
 from honeydue.config import services
+from honeydue.config.settings import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.config.versions import REDIS_IMAGE
-from honeydue.kubernetes.client import NAME
+from honeydue.kubernetes.client import HANDS_OVER, NAME, NAMESPACE
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -22,31 +25,31 @@ class RedisSpec:
     name: str = services.REDIS
     port: int = 6379
     cpu_millis: int = 100
-    memory_mib: int = 384
-    data_mib: int = 256  # maxmemory; the rest is the AOF rewrite's copy-on-write and buffers
-    disk: str = "5Gi"  # at most, of the node's own
+    overhead: float = 1.5  # of maxmemory, for the copy-on-write of a rewrite or a handover
+    disk: str = "5Gi"  # at least; of the node's own
     user: int = 999
     group: int = 1000
+    dns_seconds: int = 7  # CoreDNS keeps an answer for five
     grace_seconds: int = 30
 
 
 REDIS: Final = RedisSpec()
+SCRIPT: Final = Path(__file__).with_name("redis.sh")
 
 
-def redis_conf() -> str:
-    """Server configuration; the password comes by `include` from a Secret, never by an argument."""
-    return (
+def redis_files(settings: RedisSettings) -> dict[str, str]:
+    """The content of its ConfigMap. The script adds the password."""
+    conf = (
         f"port {REDIS.port}\n"
-        "dir /data\n"
         # For a restart of the container: the pod's disk outlives it, and so does the queue.
         "appendonly yes\n"
         "appendfsync everysec\n"
-        f"maxmemory {REDIS.data_mib}mb\n"
-        # Cache and queue share this memory. The queue's locks expire as the cache's keys do, so any
-        # other policy would delete locks to make room, and a task without its lock runs twice.
-        "maxmemory-policy noeviction\n"
-        "include /etc/redis/secret/auth.conf\n"
+        'save ""\n'
+        "repl-diskless-sync-delay 0\n"
+        f"maxmemory {settings.mebibytes}mb\n"
+        f"maxmemory-policy {settings.eviction_policy}\n"
     )
+    return {"redis.conf": conf, SCRIPT.name: SCRIPT.read_text()}
 
 
 def redis_service() -> core.ServiceSpecArgsDict:
@@ -59,7 +62,7 @@ def redis_service() -> core.ServiceSpecArgsDict:
 
 
 def redis_deployment(
-    *, config: pulumi.Input[str], secret: pulumi.Input[str]
+    settings: RedisSettings, *, config: pulumi.Input[str], secret: pulumi.Input[str]
 ) -> apps.DeploymentSpecArgsDict:
     """One replica that any node can run.
 
@@ -67,11 +70,13 @@ def redis_deployment(
     it by hand; and no volume of its own, since K3s' volumes cannot leave the node they are on.
     """
 
-    def ping(failures: int) -> core.ProbeArgsDict:
-        # `-e`: an error reply ("LOADING", "NOAUTH") is a failure, not output. The password is read
-        # from REDISCLI_AUTH, so no process list shows it.
+    script = ["sh", f"/etc/redis/{SCRIPT.name}"]
+    memory = max(math.ceil(settings.mebibytes * REDIS.overhead), settings.mebibytes + 64)
+    disk = REDIS.disk if settings.mebibytes <= 1024 else f"{5 * settings.mebibytes}Mi"
+
+    def probe(failures: int) -> core.ProbeArgsDict:
         return {
-            "exec_": {"command": ["redis-cli", "-e", "ping"]},
+            "exec_": {"command": [*script, "ready"]},
             "timeout_seconds": 3,
             "period_seconds": 5,
             "failure_threshold": failures,
@@ -81,42 +86,38 @@ def redis_deployment(
         "name": REDIS.name,
         "image": REDIS_IMAGE,
         "image_pull_policy": "IfNotPresent",
-        "command": ["redis-server", "/etc/redis/config/redis.conf"],
+        "command": [*script, "start"],
         "ports": [{"name": "redis", "container_port": REDIS.port, "protocol": "TCP"}],
         "env": [
             {
                 "name": "REDISCLI_AUTH",
                 "value_from": {"secret_key_ref": {"name": secret, "key": "password"}},
-            }
+            },
+            {"name": "POD_IP", "value_from": {"field_ref": {"field_path": "status.podIP"}}},
+            {"name": "SERVICE", "value": f"{REDIS.name}.{NAMESPACE}.svc.cluster.local"},
+            {"name": "DNS_SECONDS", "value": str(REDIS.dns_seconds)},
+            {"name": "DATA", "value": "/data"},
         ],
-        "resources": manifests.resources(
-            cpu=f"{REDIS.cpu_millis}m", memory=f"{REDIS.memory_mib}Mi"
-        ),
+        "resources": manifests.resources(cpu=f"{REDIS.cpu_millis}m", memory=f"{memory}Mi"),
         "security_context": manifests.container_security(),
-        "startup_probe": ping(60),  # reading a long append-only file takes up to 5 minutes
-        "readiness_probe": ping(3),
+        "startup_probe": probe(60),  # reading a long append-only file takes up to 5 minutes
+        "readiness_probe": probe(3),
         "liveness_probe": manifests.liveness_probe("redis"),
-        # Its clients reconnect by themselves, so this only gives their last commands time.
-        "lifecycle": {"pre_stop": {"sleep": {"seconds": 5}}},
+        "lifecycle": {"pre_stop": {"exec_": {"command": [*script, "stop"]}}},
         "volume_mounts": [
             {"name": "data", "mount_path": "/data"},
-            {"name": "config", "mount_path": "/etc/redis/config", "read_only": True},
-            {"name": "secret", "mount_path": "/etc/redis/secret", "read_only": True},
+            {"name": "config", "mount_path": "/etc/redis", "read_only": True},
         ],
-    }
-    password: core.SecretVolumeSourceArgsDict = {
-        "secret_name": secret,
-        "items": [{"key": "auth.conf", "path": "auth.conf"}],
     }
     return {
         "replicas": 1,
         "revision_history_limit": 10,
         "progress_deadline_seconds": ROLLOUT_SECONDS,
         "selector": {"match_labels": {NAME: REDIS.name}},
-        # The new one is ready before the old one ends, so its clients are never without.
+        # The new pod is ready, and so has every key, before the old one terminates.
         "strategy": manifests.strategy(singleton=False),
         "template": {
-            "metadata": {"labels": labels(REDIS.name)},
+            "metadata": {"labels": {**labels(REDIS.name), HANDS_OVER: "true"}},
             "spec": {
                 "automount_service_account_token": False,
                 "enable_service_links": False,
@@ -126,9 +127,8 @@ def redis_deployment(
                 "security_context": manifests.pod_security(user=REDIS.user, group=REDIS.group),
                 "containers": [container],
                 "volumes": [
-                    {"name": "data", "empty_dir": {"size_limit": REDIS.disk}},
+                    {"name": "data", "empty_dir": {"size_limit": disk}},
                     {"name": "config", "config_map": {"name": config}},
-                    {"name": "secret", "secret": password},
                 ],
             },
         },

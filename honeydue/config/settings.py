@@ -70,6 +70,10 @@ ZONES: Final = {
     "hil": "us-west",
     "sin": "ap-southeast",
 }
+EVICTION_POLICIES: Final = (
+    *("noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random"),
+    *("volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"),
+)
 _NO_ZONE: Final = "zone.invalid"
 # For the shell: the address of this machine, as Cloudflare sees it.
 _OWN_ADDRESS: Final = "\"$(curl -4s https://cloudflare.com/cdn-cgi/trace | sed -n 's/^ip=//p')/32\""
@@ -247,6 +251,8 @@ class DatabaseBackups(Section):
     # The database itself (host or host:port), when DB_HOST is a pooler.
     host: HostAndPort | None = None
     session_pooler: YesOrNo = False  # you know that this host gives each client its own session
+    # How long a statement that needs a table for itself waits for a dump. Then the dump gives way.
+    lock_seconds: WholeNumber = Field(default=5, ge=0)
 
     def restic(self, folder: str) -> dict[str, str]:
         """The variables that restic needs. `folder`: of this stack, in the bucket."""
@@ -289,6 +295,19 @@ class DatabaseSettings(Section):
 
 def _database_pods(rows: Table) -> int:
     return sum(pod.most_pods for pod in services.with_gates(rows) if pod.secrets == ALL)
+
+
+class RedisSettings(Section):
+    """Redis' `maxmemory` and `maxmemory-policy`. Its pod gets half as much again."""
+
+    memory: Annotated[str, text(r"[1-9]\d*[MG]i", "a size such as 256Mi or 1Gi")] = "256Mi"
+    # Cache and queue share the memory. The queue's locks expire as the cache's keys do, so any
+    # other policy may delete a lock to make room, and a task without its lock runs twice.
+    eviction_policy: Annotated[str, AfterValidator(one_of(*EVICTION_POLICIES))] = "noeviction"
+
+    @property
+    def mebibytes(self) -> int:
+        return int(self.memory[:-2]) * (1024 if self.memory.endswith("Gi") else 1)
 
 
 class RegistryAuth(Section):
@@ -355,6 +374,7 @@ class Settings(Section):
     services: dict[str, Service]  # what the application is made of (services.py)
     dns: DnsSettings
     database: DatabaseSettings
+    redis: RedisSettings = RedisSettings()
     # A table that builds nothing needs none of these four.
     registry_auth: tuple[RegistryAuth] | None = Field(default=None, alias="docker:registryAuth")
     registry: Registry | None = None
@@ -457,6 +477,11 @@ class Settings(Section):
             excess = self.database.too_many_connections(self.services, self.environment)
             for place, cause, right in excess:
                 yield ("environment", *place), cause, right
+        if backups := self.database.backups:
+            host = backups.host or self.environment["DB_HOST"]
+            if "-pooler." in host:
+                cause = "must name the direct host: no backup goes through a pooler"
+                yield ("database", "backups", "host"), cause, host.replace("-pooler.", ".")
         for service in services.with_gates(self.services):
             known = {*self.variables_of(service), *self.secret_variables_of(service)}
             known |= {*service.environment, *(["PORT"] if service.port else ())}

@@ -12,12 +12,13 @@ import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
 
 from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NoAnswerError, NodeError
-from honeydue.kubernetes.client import Answer, Kubernetes, is_true, name_of
+from honeydue.kubernetes.client import HANDS_OVER, NAME, Answer, Kubernetes, dig, is_true, name_of
 from honeydue.patience import Patience
 
 ETCD: Final = "node-role.kubernetes.io/etcd"
@@ -160,6 +161,7 @@ class Cluster(Kubernetes):
         """As `kubectl drain`: its pods end, one of a service at a time, and others start elsewhere.
         Then its Traefik ends, when it has answered what it was asked."""
         self.patch("Node", name, spec={"unschedulable": True})
+        self._hand_over(name, patience)
         _wait(patience, f"{name} cannot be emptied", lambda: self._evict(name))
         traefik = self._pods(name, labelSelector="app.kubernetes.io/name=traefik")
         for pod in traefik:
@@ -171,12 +173,35 @@ class Cluster(Kubernetes):
             lambda: [name_of(pod) for pod in self._pods(name) if pod["metadata"]["uid"] in old],
         )
 
+    def _hand_over(self, name: str, patience: Patience) -> None:
+        """In a drain, a new pod starts when the old one is gone. In a rollout it starts before.
+        Without another node, the pod stays, and so has its disk again after a reboot."""
+        if len(self.all("Node")) == 1:
+            return
+
+        def left() -> list[Any]:
+            return [
+                pod
+                for pod in self._pods(name, labelSelector=f"{HANDS_OVER}=true")
+                if _is_alive(pod)
+            ]
+
+        for pod in left():
+            if "deletionTimestamp" not in pod["metadata"]:
+                now = {"kubectl.kubernetes.io/restartedAt": datetime.now(UTC).isoformat()}
+                spec = {"template": {"metadata": {"annotations": now}}}
+                about = pod["metadata"]
+                self.patch("Deployment", about["labels"][NAME], about["namespace"], spec=spec)
+        _wait(patience, f"no other node takes over from {name}", lambda: [*map(name_of, left())])
+
     def _evict(self, name: str) -> list[str]:
         """The pods that are left. Kubernetes refuses to end one that its service cannot miss."""
         left = [
             pod
             for pod in self._pods(name)
-            if not _is_daemon(pod) and pod["status"]["phase"] not in ("Succeeded", "Failed")
+            if _is_alive(pod)
+            and not _is_daemon(pod)
+            and not dig(pod, "metadata", "labels", HANDS_OVER)
         ]
         for pod in left:
             if "deletionTimestamp" not in pod["metadata"]:
@@ -228,6 +253,10 @@ def _wait(patience: Patience, what: str, left: Callable[[], Sequence[str]]) -> N
 
 def _path(pod: Any) -> str:
     return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{name_of(pod)}"
+
+
+def _is_alive(pod: Any) -> bool:
+    return pod["status"]["phase"] not in ("Succeeded", "Failed")
 
 
 def _is_daemon(pod: Any) -> bool:

@@ -24,6 +24,8 @@ from honeydue.errors import NoAnswerError, OpsError
 NAMESPACE: Final = "honeydue"
 NAME: Final = "app.kubernetes.io/name"
 """The label that names the workload of an object."""
+HANDS_OVER: Final = "honeydue.com/hands-over"
+"""The label of a pod that passes its data on to its successor. An eviction would lose them."""
 PULL_SECRET: Final = "gitea-credentials"
 TAG_ANNOTATION: Final = "honeydue.com/image-tag"
 """Of a Deployment or CronJob: the commit that it runs. A change of it restarts nothing."""

@@ -307,6 +307,11 @@ def _records(world: World, _: Cluster) -> Iterator[Line]:
         yield Finding("DNS", "changed", "", cause, REFRESH)
 
 
+def _usage(world: World, cluster: Cluster) -> Iterator[Line]:
+    policy = str(dig(world.stack.config(), "honeydue:redis", "evictionPolicy"))
+    return usage.check(cluster, world.nodes, redis_evicts=policy.startswith("allkeys"))
+
+
 def _missing_images(world: World, cluster: Cluster) -> Iterator[Line]:
     try:
         gone = images.missing(world.stack, cluster)
@@ -353,7 +358,8 @@ OF_THE_CLUSTER: Final[Mapping[str, Callable[[World, Cluster], Iterable[Line]]]] 
     "pods": _pods,
     "jobs": lambda world, cluster: schedules.check(world.table, world.objects, cluster),
     "requests": _requests,
-    "disks and memory": lambda world, cluster: usage.check(cluster, world.nodes),
+    "disks and memory": _usage,
+    "Redis' file": lambda world, cluster: usage.damaged_redis(cluster, world.objects["Pod"]),
     "certificates": lambda _, cluster: certificates.check(cluster),
     "images": _missing_images,
     "K3s": _old_k3s,

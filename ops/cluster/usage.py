@@ -1,4 +1,4 @@
-"""Warns when a node's disk or memory, Redis or etcd is nearly full.
+"""Warns when a node's disk or memory, Redis or etcd is nearly full, or Redis has lost writes.
 
 Each kubelet knows it (/stats/summary, k8s.io/kubelet v0.34, pkg/apis/stats/v1alpha1/types.go), and
 etcd's size is in the API server's /metrics.
@@ -9,12 +9,14 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from honeydue.application.redis_manifests import REDIS
 from honeydue.k3s.cluster import Cluster, Node
-from honeydue.kubernetes.client import dig
-from ops.cluster.diagnosis import Finding
+from honeydue.kubernetes.client import NAME, Object, dig, name_of
+from ops.cluster.diagnosis import Finding, is_ours, moment
+from ops.terminal import ago
 
 # Where a node ends pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85
@@ -23,10 +25,14 @@ ETCD: Final = 2 * 2**30  # etcd's --quota-backend-bytes, which K3s does not chan
 _SIZE: Final = re.compile(r"^apiserver_storage_size_bytes\{.*\} (\S+)$", re.MULTILINE)
 
 
-def check(cluster: Cluster, nodes: Iterable[Node]) -> Iterator[Finding]:
+def check(
+    cluster: Cluster, nodes: Iterable[Node], *, redis_evicts: bool = False
+) -> Iterator[Finding]:
+    """`redis_evicts`: then it is meant to be full."""
     for node in [each.name for each in nodes if not each.problem]:
         summary = cluster.text(f"/api/v1/nodes/{node}/proxy/stats/summary")
-        yield from _node(node, json.loads(summary or "{}"))
+        findings = _node(node, json.loads(summary or "{}"))
+        yield from (finding for finding in findings if finding.about != "Redis" or not redis_evicts)
     if size := _SIZE.search(cluster.text("/metrics")):
         cause = f"at {ETCD / 1e9:.1f} GB the cluster refuses every change"
         fix = "ops nodes restart"
@@ -46,10 +52,24 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
     for pod in dig(summary, "pods") or ():
         for container in pod.get("containers") or ():
             if container["name"] == REDIS.name:
-                used, _ = _memory(container)
+                used, free = _memory(container)
                 cause = "when it is full, it refuses every write, new tasks too"
-                fix = "raise its data_mib in honeydue/application/redis_manifests.py"
-                yield from _warning("Redis", used, REDIS.data_mib * 2**20, cause, fix)
+                fix = "raise honeydue:redis.memory, then: pulumi up"
+                yield from _warning("Redis", used, (used + free) / REDIS.overhead, cause, fix)
+
+
+def damaged_redis(cluster: Cluster, pods: Iterable[Object]) -> Iterator[Finding]:
+    """For a day after a start at which redis.sh has repaired its file."""
+    for pod in pods:
+        state = dig(pod, "status", "containerStatuses", 0, "state")
+        started = moment(dig(state, "running", "startedAt"))
+        is_redis = is_ours(pod) and dig(pod, "metadata", "labels", NAME) == REDIS.name
+        if is_redis and started and datetime.now(UTC) - started < timedelta(days=1):
+            log = cluster.log(name_of(pod), limitBytes=1000)
+            for line in re.findall(r"(?m)^damaged file: (.*)", log):
+                cause = f"at its start {ago(started)}, {line}. A power cut does that"
+                fix = "nothing brings those writes back; look for tasks that are missing"
+                yield Finding("Redis", "damaged file", "", cause, fix, grave=False)
 
 
 def _memory(of: Any) -> tuple[int, int]:

@@ -147,7 +147,7 @@ def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
 
         if wrong := Patience(urls.PATIENCE).until(is_unmarked):
             what = f"the new cluster is not reached: https://{standby} answers {wrong[0]}"
-            raise OpsError(what, "pulumi up, then ops status")
+            raise OpsError(what, "pulumi up; then: ops status")
         return _reply(responses[-1])
 
     objects = dict(_copies(rules, token, zone))

@@ -62,6 +62,12 @@ class RedisServer:
         """Those that have keys."""
         return [self.number_in_the_new_cluster(number) for number in self._used()]
 
+    def limits(self) -> tuple[int, str]:
+        """The memory that it may use, or else twice what it uses, in MiB; and its policy."""
+        info = dict(re.findall(r"(\w+):(\S+)", self._ask("INFO", "memory").decode()))
+        size = int(info.get("maxmemory", 0)) or 2 * int(info.get("used_memory", 0))
+        return -(-size // 2**20), info.get("maxmemory_policy", "noeviction")
+
     def waiting_tasks(self) -> int:
         return sum(self.run("queue", "count", database)[0] for database in self.databases())
 

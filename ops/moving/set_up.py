@@ -7,7 +7,7 @@ from itertools import count
 from typing import Any
 
 from honeydue.cloudflare.client import Cloudflare
-from honeydue.config.settings import Settings
+from honeydue.config.settings import RedisSettings, Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
 from ops.moving import routes
@@ -65,6 +65,10 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     secret["honeydue:inherited"] = taken.fingerprints
     if sources.checkout:
         plain |= {"honeydue:app.path": sources.checkout, RELEASE: sources.release}
+    if old.redis:
+        memory, policy = old.redis.limits()
+        memory = max(memory, RedisSettings().mebibytes)
+        plain["honeydue:redis"] = {"memory": f"{memory}Mi", "evictionPolicy": policy}
     plain[IMAGES] = taken.digests or None
     address, *owner, _ = old.primary.image.split("/") if "/" in old.primary.image else ("", "")
     credentials, builds = sources.credentials(), any("build" in row for row in taken.table.values())

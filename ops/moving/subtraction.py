@@ -7,7 +7,6 @@ that this code has never heard of is named, too. No line has a value in it.
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
@@ -160,9 +159,13 @@ class Subtraction:
         )
 
     def _redis(self, workload: Workload) -> Iterator[str]:
-        words = " ".join([*workload.command, *(file.text for file in workload.files.values())])
-        for option in sorted({*re.findall(r"\b(maxmemory(?:-policy)?|loadmodule)\s", words)}):
-            yield f"its {option}: the new Redis has that of honeydue:redis"
+        assert self._old.redis  # it has this workload
+        ours = self._settings.redis
+        memory, policy = self._old.redis.limits()
+        if memory > ours.mebibytes:
+            yield f"its memory of {memory}Mi: honeydue:redis.memory is {ours.memory}"
+        if policy != ours.eviction_policy:
+            yield f"its policy {policy}: honeydue:redis.evictionPolicy is {ours.eviction_policy}"
         self._used |= workload.sources if workload.variables or workload.files else set()
 
     def _rendered(self, row: Service) -> Any:

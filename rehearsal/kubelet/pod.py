@@ -216,6 +216,9 @@ class Pod:
             self._wait(probe.get("initialDelaySeconds", 0))
         while (code := self._process.poll()) is None:
             ready = container.ready or "httpGet" not in probe or answers(*at, path)
+            ready = container.ready or (
+                self._succeeds(probe["exec"], 3) if "exec" in probe else ready
+            )
             container.becomes(runs, started=True, ready=ready)
             self._wait(LOOK)
         self._process = None
@@ -283,12 +286,25 @@ class Pod:
         console.begin()
         return program
 
+    def _succeeds(self, action: Json, seconds: float) -> bool:
+        """Runs the command of a probe or of a hook."""
+        command = ["timeout", "--signal=KILL", str(seconds), *self.command(action["command"])]
+        done = subprocess.run(command, env=self.environment, capture_output=True, check=False)
+        return done.returncode == 0
+
     def _end(self) -> None:
-        """SIGTERM, and SIGKILL after its grace period; at once when nobody waits for it."""
+        """Its preStop hook, SIGTERM, and SIGKILL after its grace period; at once when nobody waits
+        for it."""
         grace = 0.0 if self._gone else float(self.pod["metadata"]["deletionGracePeriodSeconds"])
         if process := self._process:
-            _signal(process, signal.SIGTERM)
             limit = time.monotonic() + grace
+            hook = self._main.spec.get("lifecycle", {}).get("preStop", {}) if grace else {}
+            if "exec" in hook:
+                self._succeeds(hook["exec"], grace)
+            until = time.monotonic() + min(hook.get("sleep", {}).get("seconds", 0), grace)
+            while not self._gone and time.monotonic() < until:
+                time.sleep(LOOK)
+            _signal(process, signal.SIGTERM)
             while process.poll() is None and not self._gone and time.monotonic() < limit:
                 time.sleep(LOOK)
             _signal(process, signal.SIGKILL)

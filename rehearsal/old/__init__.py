@@ -1,7 +1,7 @@
 """A production that was set up by hand, to be moved as docs/moving-in.md says.
 
 Its K3s is one server with a real API server and a real Traefik, which answers by http only. From
-now on Redis and the sample application really run, in both clusters (programs.py).
+now on the sample application really runs, in both clusters (programs.py).
 """
 
 from __future__ import annotations
@@ -33,6 +33,7 @@ from rehearsal.traffic.definitions import definitions
 if TYPE_CHECKING:
     from rehearsal.clouds.http import Store
     from rehearsal.cluster.datacenter import LocalDatacenter
+    from rehearsal.redis import RedisPods
     from rehearsal.traffic.way import Way
 
 OBJECTS: Final = [Path(__file__).with_name(name) for name in ("system.yaml", "production.yaml")]
@@ -45,23 +46,34 @@ AUTHORITIES: Final = (
 
 class OldProduction:
     def __init__(
-        self, home: Home, block: int, zone: Store, cluster: LocalDatacenter, way: Way
+        self,
+        home: Home,
+        block: int,
+        zone: Store,
+        cluster: LocalDatacenter,
+        *,
+        way: Way,
+        redis: RedisPods,
     ) -> None:
         self._home, self._zone, self._cluster, self._way = home, zone, cluster, way
-        self._address = f"127.{block}.254.1"
+        self._address, self._redis = f"127.{block}.254.1", redis
         self._programs: Programs | None = None
         self.folder = home.root / "old"
         self.kubeconfig = self.folder / "kubeconfig"
         if self.folder.exists():
-            self._programs = Programs(self.folder, cluster)
-            if not (self.folder / "off").exists():
-                self.start()
+            self.run_the_application()
+        if (self.folder / "user-data").exists() and not (self.folder / "off").exists():
+            self.start()
+
+    def run_the_application(self) -> None:
+        """In every pod that starts from now on, of whichever cluster."""
+        self.folder.mkdir(parents=True, exist_ok=True)
+        self._programs = self._programs or Programs(self.folder, self._cluster, self._redis)
 
     def start(self) -> None:
-        first = not self.folder.exists()
-        self.folder.mkdir(parents=True, exist_ok=True)
+        first = not (self.folder / "user-data").exists()
+        self.run_the_application()
         (self.folder / "off").unlink(missing_ok=True)
-        self._programs = self._programs or Programs(self.folder, self._cluster)
         self._cluster.start(self._machine())
         if first:
             self._point_the_zone_here()

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import shlex
-import shutil
 import socket
 import sys
 from collections.abc import Callable
@@ -17,10 +14,10 @@ import httpx
 from werkzeug.wrappers import Request, Response
 
 from rehearsal.clouds.http import Listener
-from rehearsal.cluster.clients import Api
 from rehearsal.cluster.datacenter import LocalDatacenter
-from rehearsal.home import EXAMPLE, replace_file
+from rehearsal.home import EXAMPLE
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
+from rehearsal.redis import RedisPods, api_of
 from rehearsal.tools.go import GoProgram
 
 WEB: Final = Path(__file__).with_name("web")
@@ -34,11 +31,10 @@ BINARIES: Final = {
 class Programs:
     """Begins at once. Workers and jobs write their logs to `sent` in the folder."""
 
-    def __init__(self, folder: Path, datacenter: LocalDatacenter) -> None:
-        self._folder, self._datacenter = folder, datacenter
+    def __init__(self, folder: Path, datacenter: LocalDatacenter, redis: RedisPods) -> None:
+        self._folder, self._datacenter, self._redis = folder, datacenter, redis
         self._listeners = [Listener(Response("ok\n")).start()]  # the worker's health port
         self._proxy: Callable[[Kubelets, str], str] = cache(self._new_proxy)
-        datacenter.programs["redis"] = self._redis
         for name in PORTS:
             datacenter.programs[f"honeydue-{name}"] = partial(self._service, name)
 
@@ -46,25 +42,9 @@ class Programs:
         for listener in self._listeners:
             listener.stop()
 
-    def _redis(self, container: Container, kubelets: Kubelets) -> Program:
-        port = _port(kubelets, container.namespace)
-        folder = self._folder / f"redis-{port}"
-        folder.mkdir(exist_ok=True)
-        real = shlex.quote(shutil.which("redis-cli") or "/usr/bin/redis-cli")
-        replace_file(folder / "redis-cli", f'#!/bin/sh\nexec {real} -p {port} "$@"\n', 0o755)
-        command = list(container.command)
-        if command[1].endswith(".conf"):  # its paths are the container's
-            volumes = Path(command[1]).parent.parent
-            text = Path(command[1]).read_text().replace("/etc/redis/secret", f"{volumes}/secret")
-            command[1] = str(folder / "redis.conf")
-            replace_file(Path(command[1]), text.replace("/data", f"{volumes}/data"), 0o600)
-        command += ["--port", str(port), "--bind", "127.0.0.1"]
-        path = f"{folder}:{os.environ['PATH']}"
-        return Program(command, {"PATH": path}, {6379: ("127.0.0.1", port)})
-
     def _service(self, name: str, container: Container, kubelets: Kubelets) -> Program:
         """As honeyDue's images do, it takes the files in SECRETS_DIR for variables."""
-        port, sent = _port(kubelets, container.address), str(self._folder / "sent")
+        port, sent = _free_port(), str(self._folder / "sent")
         folder = container.environment.get("SECRETS_DIR")
         files = {file.name: file.read_text() for file in Path(folder).glob("*")} if folder else {}
         redis = partial(self._redis_here, kubelets, container.namespace)
@@ -87,21 +67,15 @@ class Programs:
 
     # In place of the cluster's DNS and of kube-proxy
 
-    def _api(self, kubelets: Kubelets) -> Api:
-        nodes = (n for n in self._datacenter.nodes() if self._datacenter.kubelets(n) is kubelets)
-        return next(api for node in nodes if (api := node.api()))
-
-    def _redis_here(self, kubelets: Kubelets, namespace: str, address: re.Match[str]) -> str:
-        name, namespace, *_ = f"{address[1]}.{namespace}".split(".")
-        exists = self._api(kubelets).get(f"/api/v1/namespaces/{namespace}/services/{name}")
-        return f"127.0.0.1:{_port(kubelets, namespace)}" if exists else address[0]
+    def _redis_here(self, kubelets: Kubelets, own: str, address: re.Match[str]) -> str:
+        return self._redis.way(kubelets, f"{address[1]}.{own}")
 
     def _new_proxy(self, kubelets: Kubelets, own: str) -> str:
         """Passes a request for a Service to one of its pods. Returns its URL."""
 
         @Request.application
         def forward(request: Request) -> Response:
-            url, api = httpx.URL(request.url), self._api(kubelets)
+            url, api = httpx.URL(request.url), api_of(self._datacenter, kubelets)
             name, namespace, *_ = f"{url.host}.{own}".split(".")
             service: Any = api.get(f"/api/v1/namespaces/{namespace}/services/{name}")
             ports = {port["port"]: port.get("name") for port in service["spec"]["ports"]}
@@ -120,8 +94,6 @@ class Programs:
         return listener.url
 
 
-@cache
-def _port(_cluster: Kubelets, _name: str) -> int:
-    """A free port, and the same one for the same arguments."""
+def _free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as free:
         return int(free.getsockname()[1])

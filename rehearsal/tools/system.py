@@ -15,7 +15,7 @@ from typing import Final
 
 PACKAGES: Final = {
     # Downloads need curl, nodes openssl, the database's backups run in busybox's shell, and
-    # `python -m rehearsal old` has a Redis.
+    # Redis is real.
     "rehearsal": {
         "git": "git",
         "curl": "curl",

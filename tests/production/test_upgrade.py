@@ -6,12 +6,14 @@ import re
 import shutil
 import subprocess
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
 from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
+from tests.production.test_redis import REDIS, redis_pods
 from tests.production.test_table import DEPLOY, ROLLBACK, said, templates
+from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
@@ -25,7 +27,12 @@ def _put_back() -> None:
     """This test has a production of its own."""
 
 
-def test_an_upgrade_replaces_nothing_builds_nothing_and_restarts_no_pod(tmp_path: Path) -> None:
+def application(operator: Operator) -> dict[str, Any]:
+    """The templates of its pods. None of them may restart."""
+    return {name: pod for name, pod in templates(operator).items() if name != "redis"}
+
+
+def test_an_upgrade_replaces_and_builds_nothing_and_loses_no_key_of_redis(tmp_path: Path) -> None:
     operator = Operator.in_folder(tmp_path)
     checkout, newest = operator.checkout, tmp_path / "newest"
     newest.mkdir()
@@ -37,10 +44,12 @@ def test_an_upgrade_replaces_nothing_builds_nothing_and_restarts_no_pod(tmp_path
     try:
         answer = operator.rehearsal()
         assert answer.code == 0, answer.text
-        first = templates(operator)
+        first = application(operator)
         operator.rehearsal("behave", "api", "ok")
         said(operator, *DEPLOY)
-        pods, servers = templates(operator), operator.servers()
+        pods, servers = application(operator), operator.servers()
+
+        operator.must(*REDIS, "SET", "reminder", "tomorrow")
 
         operator.must("rm", "-r", *PROGRAM)
         for name in PROGRAM:
@@ -52,11 +61,18 @@ def test_an_upgrade_replaces_nothing_builds_nothing_and_restarts_no_pod(tmp_path
 
         said(operator, *OPS, "status")
         changed = " ".join(name for names in operator.changes().values() for name in names)
-        assert not re.sub(r"(traefik|policies-|database-files)\S*", "", changed).strip()
+        assert not re.sub(r"(traefik|policies-|database-|redis-)\S*", "", changed).strip()
+        assert "pulumi up" in operator.run(*OPS, "nodes", "restart", "--yes").err
         operator.up()
-        assert (templates(operator), operator.servers()) == (pods, servers)
+        User(operator).soon(
+            lambda: (
+                "role:master" in operator.run(*REDIS, "INFO").out and len(redis_pods(operator)) == 1
+            )
+        )
+        assert operator.must(*REDIS, "GET", "reminder") == "tomorrow\n"
+        assert (application(operator), operator.servers()) == (pods, servers)
         said(operator, *ROLLBACK)  # to a release without a table
-        assert templates(operator) == first
+        assert application(operator) == first
         assert operator.changes() == {}
     finally:
         operator.rehearsal("reset")

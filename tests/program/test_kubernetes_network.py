@@ -60,7 +60,7 @@ def test_what_no_rule_allows_is_denied() -> None:
     [
         ("api", 8000, {FLANNEL, NODE}, {POD, BRIDGE, SERVICE, APPLE, "admin", "worker"}),
         ("admin", 3000, {FLANNEL, NODE}, {POD, BRIDGE, SERVICE, APPLE, "api", "worker"}),
-        ("redis", 6379, {"api", "worker"}, {"admin", POD, NODE, FLANNEL, APPLE}),
+        ("redis", 6379, {"api", "worker", "redis"}, {"admin", POD, NODE, FLANNEL, APPLE}),
         ("worker", 8000, set(), {"api", NODE, FLANNEL}),
     ],
 )
@@ -89,8 +89,8 @@ def test_a_pod_reaches_what_it_has_passwords_for_and_nothing_inside(
     assert {port for port in tried if allowed("egress", name, APPLE, port)} == ports
     inside = (METADATA, NODE, POD, SERVICE)
     assert not any(allowed("egress", name, other, port) for other in inside for port in tried)
-    assert allowed("egress", name, "redis", 6379) == (name in ("api", "worker"))
-    assert allowed("egress", name, "kube-dns", 53) == (name != "redis")
+    assert allowed("egress", name, "redis", 6379) == (name in ("api", "worker", "redis"))
+    assert allowed("egress", name, "kube-dns", 53)
 
 
 def reaches(client: str, server: str, port: int) -> bool:
@@ -112,9 +112,10 @@ def test_exactly_the_calls_of_the_table_are_open() -> None:
     assert open_pairs == {
         *(("web", "api"), ("agent", "api"), ("web", "pdf")),
         *((client, "redis") for client in ("api", "worker", "cleanup", "api-pre-deploy")),
+        ("redis", "redis"),
     }
     assert all(reaches(client, server, ports[server]) for client, server in open_pairs)
-    assert all(allowed("egress", pod, "kube-dns", 53, GROWN) for pod in pods if pod != "redis")
+    assert all(allowed("egress", pod, "kube-dns", 53, GROWN) for pod in pods)
     assert allowed("ingress", "web", NODE, 3000, GROWN)
     assert not allowed("ingress", "pdf", NODE, 3000, GROWN), "it has no host"
     assert [pod for pod in pods if allowed("egress", pod, NODE, 6443, GROWN)] == ["agent"]

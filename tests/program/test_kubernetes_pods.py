@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from honeydue.application.redis_manifests import REDIS, redis_conf
+from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files
+from honeydue.config.settings import RedisSettings
 from honeydue.config.timeouts import UPLOAD_SECONDS
 from tests.golden import agrees
 from tests.settings import sample
@@ -129,7 +130,8 @@ def test_a_busy_pod_is_not_killed_and_one_that_ends_finishes_its_requests(name: 
     for probe in (container["startupProbe"], container["readinessProbe"]):
         if name != "redis":  # the api refuses a Host that is not in ALLOWED_HOSTS
             assert probe["httpGet"]["httpHeaders"] == [{"name": "Host", "value": HOSTS[name]}]
-    waits = container["lifecycle"]["preStop"]["sleep"]["seconds"]
+    hook = container["lifecycle"]["preStop"]
+    waits = REDIS.dns_seconds if name == "redis" else hook["sleep"]["seconds"]
     assert waits >= 5, "Traefik still sends requests"
     longest = UPLOAD_SECONDS if name == "api" else 20
     assert pod(workload)["terminationGracePeriodSeconds"] >= waits + longest
@@ -170,6 +172,7 @@ def test_two_nodes_are_enough_for_a_release() -> None:
 
 def test_a_full_redis_deletes_no_lock_of_the_queue_and_can_rewrite_its_file() -> None:
     """Every other policy deletes locks to make room, and a task without its lock runs twice."""
-    assert "maxmemory-policy noeviction\n" in redis_conf()
-    assert f"maxmemory {REDIS.data_mib}mb\n" in redis_conf()
-    assert REDIS.data_mib * 1.5 <= REDIS.memory_mib
+    assert "maxmemory-policy noeviction\n" in redis_files(RedisSettings())["redis.conf"]
+    own = RedisSettings(memory="2Gi", eviction_policy="allkeys-lru")
+    assert "maxmemory 2048mb\nmaxmemory-policy allkeys-lru\n" in redis_files(own)["redis.conf"]
+    assert "'limits': {'memory': '3072Mi'}" in str(redis_deployment(own, config="", secret=""))

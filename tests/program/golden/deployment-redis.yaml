@@ -28,24 +28,39 @@ spec:
         app.kubernetes.io/managed-by: pulumi
         app.kubernetes.io/name: redis
         app.kubernetes.io/part-of: honeydue
+        honeydue.com/hands-over: 'true'
     spec:
       automountServiceAccountToken: false
       containers:
       - command:
-        - redis-server
-        - /etc/redis/config/redis.conf
+        - sh
+        - /etc/redis/redis.sh
+        - start
         env:
         - name: REDISCLI_AUTH
           valueFrom:
             secretKeyRef:
               key: password
-              name: honeydue-redis-251658dac5
+              name: honeydue-redis-50d3dafdf0
+        - name: POD_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
+        - name: SERVICE
+          value: redis.honeydue.svc.cluster.local
+        - name: DNS_SECONDS
+          value: '7'
+        - name: DATA
+          value: /data
         image: public.ecr.aws/docker/library/redis:8.2.6-alpine@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
-            sleep:
-              seconds: 5
+            exec:
+              command:
+              - sh
+              - /etc/redis/redis.sh
+              - stop
         livenessProbe:
           failureThreshold: 6
           periodSeconds: 10
@@ -60,9 +75,9 @@ spec:
         readinessProbe:
           exec:
             command:
-            - redis-cli
-            - -e
-            - ping
+            - sh
+            - /etc/redis/redis.sh
+            - ready
           failureThreshold: 3
           periodSeconds: 5
           timeoutSeconds: 3
@@ -81,20 +96,17 @@ spec:
         startupProbe:
           exec:
             command:
-            - redis-cli
-            - -e
-            - ping
+            - sh
+            - /etc/redis/redis.sh
+            - ready
           failureThreshold: 60
           periodSeconds: 5
           timeoutSeconds: 3
         volumeMounts:
         - mountPath: /data
           name: data
-        - mountPath: /etc/redis/config
+        - mountPath: /etc/redis
           name: config
-          readOnly: true
-        - mountPath: /etc/redis/secret
-          name: secret
           readOnly: true
       enableServiceLinks: false
       priorityClassName: honeydue-serving
@@ -120,11 +132,5 @@ spec:
           sizeLimit: 5Gi
         name: data
       - configMap:
-          name: honeydue-redis-config-e402aa571e
+          name: honeydue-redis-config-4ffd616eef
         name: config
-      - name: secret
-        secret:
-          items:
-          - key: auth.conf
-            path: auth.conf
-          secretName: honeydue-redis-251658dac5

@@ -1,0 +1,142 @@
+"""Redis really runs in each of its pods, at a loopback address of its own.
+
+Its pod finds `redis-server`, `redis-cli` and `getent` as small scripts that lead to that address
+and to the cluster's DNS, which keeps an answer as long as CoreDNS does.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import random
+import shlex
+import shutil
+import socket
+import threading
+import time
+from collections.abc import Callable
+from functools import cache
+from itertools import count
+from pathlib import Path
+from socketserver import BaseRequestHandler, ThreadingTCPServer
+from typing import Final
+
+from werkzeug.wrappers import Request, Response
+
+from rehearsal.clouds.http import Listener
+from rehearsal.cluster.clients import Api, NoAnswer, Refused
+from rehearsal.cluster.datacenter import LocalDatacenter
+from rehearsal.home import replace_file
+from rehearsal.kubelet.addresses import Container, Kubelets, Program
+from rehearsal.kubelet.invocation import here
+from rehearsal.traffic.pods import splice
+
+PORT: Final = 6379
+DNS_SECONDS: Final = 5
+
+
+class RedisPods:
+    """Begins at once. `block`: the servers' 127.<block>.0.0/16, of which they need the start."""
+
+    def __init__(self, folder: Path, block: int, datacenter: LocalDatacenter) -> None:
+        self._folder, self._datacenter = folder, datacenter
+        numbers = count()
+
+        def new_address(_: Kubelets, _pod: str) -> str:
+            high, low = divmod(next(numbers), 250)
+            return f"127.{block}.{200 + high % 50}.{1 + low}"
+
+        self._address: Callable[[Kubelets, str], str] = cache(new_address)
+        self._dns: Callable[[Kubelets], str] = cache(self._new_dns)
+        self.way: Callable[[Kubelets, str], str] = cache(self._new_way)
+        """The `host:port` at which a client reaches a Service, such as `redis.honeydue`."""
+        self._answers: dict[tuple[Kubelets, str], tuple[float, list[str]]] = {}
+        self._stops: list[Callable[[], None]] = []
+        datacenter.programs["redis"] = self._start
+
+    def stop(self) -> None:
+        for stop in self._stops:
+            stop()
+
+    def _start(self, container: Container, kubelets: Kubelets) -> Program:
+        address = self._address(kubelets, container.address)
+        binding = f"--bind {address} --bind-source-addr {address}"
+        # The `-` with which our script passes more configuration has to stay the last word.
+        words = f'"$1" {binding} -' if container.command[-1:] == ["start"] else f'"$@" {binding}'
+        scripts = {
+            "redis-server": f"{_real('redis-server')} {words}",
+            "redis-cli": f'{_real("redis-cli")} -h {address} "$@"',
+            "getent": f'curl --silent --fail --noproxy "*" {self._dns(kubelets)}/"$2"',
+        }
+        for name, line in scripts.items():
+            replace_file(self._folder / address / name, f"#!/bin/sh\nexec {line}\n", 0o755)
+        variables = {"PATH": f"{self._folder / address}:{os.environ['PATH']}", "POD_IP": address}
+        shell = ["busybox"] if container.command[:1] == ["sh"] else []  # as its image has it
+        command = [*shell, *(container.command or ["redis-server"]), *container.arguments]
+        for file in (Path(word) for word in command if word.endswith(".conf")):
+            file.write_text(here(file.read_text(), container.paths))
+        return Program(command, variables, {PORT: (address, PORT)})
+
+    def _resolve(self, kubelets: Kubelets, host: str) -> list[str]:
+        """A Service's ready pods, in any order. Without an API server the last answer stays."""
+        name, namespace, *_ = host.split(".")
+        since, addresses = self._answers.get((kubelets, f"{name}.{namespace}"), (0.0, []))
+        if time.monotonic() - since > DNS_SECONDS:
+            with contextlib.suppress(NoAnswer, Refused):
+                path = f"/api/v1/namespaces/{namespace}/endpoints/{name}"
+                subsets = (api_of(self._datacenter, kubelets).get(path) or {}).get("subsets") or ()
+                ready = [entry["ip"] for subset in subsets for entry in subset.get("addresses", ())]
+                addresses = [self._address(kubelets, address) for address in ready]
+                self._answers[kubelets, f"{name}.{namespace}"] = time.monotonic(), addresses
+        return random.sample(addresses, len(addresses))
+
+    def _new_dns(self, kubelets: Kubelets) -> str:
+        @Request.application
+        def answer(request: Request) -> Response:
+            host = request.path[1:]
+            addresses = (
+                ["10.43.0.1"] if host.startswith("kubernetes.") else self._resolve(kubelets, host)
+            )
+            return Response(
+                "".join(f"{a} STREAM {host}\n" for a in addresses), 200 if addresses else 404
+            )
+
+        listener = Listener(answer).start()
+        self._stops.append(listener.stop)
+        return listener.url
+
+    def _new_way(self, kubelets: Kubelets, host: str) -> str:
+        resolve = self._resolve
+
+        class Connection(BaseRequestHandler):
+            def handle(self) -> None:
+                for address in resolve(kubelets, host):  # As Go does, it tries one after the other.
+                    with (
+                        contextlib.suppress(OSError),
+                        socket.create_connection((address, PORT)) as pod,
+                    ):
+                        splice(self.request, pod)
+                        return
+
+        server = ThreadingTCPServer(("127.0.0.1", 0), Connection)
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        self._stops += [server.shutdown, server.server_close]
+        return f"127.0.0.1:{server.server_address[1]}"
+
+
+def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
+    """Of a manager of that cluster. Raises NoAnswer."""
+    for node in datacenter.nodes():
+        if (
+            node.layout
+            and datacenter.kubelets(node) is kubelets
+            and node.answers()
+            and (api := node.api())
+        ):
+            return api
+    raise NoAnswer("no API server runs")
+
+
+def _real(program: str) -> str:
+    return shlex.quote(shutil.which(program) or f"/usr/bin/{program}")

@@ -1,0 +1,189 @@
+"""The script of Redis' pod, with real Redis servers. A file is the cluster's DNS."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+import pytest
+
+from honeydue.application.redis_manifests import SCRIPT, redis_files
+from honeydue.config.settings import RedisSettings
+from rehearsal.tools.system import dying_with_parent
+
+PASSWORD = "password"
+
+
+class RedisPod:
+    def __init__(self, folder: Path, number: int) -> None:
+        self.address = f"127.35.{os.getpid() % 256}.{number}"
+        self.folder, self.dns = folder / str(number), folder / "dns"
+        self.folder.mkdir()
+        binding = f"--bind {self.address} --bind-source-addr {self.address}"
+        programs = {
+            "redis-server": f'{shutil.which("redis-server")} "$1" {binding} -',
+            "redis-cli": f'{shutil.which("redis-cli")} -h {self.address} "$@"',
+            "getent": f"cat {self.dns}",  # Without this file, DNS does not answer.
+        }
+        files = redis_files(RedisSettings()) | {
+            n: f"#!/bin/sh\nexec {programs[n]}\n" for n in programs
+        }
+        for name, text in files.items():
+            (self.folder / name).write_text(text)
+            (self.folder / name).chmod(0o755)
+        self._variables = {
+            **{"PATH": f"{self.folder}:{os.environ['PATH']}", "DATA": str(self.folder)},
+            **{"POD_IP": self.address, "SERVICE": "redis", "DNS_SECONDS": "0"},
+            "REDISCLI_AUTH": PASSWORD,
+        }
+        self._script = ["busybox", "sh", str(self.folder / SCRIPT.name)]
+        self.process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        with (self.folder / "log").open("w") as log:
+            command = dying_with_parent([*self._script, "start"])
+            self.process = subprocess.Popen(
+                command, env=self._variables, stdout=log, start_new_session=True
+            )
+
+    def step(self, name: str) -> bool:
+        done = subprocess.run([*self._script, name], env=self._variables, check=False)
+        return done.returncode == 0
+
+    def start_and_wait(self) -> None:
+        self.start()
+        soon(lambda: self.step("ready"))
+
+    def end(self, number: int = signal.SIGKILL) -> None:
+        if self.process:
+            self.process.send_signal(number)
+            self.process.wait()
+            with suppress(ProcessLookupError):
+                os.killpg(self.process.pid, signal.SIGKILL)
+
+    def ask(self, *words: str) -> str:
+        command = [str(self.folder / "redis-cli"), *words]
+        done = subprocess.run(
+            command, env=self._variables, capture_output=True, text=True, check=False
+        )
+        return done.stdout.strip()
+
+
+def soon(condition: Callable[[], bool]) -> None:
+    limit = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < limit
+        time.sleep(0.05)
+
+
+@pytest.fixture
+def pods(tmp_path: Path) -> Iterator[tuple[RedisPod, RedisPod]]:
+    """One that serves, with 20,000 keys, and one that has not started."""
+    old, new = RedisPod(tmp_path, 1), RedisPod(tmp_path, 2)
+    with ExitStack() as ends:
+        ends.callback(old.end)
+        ends.callback(new.end)
+        old.dns.write_text("")
+        old.start_and_wait()
+        old.dns.write_text(old.address)
+        old.ask("EVAL", "for n = 1, 20000 do redis.call('SET', n, n) end", "0")
+        yield old, new
+
+
+@contextmanager
+def writing(*pods: RedisPod) -> Iterator[list[int]]:
+    """At full speed, to whichever pod takes it. Yields the writes that were acknowledged."""
+    acknowledged: list[int] = []
+    over = threading.Event()
+
+    def write() -> None:
+        while not over.is_set():
+            for pod in pods:
+                with suppress(OSError), socket.create_connection((pod.address, 6379)) as connection:
+                    connection.sendall(f"AUTH {PASSWORD}\r\n".encode())
+                    answer = connection.recv(99)
+                    while answer[:1] in (b"+", b":") and not over.is_set():
+                        connection.sendall(b"SADD written %d\r\n" % len(acknowledged))
+                        if (answer := connection.recv(99))[:1] == b":":
+                            acknowledged.append(len(acknowledged))
+
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        yield acknowledged
+    finally:
+        over.set()
+        writer.join()
+
+
+@pytest.mark.skipif(not shutil.which("shellcheck"), reason="shellcheck is not installed")
+def test_the_script_passes_shellcheck() -> None:
+    subprocess.run(["shellcheck", str(SCRIPT)], check=True)
+
+
+@pytest.mark.parametrize("has_the_hook", [True, False], ids=["by FAILOVER", "from version 1"])
+def test_a_handover_loses_no_acknowledged_write(
+    pods: tuple[RedisPod, RedisPod], has_the_hook: bool
+) -> None:
+    old, new = pods
+    with writing(old, new) as acknowledged:
+        new.start_and_wait()
+        new.dns.write_text(new.address)
+        if has_the_hook:
+            assert old.step("stop")
+            assert old.ask("ROLE").startswith("slave")
+        old.end(signal.SIGTERM)
+        before = len(acknowledged)
+        soon(lambda: len(acknowledged) > before + 100)
+    assert new.ask("SCARD", "written") == str(len(acknowledged))
+    assert new.ask("DBSIZE") == "20001"
+    soon(lambda: not (new.folder / "master").exists())
+    new.end(signal.SIGTERM)
+    new.start_and_wait()  # Its container restarts.
+    assert (new.ask("DBSIZE"), new.ask("ROLE").split()[0]) == ("20001", "master")
+
+
+def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_silent(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    old, new = pods
+    assert old.process
+    old.dns.unlink()
+    old.process.send_signal(signal.SIGSTOP)
+    new.start()
+    time.sleep(1.5)
+    assert not new.step("ready")
+    old.dns.write_text(old.address)
+    time.sleep(4)
+    assert not new.step("ready")
+    old.process.send_signal(signal.SIGCONT)
+    soon(lambda: new.step("ready"))
+    assert new.ask("DBSIZE") == "20000"
+
+
+def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod]) -> None:
+    old, new = pods
+    old.end()
+    new.start()
+    soon(lambda: new.ask("ROLE").startswith("slave"))  # DNS still has the old address.
+    new.dns.write_text("")
+    soon(lambda: new.step("ready"))
+    assert new.ask("SET", "a", "b") == "OK"
+
+
+def test_zeros_at_the_end_of_its_file_cost_no_key(pods: tuple[RedisPod, RedisPod]) -> None:
+    pod = pods[0]
+    pod.end(signal.SIGTERM)
+    (file,) = pod.folder.glob("appendonlydir/*.incr.aof")
+    file.write_bytes(file.read_bytes() + bytes(4096))
+    pod.start_and_wait()
+    assert pod.ask("DBSIZE") == "20000"
+    assert (pod.folder / "log").read_text().startswith("damaged file: its end")

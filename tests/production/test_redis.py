@@ -1,0 +1,84 @@
+"""No planned change loses a key of Redis. The sample's api and its Asynq worker really run."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+import pytest
+
+from rehearsal import serve
+from rehearsal.clouds.k3s import RELEASES
+from rehearsal.home import Home
+from rehearsal.old.programs import BINARIES
+from rehearsal.tools import cache
+from tests.production.operator import OPS, Operator
+from tests.production.user import User
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+KUBECTL: Final = ("kubectl", "--namespace=honeydue")
+REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--", "redis-cli")
+OLD: Final = "v1.35.7+k3s1"
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have a production of their own."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    operator = Operator.in_folder(tmp_path_factory.mktemp("redis"))
+    cache.make(*BINARIES.values())
+    try:
+        operator.led()
+        serve.ask(serve.place(Home(operator.home)).hcloud, "POST", "/application")
+        operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
+        operator.up()
+        yield operator
+    finally:
+        operator.rehearsal("reset")
+
+
+def redis_pods(operator: Operator) -> list[str]:
+    words = ("get", "pods", "--selector=app.kubernetes.io/name=redis", "--output=name")
+    return operator.must(*KUBECTL, *words).split()
+
+
+def test_an_upgrade_of_all_nodes_loses_no_reminder_and_sends_none_twice(operator: Operator) -> None:
+    user, first = User(operator), redis_pods(operator)
+    waiting = [
+        user.ask("api.honeydue.test", "POST", "/api/reminders?in=24h").text for _ in range(9)
+    ]
+    with user.asking_all_the_time() as answers:
+        operator.must(*OPS, "nodes", "upgrade", "v1.36", "--yes")
+    assert [answer for answer in answers if answer[1] != 200] == []
+    assert redis_pods(operator) != first
+
+    def sent() -> list[str]:
+        return re.findall(r"sent (\S+)", (operator.home / "old/sent").read_text())
+
+    user.soon(lambda: {*user.reminders} <= {*sent()})
+    print(len(user.reminders), "reminders")
+    assert sorted(sent()) == sorted(user.reminders), "some were sent twice"
+    scheduled = operator.must(*REDIS, "ZRANGE", "asynq:{default}:scheduled", "0", "-1")
+    assert sorted(scheduled.split()) == sorted(waiting)
+    assert operator.changes() == {}
+
+
+def test_new_settings_of_redis_keep_its_keys(operator: Operator) -> None:
+    operator.must(*REDIS, "SET", "session", "somebody")
+    operator.edit("honeydue:redis", lambda _: {"memory": "300Mi", "evictionPolicy": "allkeys-lru"})
+    operator.up()
+    User(operator).soon(lambda: len(redis_pods(operator)) == 1)
+    assert "allkeys-lru" in operator.must(*REDIS, "CONFIG", "GET", "maxmemory-policy")
+    assert operator.must(*REDIS, "GET", "session") == "somebody\n"
+
+
+def test_status_names_a_file_that_a_power_cut_has_damaged(operator: Operator) -> None:
+    damage = 'redis-cli SHUTDOWN; head -c 99 /dev/zero >> "$(ls "$DATA"/appendonlydir/*.incr.aof)"'
+    operator.run(*REDIS[:-1], "sh", "-c", damage)
+    User(operator).soon(lambda: "Redis: damaged file" in operator.run(*OPS, "status").out)
+    assert operator.must(*REDIS, "GET", "session") == "somebody\n"
