@@ -106,8 +106,8 @@ def init(
 
     print("\nNothing is missing. This is what `pulumi up` would do:\n", flush=True)
     stack.preview()
-    if running and (left_out := moving.left_out(stack.settings(), running)):
-        print(f"\n{left_out}")
+    if running:
+        print(f"\n{moving.report(stack.settings(), running)}")
     if not stack.outputs():
         print(f"\n{_location(stack.config())}")
     print(f"\nKeep the settings (git add {stack.file.name}), then:")

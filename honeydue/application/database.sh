@@ -216,6 +216,10 @@ case $1 in
     ;;
   restore)
     [ -z "${SERVER-}" ] || export PGHOST="${SERVER%:*}" PGPORT="${SERVER#*:}"
+    # The present database may be gone, or be on another server.
+    for PGDATABASE in postgres template1 "$PGDATABASE"; do
+      ask --command='' 2> /dev/null && break
+    done
     refuse_a_pooler
     create "$INTO" "${FORCE-}"
     trap 'dropdb "$INTO"' EXIT # what is half done must not look whole

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import re
 import time
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final
 from urllib.parse import unquote
 
@@ -15,7 +16,7 @@ from honeydue.config.services import REDIS
 from honeydue.config.table import TAKEN
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, dig, name_of
+from honeydue.kubernetes.client import NAMESPACE, Object, dig, name_of
 from ops.moving import routes, workloads
 from ops.moving.redis import RedisServer
 from ops.moving.routes import IngressRule
@@ -123,8 +124,18 @@ class OldApplication:
             "no row is of this kind": workload.kind in ("StatefulSet", "DaemonSet"),
             "it ran once, and is no migration": workload.kind == "Job"
             and not workload.is_a_migration,
+            "no cron line says its schedule": "@every"
+            in workload.manifest["spec"].get("schedule", ""),
+            "another Job migrates differently; give a row the right command as preDeploy": (
+                workload.is_a_migration and len(self._migrations(workload.image)) > 1
+            ),
         }
         return next((reason for reason in reasons if reasons[reason]), "")
+
+    def _migrations(self, image: str) -> set[tuple[str, ...]]:
+        """The commands with which this image has migrated."""
+        jobs = [w for w in self.workloads if repository_of(w.image) == repository_of(image)]
+        return {tuple(job.command) for job in jobs if job.is_a_migration}
 
     @cached_property
     def rows(self) -> dict[str, Workload]:
@@ -183,26 +194,36 @@ class OldApplication:
         is_its_password = "REDIS" in variable.upper() and text.strip() == self.redis.password != ""
         return is_its_password or bool(self._address(self.redis_service, variable).search(text))
 
-    def translated(self, text: str, variable: str = "") -> str:
-        """A value with the addresses of the new cluster. For a variable, with its Redis, too."""
+    def translated(self, text: str, variable: str = "", *, domain: str = "") -> str:
+        """A value with the addresses of the new cluster. For a variable, with its Redis, too.
+        `domain` follows the name of a row."""
         if variable and self.redis:
             if self.uses_redis(text, variable):
                 return self._for_the_new_redis(text.strip(), variable, self.redis)
             if re.fullmatch(r"REDIS_(\w+_)?(DB|DATABASE)", variable) and text.isdigit():
                 return str(self.redis.number_in_the_new_cluster(int(text)))
+            if variable == "REDIS_PORT":
+                return "6379"
         for service in self.services_in(text, variable):
             if row := self.row_behind(service):
-                text = self._for_a_row(text, variable, service, row)
+                address = self._address(self.objects["Service"][service], variable)
+                text = address.sub(partial(self._of_a_row, service, row, domain), text)
         return text
 
-    def _for_a_row(self, text: str, variable: str, service: str, row: str) -> str:
-        def address(match: re.Match[str]) -> str:
-            port = match["port"] and (
-                self.target_port(service, int(match["port"])) or match["port"]
-            )
-            return f"{row}:{port}" if port else row
+    def for_traefik(self, spec: Object) -> Object:
+        """A middleware's. Traefik is in another namespace."""
+        return json.loads(self.translated(json.dumps(spec), domain=f".{NAMESPACE}.svc"))
 
-        return self._address(self.objects["Service"][service], variable).sub(address, text)
+    def ports_in(self, text: str, variable: str, service: str) -> set[int | None]:
+        """The ports of the containers to which a value leads by this Service."""
+        matches = self._address(self.objects["Service"][service], variable).finditer(text)
+        return {self.target_port(service, int(m["port"]) if m["port"] else None) for m in matches}
+
+    def _of_a_row(self, service: str, row: str, domain: str, address: re.Match[str]) -> str:
+        port = address["port"] and int(address["port"])
+        target = self.target_port(service, port or 80) or port
+        is_needed = port or target not in (None, self.port_of(self.rows[row]))
+        return f"{row}{domain}:{target}" if is_needed else row + domain
 
     def _for_the_new_redis(self, text: str, variable: str, redis: RedisServer) -> str:
         if text == redis.password:
@@ -219,11 +240,12 @@ class OldApplication:
         ports, or as the whole value of a variable that holds a host."""
         name, namespace = (re.escape(service["metadata"][key]) for key in ("name", "namespace"))
         ports = "|".join(str(port["port"]) for port in service["spec"].get("ports") or ()) or "0"
-        forms = [rf"{name}\.{namespace}(?:\.svc(?:\.cluster\.local\.?)?)?"]
+        pod = r"(?:[a-z0-9-]+\.)?" if service["spec"].get("clusterIP") == "None" else ""
+        forms = [rf"{pod}{name}\.{namespace}(?:\.svc(?:\.cluster\.local\.?)?)?"]
         if re.fullmatch(r"[\d.]+", address := service["spec"].get("clusterIP", "")):
             forms.append(re.escape(address))
         if service["metadata"]["namespace"] == self.namespace:
-            forms += [rf"(?:(?<=://)|(?<=@)){name}(?!:\D)", rf"{name}(?=:(?:{ports})\b)"]
+            forms += [rf"(?:(?<=://)|(?<=@)){name}(?!:\D)", rf"{pod}{name}(?=:(?:{ports})\b)"]
             forms += [rf"^{name}$"] if re.search("HOST|ADDR|SERVER", variable.upper()) else []
         return re.compile(rf"(?<![\w.-])(?:{'|'.join(forms)})(?![\w.@-])(?::(?P<port>\d+))?")
 
@@ -236,7 +258,7 @@ class OldApplication:
             service
             for service in self.cluster.all("Service", "")
             if service["spec"].get("selector")
-            if any(6379 in (p["port"], p["targetPort"]) for p in service["spec"].get("ports") or ())
+            if any(_is_for_redis(port, service) for port in service["spec"].get("ports") or ())
         ]
         values = [*self._values_of_the_primary()]
         named = [s for s in services if any(self._address(s, n).search(text) for n, text in values)]
@@ -279,3 +301,11 @@ def http_probes(workload: Workload) -> list[Object]:
     """The requests of its probes, that for readiness first."""
     kinds = ("readinessProbe", "startupProbe", "livenessProbe")
     return [request for kind in kinds if (request := dig(workload.container, kind, "httpGet"))]
+
+
+def _is_for_redis(port: Object, service: Object) -> bool:
+    is_named_so = re.search("redis|valkey", f"{port.get('name')} {name_of(service)}")
+    is_beside_it = re.search(
+        "metrics|export|sentinel|insight|commander|ui", f"{port.get('name')} {name_of(service)}"
+    )
+    return 6379 in (port["port"], port["targetPort"]) or bool(is_named_so and not is_beside_it)

@@ -52,6 +52,9 @@ def move(
         list[str] | None,
         typer.Option(metavar="ID,…", help="Accept these differences between the clusters."),
     ] = None,
+    old_is_lost: Annotated[
+        bool, typer.Option("--old-is-lost", help="Move without the old cluster and its Redis.")
+    ] = False,
     yes: Yes = False,
     break_lock: BreakLock = False,
 ) -> Outcome:
@@ -60,7 +63,7 @@ def move(
     if not settings.move:
         raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
     mover = Mover(stack, settings, settings.move, kubeconfig, back=back)
-    mover.check()
+    mover.check(without_the_old_one=old_is_lost and not back)
     if not back:
         mover.compare(re.findall(r"\w+", " ".join(accept or ())))
     if not confirmed(f"Move users and workers to the {mover.target.name} cluster?", yes=yes):
@@ -84,9 +87,6 @@ class Mover:
         )
         self._old = old = OldSide(stack, move, settings.services, kubeconfig)
         self._new = new = NewSide(stack, move, settings.services)
-        if not old.identity or old.identity == new.identity:
-            what = "\n    ".join([f"{old.kubeconfig} does not open the old cluster", *old.problems])
-            raise OpsError(what, "name a copy of its /etc/rancher/k3s/k3s.yaml: ops move FILE")
         self.source: ClusterSide = new if back else old
         self.target: ClusterSide = old if back else new
         self._records, self._accepted = self._cloudflare.records(), [*move.accepted]
@@ -104,10 +104,17 @@ class Mover:
 
     # Before anything changes
 
-    def check(self) -> None:
+    def check(self, *, without_the_old_one: bool) -> None:
         """A problem stops the way in. On the way back, the operator decides."""
         table, old = self._settings.services, self._old.application
-        assert old  # it has answered
+        if (
+            not self._old.identity and not without_the_old_one
+        ) or self._old.identity == self._new.identity:
+            lines = [f"{self._old.kubeconfig} does not open the old cluster", *self._old.problems]
+            fix = "name a copy of its /etc/rancher/k3s/k3s.yaml: ops move FILE"
+            if self.target is self._new and not self._old.identity:
+                fix += "\n       If its servers are off or gone: ops move --old-is-lost"
+            raise OpsError("\n    ".join(lines), fix)
         if self.target is self._new:
             names = [
                 row.name
@@ -115,6 +122,7 @@ class Mover:
                 if row.port and row.replicas and row.name not in self._new.workers
             ]
         else:
+            assert old  # it has answered
             names = [
                 rule.service
                 for host in self._settings.hosts
@@ -122,7 +130,7 @@ class Mover:
                 if rule.namespace == old.namespace
             ]
         problems = [*self.target.unready(names), *self.source.problems, *self.target.problems]
-        if problems and self.target is self._new:
+        if self.target is self._new and {*problems} - {*self._old.problems * without_the_old_one}:
             what = "\n    ".join(["nothing was moved", *problems])
             raise OpsError(
                 what, "correct that, then run this again; `pulumi up` applies your settings"
@@ -151,7 +159,8 @@ class Mover:
     def compare(self, ids: Sequence[str]) -> None:
         """Raises OpsError for a difference that the operator has not accepted."""
         old, settings = self._old.application, self._settings
-        assert old  # it has answered
+        if not old or not self._old.identity:
+            return
         if left_out := as_text(Subtraction(old, settings).lines()):
             print(f"{left_out}\n")
         hosts = routes.hosts_of(old.cluster, old.host, self._records, settings.dns.zone)
@@ -281,14 +290,10 @@ class Mover:
                 )
         answers = urls.check_outputs(self._stack.outputs(), patience=urls.PATIENCE)
         print(f"\n{urls.as_table(answers)}\n")
-        if self._redis and (keys := self._redis.left_out):
-            names = harmless(", ".join(keys[:5])) + " …" * (len(keys) > 5)
-            print(
-                paint(
-                    f"Not copied; Redis has them or cannot take them: {names}",
-                    "yellow",
-                )
-            )
+        left_out = self._redis.left_out if self._redis else {}
+        keys = harmless(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)
+        if left_out:
+            print(paint(f"Not copied; Redis has them or cannot take them: {keys}", "yellow"))
         print(
             f"Users and workers are at the {self.target.name} cluster. "
             f"Commit and push {self._stack.file.name}."
@@ -298,6 +303,11 @@ class Mover:
                 ["users now get other answers than before", *behaviour.as_lines(differences)]
             )
             raise OpsError(what, "correct that, or: ops move --back")
+        if {*left_out.values()} & {"list", "stream"}:
+            what = f"if {keys} hold tasks, those of the {self.source.name} Redis are not done"
+            raise OpsError(
+                what, "compare both, by LRANGE or XRANGE in: kubectl exec … -- redis-cli"
+            )
         if (
             not self._redis
             and (self.source.redis or self.target.redis)

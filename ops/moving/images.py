@@ -76,7 +76,7 @@ class ImageSources:
         account = objects["ServiceAccount"].get(primary.spec.get("serviceAccountName", "default"))
         for named in primary.spec.get("imagePullSecrets") or dig(account, "imagePullSecrets") or ():
             text = b64decode(
-                dig(objects, "Secret", named["name"], "data", ".dockerconfigjson") or ""
+                dig(objects, "Secret", named.get("name"), "data", ".dockerconfigjson") or ""
             )
             for server, login in json.loads(text or "{}").get("auths", {}).items():
                 if primary.image.partition("/")[0] in server:

@@ -2,17 +2,25 @@
 -- DUMP of a newer version. Both steps may be repeated.
 local step, given = ARGV[1], cjson.decode(ARGV[2])
 
+local function digest(key)
+  local dump = redis.call('DUMP', key)
+  return dump and redis.sha1hex(dump) or ''
+end
+
+-- A key is written if it is missing, or still is as this script has written it. The answer has
+-- the digest of each key that was written.
 if step == 'import' then
-  local kept = {}
-  for _, entry in ipairs(given) do
-    if redis.call('EXISTS', entry.key) == 1 then
-      kept[#kept + 1] = entry.key
-    else
+  local digests = {}
+  for i, entry in ipairs(given) do
+    digests[i] = ''
+    if digest(entry.key) == entry.replaces then
+      if entry.replaces ~= '' then redis.call('DEL', entry.key) end
       for _, command in ipairs(entry.commands) do redis.call(unpack(command)) end
       if entry.ttl ~= '-1' then redis.call('PEXPIRE', entry.key, entry.ttl) end
+      digests[i] = digest(entry.key)
     end
   end
-  return cjson.encode(kept)
+  return cjson.encode(digests)
 end
 
 local function commands_for(key, kind)

@@ -6,7 +6,7 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final, NamedTuple, Self
 
 from honeydue.errors import OpsError
 from honeydue.k3s.cluster import Cluster
@@ -25,9 +25,12 @@ class RedisServer:
     """Its databases are named by their numbers in the new cluster. There the application has the
     database 0, so that exchanges its number with the one that the application has here."""
 
-    def __init__(self, container: RunningContainer, logins: Sequence[Login] = ()) -> None:
+    def __init__(
+        self, container: RunningContainer, logins: Sequence[Login] = (), port: int = 6379
+    ) -> None:
         """Takes the first login that works. Raises OpsError."""
         self._container, self._main, self.ignores_its_url = container, 0, False
+        self._port = port
         for self._user, self.password in dict.fromkeys([*logins, ("", "")]):
             if (answer := self._ask("PING")) == b"PONG":
                 return
@@ -42,7 +45,12 @@ class RedisServer:
             raise OpsError(f"the Service {service} has no pod", f"kubectl -n {namespace} get pods")
         names = [container["name"] for container in pods[-1]["spec"]["containers"]]
         name = min(names, key=lambda name: bool(re.search("export|metric|sentinel", name)))
-        return cls(RunningContainer(cluster, pods[-1], name), logins)
+        ports = [
+            entry["targetPort"]
+            for entry in cluster.find("Service", service, namespace)["spec"]["ports"]
+        ]
+        port = ports[0] if isinstance(ports[0], int) and 6379 not in ports else 6379
+        return cls(RunningContainer(cluster, pods[-1], name), logins, port)
 
     def find_the_main_database(self, of_the_url: Sequence[int], others: Sequence[int]) -> None:
         """Of those that the application's variables name, it is the one with a queue or keys."""
@@ -89,35 +97,58 @@ class RedisServer:
     def _ask(self, *words: str, typed: bytes = b"") -> bytes:
         user = ["--user", self._user] if self._user and self.password else []
         typed = f"{self.password}\n".encode() + typed
-        done = self._container.run("sh", "-c", _CLI, "sh", *user, *words, typed=typed)
+        done = self._container.run(
+            "sh", "-c", _CLI, "sh", "-p", str(self._port), *user, *words, typed=typed
+        )
         return (done.stderr if done.returncode else done.stdout).strip()
 
 
+class Copied(NamedTuple):
+    content: int
+    """A hash of what the source had."""
+    digest: str
+    """Of the key in the target, when it was written. Empty when the target had its own."""
+
+
 class RedisCopy:
-    """A key that the target has stays as it is. Asynq's queues are merged."""
+    """A key that the target has stays as it is. Asynq's queues are merged.
+
+    Keys are copied before users move, and again afterwards. What has changed in the source
+    meanwhile follows, unless the target has changed it, too: a session that has ended stays so.
+    """
 
     def __init__(self, source: RedisServer, target: RedisServer) -> None:
         self._source, self._target = source, target
-        # A key is copied once, or a session that has ended meanwhile would come back.
-        self._copied: set[tuple[int, str]] = set()
-        self.left_out: list[str] = []
-        """The keys that may hold tasks and were not copied, and those of Redis' modules."""
+        self._copied: dict[tuple[int, str], Copied] = {}
+        self.left_out: dict[str, str] = {}
+        """Key → type, of those that may hold tasks and were not copied, and those of modules."""
 
     def copy_keys(self, *, with_queues: bool) -> None:
+        gone = {*self._copied}
         for database, entries in self._batches():
-            new = [
-                entry
-                for entry in entries
-                if (database, entry["key"]) not in self._copied
-                if with_queues or entry["kind"] not in _QUEUES
-            ]
-            kept = {*self._target.run("keys", "import", database, new)} if new else set()
-            self._copied |= {(database, entry["key"]) for entry in new}
-            self.left_out += [
-                entry["key"]
-                for entry in new
-                if not entry["commands"] or (entry["key"] in kept and entry["kind"] in _QUEUES)
-            ]
+            gone -= {(database, entry["key"]) for entry in entries}
+            self._write(database, [e for e in entries if with_queues or e["kind"] not in _QUEUES])
+        for database in {database for database, _ in gone}:
+            keys = [key for number, key in gone if number == database]
+            self._write(
+                database,
+                [{"key": key, "kind": "none", "ttl": "-1", "commands": []} for key in keys],
+            )
+
+    def _write(self, database: int, entries: Sequence[Any]) -> None:
+        changed = []
+        for entry in entries:
+            before, content = (
+                self._copied.get((database, entry["key"])),
+                hash(str(entry["commands"])),
+            )
+            if not before or (before.digest and before.content != content):
+                changed.append({**entry, "replaces": before.digest if before else ""})
+        digests = self._target.run("keys", "import", database, changed) if changed else []
+        for entry, digest in zip(changed, digests, strict=True):
+            self._copied[database, entry["key"]] = Copied(hash(str(entry["commands"])), digest)
+            if not digest and entry["kind"] not in ("string", "hash", "set", "none"):
+                self.left_out[entry["key"]] = entry["kind"]
 
     def move_tasks(self) -> None:
         """No worker may run meanwhile: for a moment, each task is on both sides."""

@@ -15,6 +15,7 @@ from honeydue.kubernetes.client import Object, dig, name_of
 
 ANNOTATION: Final = "traefik.ingress.kubernetes.io/router."
 _GROUPS: Final = ("traefik.io", "traefik.containo.us")  # the second is that of Traefik 2
+_READ: Final = {"kind", "match", "middlewares", "services", "name", "namespace", "port"}
 
 Matcher = tuple[str, str]
 """A part of a rule of Traefik's, such as ("PathPrefix", "/api")."""
@@ -37,6 +38,12 @@ class IngressRule:
     entry_points: tuple[str, ...] = ()
     condition: str = ""
     """What it asks of a request besides its host and path. No row can say that."""
+    options: tuple[str, ...] = ()
+    """The names of its other fields, such as `priority` or `sticky`."""
+
+    def is_asked(self, *, tls: bool) -> bool:
+        """`tls`: Cloudflare asks port 443, and not 80."""
+        return not self.entry_points or ("websecure" if tls else "web") in self.entry_points
 
 
 def rules_of(cluster: Cluster) -> list[IngressRule]:
@@ -49,11 +56,10 @@ def rules_of(cluster: Cluster) -> list[IngressRule]:
 
 
 def in_force(rules: Sequence[IngressRule], host: str, *, tls: bool) -> list[IngressRule]:
-    """One rule for each path of this host. `tls`: Cloudflare asks port 443, and not 80."""
+    """One rule for each path of this host."""
 
     def rank(rule: IngressRule) -> tuple[bool, bool, bool, int]:
-        is_asked = not rule.entry_points or ("websecure" if tls else "web") in rule.entry_points
-        return bool(rule.host), is_asked, not rule.is_exact, len(rule.middlewares)
+        return bool(rule.host), rule.is_asked(tls=tls), not rule.is_exact, len(rule.middlewares)
 
     own = [rule for rule in rules if rule.host in (host, "") and not rule.condition]
     by_path = {rule.path: replace(rule, host=host) for rule in sorted(own, key=rank)}
@@ -109,6 +115,7 @@ def _of_an_ingress_route(route: Object) -> Iterator[IngressRule]:
                 middlewares=tuple(_qualified(m, namespace) for m in entry.get("middlewares") or ()),
                 entry_points=tuple(route["spec"].get("entryPoints") or ()),
                 condition=", ".join(name for name, _ in further),
+                options=tuple(sorted({*entry, *service} - _READ)),
             )
 
 

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import os
+import shlex
 from itertools import count
 from typing import Any
 
 from honeydue.cloudflare.client import Cloudflare
+from honeydue.config.services import gates
 from honeydue.config.settings import RedisSettings, Settings
 from honeydue.errors import OpsError
 from honeydue.hetzner.client import Hetzner
+from honeydue.moving import standby
 from ops.moving import routes
 from ops.moving.application import OldApplication
 from ops.moving.images import ImageSources
@@ -28,7 +31,7 @@ from ops.pulumi.changes import (
     value,
 )
 from ops.pulumi.stack import Stack
-from ops.terminal import choose
+from ops.terminal import aligned, choose
 
 
 def take_over(stack: Stack, kubeconfig: str) -> None:
@@ -103,12 +106,24 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     )
 
 
-def left_out(settings: Settings, kubeconfig: str) -> str:
-    """The text for the operator."""
+def report(settings: Settings, kubeconfig: str) -> str:
+    """What the settings leave out, and what `pulumi up` will start."""
     old = OldApplication(
         old_cluster(kubeconfig), settings.hosts, tls=settings.dns.ssl != "flexible"
     )
-    return as_text(Subtraction(old, settings).lines())
+    table = settings.services
+    workers = [row.name for row in standby.workers(settings.move, table)] if settings.move else []
+    others = [name for name, row in table.items() if name not in workers and row.replicas]
+    lines = [
+        ("In both clusters", ", ".join(others)),
+        ("In one at a time", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
+        *(
+            ("Before the first pod", f"{gate.row}: {shlex.join(gate.command)}")
+            for gate in gates(table)
+        ),
+    ]
+    running = "\n    ".join(["What will run:", *aligned(lines)])
+    return "\n\n".join(filter(None, (running, as_text(Subtraction(old, settings).lines()))))
 
 
 def _names(old: OldApplication, config: dict[str, Any]) -> dict[str, Any]:

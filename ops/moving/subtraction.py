@@ -6,7 +6,7 @@ that this code has never heard of is named, too. No line has a value in it.
 
 from __future__ import annotations
 
-import json
+import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Final
 
@@ -17,6 +17,7 @@ from honeydue.application.pods import PodConfiguration, pod_spec
 from honeydue.config import middlewares, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
+from honeydue.config.variables import OF_REDIS
 from honeydue.kubernetes.client import Object, dig, name_of
 from honeydue.kubernetes.log_lines import harmless
 from ops.moving import routes, workloads
@@ -24,6 +25,7 @@ from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule
 from ops.moving.take_over import rights_of, texts_of, users_of
+from ops.moving.values import KNOWN_AS_PLAIN, holds_a_secret
 from ops.moving.workloads import Workload, expand
 from ops.terminal import aligned
 
@@ -138,8 +140,18 @@ class Subtraction:
             yield from self._rights(workload, row)
             yield from (*_annotations(workload.manifest), *_annotations(workload.template))
             self._used |= workload.sources
-            pulls = workload.spec.get("imagePullSecrets") or () if self._settings.reader else ()
-            self._used |= {("Secret", secret["name"]) for secret in pulls}
+            self._used |= {("Secret", name) for name in self._pull_secrets(workload)}
+
+    def _pull_secrets(self, workload: Workload) -> Iterator[str]:
+        """Those for the one registry whose credentials the settings have."""
+        for entry in workload.spec.get("imagePullSecrets") or ():
+            data = workloads.data_of(
+                self._old.objects["Secret"].get(entry.get("name")), is_secret=True
+            )
+            if (reader := self._settings.reader) and any(
+                reader.server in value.text for value in data.values()
+            ):
+                yield entry["name"]
 
     def _why_no_row(self, workload: Workload) -> str:
         if reason := self._old.why_no_row(workload):
@@ -148,7 +160,7 @@ class Subtraction:
             return (
                 "give a row its command as preDeploy"
                 if workload in self._old.rows.values()
-                else "a later Job migrates"
+                else "a later Job does the same"
             )
         if workload.manifest["spec"].get("suspend"):
             return "it is suspended"
@@ -210,10 +222,17 @@ class Subtraction:
         yield from (
             f"the variable {v['name']}" for v in workload.field_variables if v["name"] not in new
         )
+        for name in workload.empty_variables - new.keys() - KNOWN_AS_PLAIN:
+            yield f"the empty variable {name}"
         container = pod["containers"][0]
         words = [*container.get("command", ()), *container.get("args", ())]
+        old = new | {
+            name: self._old.translated(value.text)
+            for name, value in workload.variables.items()
+            if name not in OF_REDIS
+        }
         if [expand(word, new) for word in words] != [
-            expand(self._old.translated(word), new) for word in workload.command
+            expand(self._old.translated(word), old) for word in workload.command
         ]:
             yield "its command"
 
@@ -250,9 +269,24 @@ class Subtraction:
                 f"the field {path}" for path in _missing(old, {**new, "security_context": security})
             )
         for probe in ("readinessProbe", "startupProbe", "livenessProbe"):
-            for kind in {*workload.container.get(probe, ())} & {"exec", "grpc"}:
-                if not dig(container, to_snake(probe), kind):
-                    yield f"the field {probe}.{kind}"
+            old, new = workload.container.get(probe, {}), container.get(to_snake(probe), {})
+            request = old.get("httpGet") or {}
+            differs = {
+                **{kind: kind in old and kind not in new for kind in ("exec", "grpc")},
+                "httpGet.port": request and workload.port_number(request["port"]) != row.port,
+                "httpGet.scheme": request.get("scheme") == "HTTPS",
+                "httpGet.httpHeaders": request.get("httpHeaders")
+                not in (None, dig(new, "http_get", "http_headers")),
+            }
+            yield from (f"the field {probe}.{path}" for path in differs if differs[path])
+        if dig(workload.container, "resources", "limits", "cpu") and not dig(
+            container, "resources", "limits", "cpu"
+        ):
+            yield "the field resources.limits.cpu"
+        job = dig(workload.manifest, "spec", "jobTemplate", "spec") or workload.manifest["spec"]
+        for name in ("activeDeadlineSeconds", "parallelism", "completions"):
+            if job.get(name, 1) != 1:
+                yield f"the field {name}"
         users = (
             dig(workload.container, "securityContext", "runAsUser"),
             dig(workload.spec, "securityContext", "runAsUser"),
@@ -270,6 +304,14 @@ class Subtraction:
                 is_redis = self._old.behind(service) is self._old.redis_workload
                 if (services.REDIS if is_redis else self._old.row_behind(service)) not in row.calls:
                     yield f"its way to the Service {service}, which {name or 'its command'} names"
+                elif not is_redis and self._old.ports_in(text, name, service) != {
+                    self._table[self._old.row_behind(service)].port
+                }:
+                    yield f"the port of the Service {service} that {name or 'its command'} names"
+            if re.search(
+                r"\w\.svc\b", self._old.translated(text, name)
+            ) and not self._old.services_in(text, name):
+                yield f"what {name or 'its command'} names inside of the old cluster"
             is_a_variable = name in workload.variables or self._old.translated(text, name) in (
                 REDIS_URL,
                 REDIS_PASSWORD,
@@ -310,18 +352,17 @@ class Subtraction:
             yield f"{title} with {rule.condition}"
         elif not row or (is_in_force and row != self._old.row_behind(rule.service)):
             yield title
-        elif is_in_force:
+        elif is_in_force or rule.is_asked(tls=self._old.tls):
             if self._old.target_port(rule.service, rule.port) != self._table[row].port:
                 yield f"{title} to the port {rule.port}"
             if rule.is_exact:
                 yield f"{title} is exact, and here a prefix"
-            yield from (
-                f"the middleware {name} of {title}" for name in self._missing_middlewares(rule, row)
-            )
+            yield from (f"the field {name} of {title}" for name in rule.options)
+            yield from self._middlewares_of(rule, row, title)
 
-    def _missing_middlewares(self, rule: IngressRule, row: str) -> Iterator[str]:
-        chains = middlewares.chains(self._table)
-        routes_here = [
+    def _middlewares_of(self, rule: IngressRule, row: str, title: str) -> Iterator[str]:
+        chains, secrets = middlewares.chains(self._table), self._settings.secret_values
+        here = [
             r
             for r in chains
             if (r.host, r.row) == (rule.host, row) and rule.path.startswith(r.path)
@@ -329,24 +370,28 @@ class Subtraction:
         new = [
             {
                 entry.kind: entry.options
-                | ({"secret": self._settings.secret_values[entry.secret]} if entry.secret else {})
+                | ({"secret": secrets[entry.secret]} if entry.secret else {})
             }
-            for entry in chains[max(routes_here, key=lambda route: len(route.path))]
+            for entry in chains[max(here, key=lambda route: len(route.path))]
+            if entry != middlewares.NO_OP
         ]
         for name, item in self._middlewares.chain(rule.middlewares):
-            spec = json.loads(self._old.translated(json.dumps(dig(item, "spec"))))
-            secrets = [
-                options["secret"] for options in (spec or {}).values() if "secret" in options
-            ]
-            for options in spec.values() if secrets else ():
+            spec = self._old.for_traefik(dig(item, "spec")) or {}
+            lists = [options["secret"] for options in spec.values() if "secret" in options]
+            for options in spec.values() if lists else ():
                 options["secret"] = users_of(self._old, item)
             if spec not in new:
-                yield name.removesuffix("@kubernetescrd").removeprefix(f"{self._old.namespace}-")
-            elif item["metadata"]["namespace"] == self._old.namespace:
-                self._used |= {
-                    ("Middleware", name_of(item)),
-                    *(("Secret", name) for name in secrets),
-                }
+                short = name.removesuffix("@kubernetescrd").removeprefix(f"{self._old.namespace}-")
+                why = ": it would be a secret in clear" * any(
+                    holds_a_secret(*pair) for pair in spec.items()
+                )
+                yield f"the middleware {short} of {title}{why}"
+                continue
+            new.remove(spec)
+            if item["metadata"]["namespace"] == self._old.namespace:
+                self._used |= {("Middleware", name_of(item)), *(("Secret", name) for name in lists)}
+        if kinds := [kind for spec in new for kind in spec]:
+            yield f"{title} without {', '.join(kinds)}: here a path has those of shorter ones"
 
     def _ingress(self, item: Object) -> Iterator[str]:
         """Its rules are compared one by one. Cloudflare's certificate replaces its own."""
@@ -367,6 +412,8 @@ class Subtraction:
         if not row:
             yield _NO_COUNTERPART
             return
+        if spec.get("sessionAffinity") == "ClientIP":
+            yield "the field sessionAffinity"
         if spec["type"] != "ClusterIP":
             yield f"the type {spec['type']}: only HTTP comes from outside"
         for port in spec.get("ports") or ():
@@ -387,6 +434,13 @@ class Subtraction:
             for workload, row in self._rows.items()
             if selects(spec.get("podSelector") or {}, workload.labels)
         ]
+        if (
+            rows
+            and "Egress" in spec["policyTypes"]
+            and spec.get("podSelector")
+            and not spec.get("egress")
+        ):
+            yield "its ban on connections: every row may reach port 443 outside"
         is_open = {53, 6443}.union(*(external_ports(self._settings, row) for row in rows))
         if rows and (closed := sorted(map(str, ports - is_open - {None}))):
             yield f"the port {', '.join(closed)} outside: a variable NAME_PORT opens one"
@@ -422,7 +476,9 @@ def _missing(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
     for name, value in old.items():
         if name in _COMPARED or not value or value == _API_DEFAULTS.get(name):
             continue
-        if to_snake(name) not in new:
+        if to_snake(name) not in new or (
+            name in ("runAsGroup", "fsGroup") and value != new[to_snake(name)]
+        ):
             yield name
         elif isinstance(value, dict) and isinstance(new[to_snake(name)], dict):
             yield from (f"{name}.{path}" for path in _missing(value, new[to_snake(name)]))

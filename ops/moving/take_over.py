@@ -22,8 +22,8 @@ from ops.moving.application import OldApplication, http_probes
 from ops.moving.images import ImageSources
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
-from ops.moving.values import KNOWN_AS_PLAIN, RowValues, SecretNames, has_credentials
-from ops.moving.workloads import Workload, data_of
+from ops.moving.values import KNOWN_AS_PLAIN, RowValues, SecretNames, holds_a_secret
+from ops.moving.workloads import Workload, data_of, repository_of
 from ops.pulumi.changes import SERVICES, Config, table_of
 
 Fields = dict[str, Any]
@@ -32,6 +32,7 @@ _PATH: Final = r"(/[\w.~-]+)*/?"
 _SCHEDULES: Final = {
     **{"@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *"},
     **{"@weekly": "0 0 * * 0", "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *"},
+    "@annually": "0 0 1 1 *",
 }
 _OF_THE_TEMPLATE: Final = (
     "healthcheck",
@@ -119,6 +120,7 @@ class TakeOver:
             self._values[row],
             workload.manifest["spec"],
         )
+        schedule = spec.get("schedule", "")
         template = dig(self._config, SERVICES, row) or {}
         template = (
             template if "build" in source and template.get("build") == source["build"] else {}
@@ -132,7 +134,7 @@ class TakeOver:
             fields["build"] = source["build"] | ({"args": public} if public else {})
         fields |= {
             "command": values.arguments,
-            "schedule": _SCHEDULES.get(spec.get("schedule"), spec.get("schedule")),
+            "schedule": _SCHEDULES.get(schedule, schedule.replace("?", "*")) or None,
             "replicas": spec.get("replicas", 1),
             "primary": row == self._primary,
             "port": self._old.port_of(workload),
@@ -180,15 +182,25 @@ class TakeOver:
         }
 
     def _is_a_worker(self, row: str) -> bool:
-        """True for one that gets no requests."""
-        workload = self._workloads[row]
-        is_called = any(
-            row in self._named_by(other)
-            for other in self._workloads.values()
-            if other is not workload
+        """True for one that no user's request needs. A Service does not tell: it may be there
+        for metrics. So it counts only for other people's images without the application's data."""
+        workload, values = self._workloads[row], self._values[row]
+        needed = [name for name in self._workloads if self._rules[name]]
+        for name in needed:  # It grows meanwhile.
+            needed += self._named_by(self._workloads[name]) & self._workloads.keys() - {*needed}
+        is_own = repository_of(workload.image).startswith(
+            self._old.prefix or repository_of(self._old.primary.image)
         )
-        may_be_called = workload.services and not self._uses_redis(workload)
-        return workload.kind != "Job" and not (self._rules[row] or is_called or may_be_called)
+        has_data = (
+            values.has_all
+            or self._uses_redis(workload)
+            or any(re.match(r"(postgres|mysql|amqp)\w*://", text) for _, text in texts_of(workload))
+        )
+        return (
+            workload.kind != "Job"
+            and row not in needed
+            and (is_own or has_data or not workload.services)
+        )
 
     def _migrate_before_a_release(self, row: str) -> None:
         """It becomes the `preDeploy` of the row with its image if that runs the same, and else a
@@ -363,8 +375,8 @@ class TakeOver:
                     if users := users_of(self._old, middleware):
                         name = self._secrets.add(f"{name_of(middleware).upper()}_USERS", users)
                         yield {kind: {**options, "secret": name}}
-                elif not has_credentials(json.dumps(options).replace("{", "\n")):
-                    yield {kind: json.loads(self._old.translated(json.dumps(options)))}
+                elif not holds_a_secret(kind, options):
+                    yield {kind: self._old.for_traefik(options)}
 
 
 def _is_above(upper: IngressRule, lower: IngressRule) -> bool:
@@ -427,7 +439,12 @@ def _container(workload: Workload, usual: Mapping[str, Any]) -> Fields:
     if cpu := dig(container, "resources", "requests", "cpu"):
         fields["cpu"] = cpu
     if memory := dig(container, "resources", "limits", "memory"):
-        fields["memory"] = f"{math.ceil(int(memory) / 2**20)}Mi" if memory.isdigit() else memory
+        fields["memory"] = _size(memory)
+    limits = [dig(volume, "emptyDir", "sizeLimit") for volume in workload.mounts.values()]
+    limits += [dig(container, "resources", "limits", "ephemeral-storage")]
+    fields["disk"] = _size(
+        max(*filter(None, limits), usual.get("disk", _DEFAULTS["disk"]), "0", key=_bytes)
+    )
     probe = container.get("startupProbe") or container.get("livenessProbe") or {}
     start = probe.get("initialDelaySeconds", 0) + probe.get("failureThreshold", 0) * probe.get(
         "periodSeconds", 0
@@ -436,3 +453,14 @@ def _container(workload: Workload, usual: Mapping[str, Any]) -> Fields:
     for name, seconds in (("startSeconds", start), ("stopSeconds", stop)):
         fields[name] = max(seconds, usual.get(name, _DEFAULTS[name]))
     return fields
+
+
+def _bytes(quantity: str) -> float:
+    number, unit = re.findall(r"([\d.e+]+)(\D*)", quantity)[0]
+    power = -1 if unit == "m" else " KMGTPE".index(unit[:1].upper() or " ")
+    return float(number) * float((1024 if unit.endswith("i") else 1000) ** power)
+
+
+def _size(quantity: str) -> str:
+    """The API server writes 1.2Gi in thousandths of a byte."""
+    return quantity if quantity[-1] in "iMG" else f"{math.ceil(_bytes(quantity) / 2**20)}Mi"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
 from collections.abc import Iterator, Mapping
@@ -10,24 +11,38 @@ from typing import Any, Final
 from honeydue.config import validators
 from honeydue.config.variables import ENVIRONMENT, PUBLIC
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
-from ops.moving.workloads import Value, Workload
+from ops.moving.workloads import Value, Workload, expand
 
 KNOWN_AS_PLAIN: Final = {variable.name for variable in ENVIRONMENT}
 OF_THE_NEW_REDIS: Final = {REDIS_PASSWORD: "REDIS_PASSWORD", REDIS_URL: "REDIS_URL"}
 """A value → the secret that the program makes for it."""
 _SECRET_NAME: Final = (
     r"(?i:pass|pwd|pw\b|pin\b|secret|token|key|credential|auth(?!or\b)|dsn|salt|pepper|hook"
-    r"|private|licen[sc]e)"
+    r"|private|licen[sc]e|login$|verify$|signature)"
 )
-_HARMLESS_WORD: Final = r"[A-Za-z]{1,20}\d{0,2}|\d{1,6}[a-z]{0,2}|[a-z]\d[a-z]"
-_CREDENTIALS: Final = (
-    rf"://[^/\s]*:(?!\$\()[^/\s]+@|PRIVATE KEY|Bearer \S"
-    rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=]\s*[\"']?(?!\$[({{]|%\{{|/)[^\s\"']"
+_HARMLESS_WORD: Final = (
+    r"[A-Za-z][a-z]{0,19}(?:[A-Z][a-z]{2,15}|URL|ID)*|[A-Z]{1,16}|[A-Za-z]{1,5}\d{1,3}"
+    r"|\d{1,8}(?:[a-z]{0,2}|[KMG]i?B?)|[a-z]\d[a-z]"
 )
+"""A word of a language or a small number. A generated secret is neither."""
+_LOGIN: Final = (
+    r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] ?[A-Za-z]|\"\w+\" \""
+    r"|(?i:bearer|basic) \S"
+    rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
+)
+"""The forms in which a password stands that somebody has made of words."""
+_REFERENCE: Final = r"\$\(\w+\)|\$\{?[A-Z_]\w*\}?|%\{\w+\}"
+
+
+def is_harmless(text: str) -> bool:
+    """True for a text that may stand in the repository in clear."""
+    text = re.sub(rf"[\w.-]*[:= ][\"']?(?:{_REFERENCE})@?|{_REFERENCE}", " ", text)
+    words = re.findall(r"[^\W_]+", text)
+    return all(re.fullmatch(_HARMLESS_WORD, word) for word in words) and not re.search(_LOGIN, text)
 
 
 def is_plain(name: str, value: Value, workload: Workload) -> bool:
-    """True for a variable that may stand in the repository in clear."""
+    """The same for a variable."""
     if name in KNOWN_AS_PLAIN or name.startswith(PUBLIC):
         return True
     is_a_path = re.search("(PATH|FILE|DIR)$", name) and value.text.startswith("/")
@@ -37,14 +52,15 @@ def is_plain(name: str, value: Value, workload: Workload) -> bool:
         or value.text in ("true", "false")
     ):
         return not value.is_secret
-    words = re.findall(r"[^\s/:.,_-]+", value.text)
-    is_harmless = all(re.fullmatch(_HARMLESS_WORD, word) for word in words)
-    return is_harmless and not value.is_secret and not re.search(_SECRET_NAME, name)
+    return is_harmless(value.text) and not value.is_secret and not re.search(_SECRET_NAME, name)
 
 
-def has_credentials(text: str) -> bool:
-    """For a configuration file, an argument, or the options of a middleware."""
-    return bool(re.search(_CREDENTIALS, text))
+def holds_a_secret(kind: str, options: Mapping[str, Any]) -> bool:
+    """For a middleware, whose options stand in clear."""
+    headers = options.get("customRequestHeaders") or {}
+    texts = [f"{name}: {value}" for name, value in headers.items() if value]
+    texts += [json.dumps(options[name]) for name in options if kind == "plugin" or name == "redis"]
+    return not all(map(is_harmless, texts)) or "@" in options.get("address", "")
 
 
 def can_be_a_setting(text: str) -> bool:
@@ -147,7 +163,7 @@ class RowValues:
                 text = self._old.translated(value.text)
             if not can_be_a_setting(text):
                 continue
-            if value.is_secret or has_credentials(text) or text in OF_THE_NEW_REDIS:
+            if value.is_secret or not is_harmless(text) or text in OF_THE_NEW_REDIS:
                 is_a_name = re.fullmatch(validators.VARIABLE, value.key)
                 name = value.key if is_a_name else posixpath.splitext(value.key)[0].upper()
                 self.files[path] = {"secret": self._keep(name, text)}
@@ -170,9 +186,14 @@ class RowValues:
             text = self._old.translated(word)
             start = "".join(re.findall(r"^--?[\w.-]+=", text))
             follows_a_flag = re.fullmatch(r"--?[\w.-]+", before) and not word.startswith("-")
-            flag = start or (f"{before}=" if follows_a_flag else "")
+            flag = start or (f"{before} " if follows_a_flag else "")
             rest = text.removeprefix(start)
-            if has_credentials(flag + rest) and not re.search(r"\$\(\w+\)", text):
-                name = self._keep(f"{self._row}_{flag.strip('-=') or field}".upper(), rest)
+            if not is_harmless(flag + rest):  # Kubernetes fills nothing into a secret.
+                values = {
+                    n: self._old.translated(v.text) for n, v in self._workload.variables.items()
+                }
+                name = self._keep(
+                    f"{self._row}_{flag.strip('-= ') or field}".upper(), expand(rest, values)
+                )
                 self.references[name], text = f"$({name})", f"{start}$({name})"
             yield text

@@ -14,7 +14,8 @@ from honeydue.kubernetes.client import Object, dig, is_true, name_of
 from ops.moving.pods import RunningContainer, healthiest_last
 
 KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job")
-_MIGRATES: Final = r"migrat|schema|goose|alembic|flyway|liquibase|dbmate"
+_MIGRATES: Final = r"migrat|goose|alembic|flyway|liquibase|dbmate"
+_UNDOES: Final = r"down|undo|roll.?back|revert|redo|reset|fresh|drop|clean|force|fake|seed|zero"
 _SIDECARS: Final = r"proxy|sidecar|exporter|fluent|vector|promtail|alloy|otel|envoy|bouncer|agent"
 _READABLE: Final = {"name", "configMap", "secret", "projected", "emptyDir"}
 
@@ -71,7 +72,8 @@ class Workload:
     @property
     def is_a_migration(self) -> bool:
         words = " ".join([self.name, self.image.rpartition("/")[2], *self.command])
-        return self.kind == "Job" and bool(re.search(_MIGRATES, words, re.IGNORECASE))
+        is_one = re.search(_MIGRATES, words, re.IGNORECASE) and not is_true(self.manifest, "Failed")
+        return self.kind == "Job" and bool(is_one) and not re.search(rf"(?i)\b({_UNDOES})", words)
 
     @property
     def command(self) -> list[str]:
@@ -117,9 +119,8 @@ class Workload:
     # Variables
 
     @cached_property
-    def variables(self) -> dict[str, Value]:
-        """Those that it declares, without empty ones. A pod that runs knows their values best:
-        somebody may have edited a Secret since it started."""
+    def _declared(self) -> dict[str, Value]:
+        """A pod that runs knows the values best: a Secret may have changed since it started."""
         declared: dict[str, Value] = {}
         for source in self.container.get("envFrom") or ():
             for key, value in self._data(source).items():
@@ -131,10 +132,15 @@ class Workload:
             elif (key := next(iter(source.values())).get("key")) in (data := self._data(source)):
                 declared[variable["name"]] = data[key]
         actual = self.running.variables() if self.running else {}
-        values = {
-            n: value._replace(text=actual.get(n, value.text)) for n, value in declared.items()
-        }
-        return {name: value for name, value in values.items() if value.text}
+        return {n: value._replace(text=actual.get(n, value.text)) for n, value in declared.items()}
+
+    @property
+    def variables(self) -> dict[str, Value]:
+        return {name: value for name, value in self._declared.items() if value.text}
+
+    @property
+    def empty_variables(self) -> set[str]:
+        return self._declared.keys() - self.variables.keys()
 
     @property
     def field_variables(self) -> list[Object]:

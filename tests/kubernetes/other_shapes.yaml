@@ -35,6 +35,7 @@ spec:
     metadata: { labels: { app: shop }, annotations: { prometheus.io/scrape: "true" } }
     spec:
       hostAliases: [{ ip: 192.0.2.7, hostnames: [erp] }]
+      imagePullSecrets: [{ name: "" }]
       initContainers: [{ name: assets, image: busybox }]
       containers:
         - { name: envoy, image: envoyproxy/envoy, ports: [{ containerPort: 9901 }] }
@@ -43,6 +44,7 @@ spec:
           command: [gunicorn]
           args: [--password, canary-argument, shop.wsgi]
           ports: [{ name: web, containerPort: 8080 }]
+          resources: { limits: { memory: 1.2Gi } }
           lifecycle: { postStart: { exec: { command: [warm-up] } } }
           envFrom: [{ secretRef: { name: shop } }]
           env:
@@ -50,6 +52,7 @@ spec:
             - { name: STRIPE, value: sk_live_canary1234567890 }
             - { name: LOGIN_URL, value: "http://login.shapes:80/self-service" }
             - { name: ADMIN_URL, value: "http://login:4434" }
+            - { name: SEARCH, value: "http://meili.search.svc:7700" }
             - { name: spring.profile, value: live }
 ---
 apiVersion: apps/v1
@@ -114,6 +117,21 @@ spec:
     spec:
       restartPolicy: Never
       containers: [{ name: once, image: "ghcr.io/somebody/shop:2.1", args: [flush] }]
+---
+apiVersion: batch/v1
+kind: Job
+metadata: { name: undo-last }
+spec:
+  template:
+    spec:
+      restartPolicy: Never
+      imagePullSecrets: [{ name: "" }]
+      containers: [{ name: once, image: "ghcr.io/somebody/shop:2.1", args: [migrate, down] }]
+---
+apiVersion: v1
+kind: Service
+metadata: { name: celery }
+spec: { selector: { app: celery }, ports: [{ name: metrics, port: 9808 }] }
 ---
 apiVersion: batch/v1
 kind: CronJob

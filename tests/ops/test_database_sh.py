@@ -412,13 +412,16 @@ def test_a_function_behind_a_generated_column_finds_what_it_calls(
     assert found == "hive|hive"
 
 
-def test_a_newer_collation_on_the_server_is_no_obstacle(pods: Pods, server: Postgres) -> None:
+def test_neither_a_newer_collation_nor_a_lost_database_stops_a_restore(
+    pods: Pods, server: Postgres
+) -> None:
     server.ask("CREATE TABLE notes ()")
     version = "UPDATE pg_database SET datcollversion = {} WHERE datname = 'template1'"
     server.admin(version.format("'of an older system'"))
     with pytest.raises(subprocess.CalledProcessError):
         server.admin("CREATE DATABASE restored")
-    pods.job("dump", "restore", INTO="restored")
+    pods.job("dump")
+    assert pods.step("restore", INTO="restored", PGDATABASE="gone").returncode == 0
     server.admin(version.format("NULL"))
 
 

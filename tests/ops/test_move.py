@@ -18,6 +18,7 @@ from ops import init
 from ops.moving import behaviour, command, routes
 from ops.moving.behaviour import Reply
 from ops.moving.redis import RedisCopy, RedisServer
+from ops.moving.values import is_harmless
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.http import Listener
 from rehearsal.traffic.edge import find
@@ -48,7 +49,7 @@ def server(redis: LocalRedis, password: str = PASSWORD) -> RedisServer:
         path = {"PATH": f"{redis.folder}:{os.environ['PATH']}"}
         return subprocess.run(words, env=path, input=typed, capture_output=True, check=False)
 
-    return RedisServer(mock.Mock(run=run), [("", "stale"), ("default", password)])
+    return RedisServer(mock.Mock(run=run), [("", "stale"), ("default", password)], int(redis.port))
 
 
 @pytest.fixture
@@ -92,8 +93,12 @@ def test_every_key_is_copied_with_its_expiry_and_one_that_the_target_has_stays(p
     copy.copy_keys(with_queues=False)
     assert new.ask("EXISTS", "list", "zset", "stream") == "0", "a worker still takes from them"
     new.ask("DEL", "session:1")  # Somebody logs out.
+    old.ask("DEL", "session:2")
+    old.ask("MSET", "session:1", "later", "session:3", "later", "session:4", "later")
+    new.ask("SET", "session:4", "newest")
     copy.copy_keys(with_queues=True)
-    assert new.ask("EXISTS", "session:1") == "0"
+    sessions = new.ask("MGET", *(f"session:{n}" for n in (5, 1, 2, 3, 4)))
+    assert sessions.split("\n") == ["5", "", "", "later", "newest"]
     assert int(new.ask("DBSIZE")) == int(old.ask("DBSIZE")) - 1
     assert 800 < int(new.ask("TTL", "session:12000")) <= 900
     assert new.ask("EVAL", READ, "1", "hash") == message
@@ -101,7 +106,7 @@ def test_every_key_is_copied_with_its_expiry_and_one_that_the_target_has_stays(p
         assert new.ask(*line.split()) == old.ask(*line.split())
     assert "mailers" in new.ask("XINFO", "GROUPS", "stream")
     assert (new.ask("GET", "both"), new.ask("-n", "5", "GET", "elsewhere")) == ("new", "5")
-    assert copy.left_out == ["celery"]
+    assert copy.left_out == {"celery": "list"}
 
 
 @pytest.mark.parametrize(("of_the_url", "others"), [([2], [1]), ([0], [2]), ([], [2])])
@@ -176,6 +181,36 @@ def test_hosts_lead_to_the_old_cluster_also_by_a_cname_or_a_wildcard(
     zone = [{"name": name, "content": content} for name, content in leads.items()]
     hosts = routes.hosts_of(mock.Mock(all=lambda _: []), "api.z", zone, "z")
     assert hosts == ["any.z", "api.z", "lb.z", "www.z"]
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("PGPASSWORD=words pg_dump > /tmp/$(date).sql", "mysqldump -pwords", "redis-cli -a words"),
+        *("admin:words", "-u admin:words", "requirepass words", '"app" "words"', "password: /b+x"),
+        *("<password>words</password>", "app:words@tcp(db)/app", "https://words@sentry.io/1"),
+        *(
+            "https://hooks.slack.com/T0/xK9fQ2mZ",
+            "https://hc-ping.com/5f2c9a1e-77b0",
+            "a:$apr1$x9$y",
+        ),
+        *("--token words", "-remoteWrite.bearerToken=words", "secrets:\n  - words"),
+    ],
+)
+def test_a_text_that_may_be_a_secret_is_not_written_in_clear(text: str) -> None:
+    assert not is_harmless(text)
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("-promscrape.config=/etc/vmagent/scrape.yaml", "http://api:8000/api/v1", "--password"),
+        *("-bearerTokenFile=/etc/token", "--password $(PASSWORD)", "-p 8000", "Europe/Berlin"),
+        'goose -dir /migrations postgres "host=$DB_HOST password=$POSTGRES_PASSWORD" up',
+    ],
+)
+def test_a_usual_argument_stays_readable(text: str) -> None:
+    assert is_harmless(text)
 
 
 def test_init_says_that_a_database_in_america_is_far_from_nuremberg() -> None:

@@ -207,6 +207,8 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
 
 
 def test_the_way_back_is_open_when_the_new_cluster_is_lost(mover: Operator) -> None:
+    assert "--old-is-lost" in mover.run(*MOVE).err
+    assert "Users and workers are at the new cluster" in mover.run(*MOVE, "--old-is-lost").out
     assert mover.rehearsal("old").code == 0
     mover.must(*MOVE)
     mover.rehearsal("lose", "servers")
