@@ -277,6 +277,7 @@ class TakeOver:
         calls = [
             name
             for name, other in self._workloads.items()
+            if name in named or not self._is_a_worker(name)
             if other.services and self._old.port_of(other) and (name != row or name in named)
             if name in named
             or (

@@ -26,8 +26,8 @@ _HARMLESS_WORD: Final = (
 )
 """A word of a language or a small number. A generated secret is neither."""
 _LOGIN: Final = (
-    r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] ?[A-Za-z]|\"\w+\" \""
-    r"|(?i:bearer|basic) \S"
+    r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] [A-Za-z]|\"\w+\" \""
+    r"|\s-p[A-Za-z]|\$\w+\$|(?i:bearer|basic) \S"
     rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
 )
 """The forms in which a password stands that somebody has made of words."""
