@@ -19,17 +19,6 @@ from pydantic import SecretStr
 
 from honeydue.cloudflare import vendor as cloudflare
 
-# Pulumi's CLI from 3.280 on expects this class in its SDK. Without it every error of the program, a
-# wrong setting too, ends in a traceback. Delete this when requirements.txt has pulumi 3.280.
-if not hasattr(pulumi.runtime.settings, "_ErrorAlreadyReported"):
-    vars(pulumi.runtime.settings)["_ErrorAlreadyReported"] = type(
-        "_ErrorAlreadyReported", (pulumi.RunError,), {}
-    )
-
-# The SDK sends the engine 600 debug messages a run and waits for each: a tenth of a preview's time.
-# The engine prints them only with --debug, where its own and the plugins' messages remain.
-pulumi.log.debug = lambda *_, **__: None
-
 
 @dataclass(frozen=True, kw_only=True)
 class Providers:
