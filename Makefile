@@ -3,6 +3,7 @@ PYTHON  ?= python3
 VENV    := .venv
 BIN     := $(VENV)/bin
 STAMP   := $(VENV)/.set-up
+PIP      = $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes
 PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadscope --no-loadscope-reorder
 
 # pip compiles nothing: most modules are never imported. Python must keep what it compiles itself.
@@ -12,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 ON       = $(if $(STACK),--stack $(STACK))
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-rehearsal update rehearse test test-program lint bench faults drill down reset kubeconfig
+.PHONY: help setup setup-rehearsal update rehearse test test-gate test-program lint bench faults drill down reset kubeconfig
 
 help: ## what there is to do
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -31,11 +32,13 @@ $(VENV)/.operator $(STAMP):
 	  exit 1; }
 	@echo "setting up $(VENV) (once, half a minute)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes -r $<
+	@# uv is faster, if this lock has it. It does not read pip's configuration, so pip may have to.
+	@{ grep -q '^uv==' $< && sed -n '/^uv==/,/[^\\]$$/p' $< | $(PIP) -r /dev/stdin && \
+	  $(BIN)/uv pip install --quiet --python $(BIN)/python --require-hashes -r $< 2> /dev/null; } || $(PIP) -r $<
 	@$(BIN)/pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 	@touch $@
 
-update: $(STAMP) ## newer packages, images, Pulumi for the runner and actions, with their checksums; shows what changes
+update: $(STAMP) ## newer packages, programs, images and actions, with their checksums; shows what changes
 	@$(BIN)/python .ci/update.py
 
 ifdef ALL
@@ -43,7 +46,7 @@ IMAGES   := 1
 endif
 
 # These need Linux. Elsewhere, and with CONTAINER=1, they run in a container.
-IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test bench drill faults)
+IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill faults)
 
 ifneq ($(IN_CONTAINER),)
 $(IN_CONTAINER): $(STAMP)
@@ -53,12 +56,18 @@ rehearse: $(STAMP) ## preview and deploy the whole production on this machine (I
 	@$(BIN)/python -m rehearsal.tools.system rehearsal $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal $(IMAGES:%=--images)
 
-test: test-program ## the program, the commands and the rehearsal (IMAGES=1: images too; ALL=1: every test)
+test: $(STAMP) ## the program, the commands, and one production's life (IMAGES=1: images too; ALL=1: every test)
+	@$(BIN)/python -m rehearsal.tools.system rehearsal tests $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal.tools $(IMAGES:%=images)
-	@$(PYTEST) --ignore=tests/program --ignore=tests/settings -m "not images$(if $(ALL),, and not long)"
+	@$(PYTEST) -m "not images$(if $(ALL),, and not long)"
 ifdef IMAGES
 	@$(PYTEST) -m images
 endif
+
+test-gate: $(STAMP) ## what .ci/run adds: real containers, an upgrade of the nodes, a rebuild and a move
+	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
+	@$(BIN)/python -m rehearsal.tools images
+	@$(PYTEST) -m "gate or images"
 
 bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (twenty minutes)
 	@$(BIN)/python -m rehearsal.tools
@@ -72,8 +81,8 @@ faults: $(STAMP) ## break deployments in every way, and repair each (half an hou
 	@$(BIN)/python -m tests.faults
 endif
 
-test-program: $(STAMP) ## the program's own tests: a minute, no Go, no network
-	@$(BIN)/python -m rehearsal.tools.system rehearsal tests $(IMAGES:%=images)
+test-program: $(STAMP) ## the program's own tests: two minutes, no Go, no network
+	@$(BIN)/python -m rehearsal.tools.system rehearsal tests
 	@$(PYTEST) tests/program tests/settings
 
 lint: $(STAMP) ## ruff and mypy --strict, for a Mac too

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import os
 import signal
 from typing import Any
 
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
+from rehearsal.tools import programs
 from tests.registry.forge import forge, forge_home
 
 __all__ = ["forge", "forge_home"]
@@ -16,6 +18,14 @@ __all__ = ["forge", "forge_home"]
 # A shell without job control starts what goes to the background with Ctrl-C ignored, and children
 # inherit that: tests of Ctrl-C would wait for what never comes.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+# `make test` has installed them before the tests that need them.
+os.environ["PATH"] = programs.path()
+
+_SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_life.py": 2, "test_destroy.py": 3}
+"""The places of the files that must come first or last."""
+_OWN_PRODUCTION = (
+    *("test_moving_in.py", "test_redis.py", "test_table.py", "test_upgrade.py", "test_miniflux.py"),
+)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -25,8 +35,8 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 def _place(item: pytest.Item) -> int:
     if item.path.parent.name == "production":
-        return int(item.path.name == "test_destroy.py")
-    return 2 if any(item.get_closest_marker(name) for name in ("cluster", "images")) else 3
+        return _SHARED_PRODUCTION.get(item.path.name, 1)
+    return 4 if any(item.get_closest_marker(name) for name in ("cluster", "images")) else 5
 
 
 class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
@@ -35,8 +45,9 @@ class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
-        folder = file.rpartition("/")[0]
-        return folder if folder in ("tests/production", "tests/kubernetes") else file
+        folder, _, name = file.rpartition("/")
+        is_shared = folder in ("tests/production", "tests/kubernetes")
+        return folder if is_shared and name not in _OWN_PRODUCTION else file
 
 
 @pytest.hookimpl(optionalhook=True)

@@ -1,4 +1,4 @@
-# A pull request: every test. It runs code that nobody has read yet, so it gets no secret.
+# A pull request: the gate, .ci/run. It runs code that nobody has read yet, so it gets no secret.
 name: check
 on: pull_request
 

@@ -1,5 +1,5 @@
 """One whole production for all tests of this folder. They run one after the other, and each leaves
-it as it was: every node Ready, and an empty preview. test_destroy.py is the last."""
+every node Ready, and an empty preview. test_life.py and test_destroy.py are the last."""
 
 from __future__ import annotations
 

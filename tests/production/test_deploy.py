@@ -14,42 +14,6 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 SET = ("pulumi", "config", "set", "--path")
 
 
-def test_a_release_comes_with_its_settings_and_a_rollback_brings_both_back(
-    operator: Operator, user: User
-) -> None:
-    git = ("git", "-C", str(operator.home / "app"), "-c", "user.name=a", "-c", "user.email=a@b.c")
-    operator.must(*git, "commit", "--quiet", "--allow-empty", "--message=second")
-    second = operator.must(*git, "rev-parse", "--short=7", "HEAD").strip()
-    user.soon(lambda: user.statuses() == {200})
-    before = operator.settings()
-    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
-    operator.must(*OPS, "deploy", second, "--yes")
-    assert operator.settings()["honeydue:release"] == second
-    assert operator.changes() == {}
-    operator.must(*OPS, "rollback", "--yes")
-    assert operator.settings()["honeydue:release"] == before["honeydue:release"]
-    assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
-    assert operator.changes() == {}
-
-
-def test_a_service_that_crashes_is_not_waited_for_and_its_settings_are_taken_back(
-    operator: Operator,
-) -> None:
-    before = operator.settings()
-    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
-    operator.rehearsal("behave", "api", "crashes")
-    answer = operator.run(*OPS, "deploy", "--yes")
-    operator.rehearsal("behave", "api", "ok")
-    print(answer.text)
-    assert answer.code == 3
-    assert len(answer.text.splitlines()) <= 20
-    assert "| panic: this commit crashes" in answer.out
-    assert f"runs {before['honeydue:release']} again" in answer.out.splitlines()[-1]
-    assert "environment.EMAIL_PORT" in answer.text
-    assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
-    assert operator.changes() == {}
-
-
 @pytest.mark.parametrize(("typed", "code"), [("y\n", 0), ("n\n", 3), ("\x04", 3)])
 def test_a_canary_gets_requests_until_it_is_accepted_or_rejected(
     operator: Operator, user: User, typed: str, code: int

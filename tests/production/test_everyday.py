@@ -15,6 +15,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
+from rehearsal.tools.programs import traefik_drops_queries
 from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
 from tests.production.test_table import (
     DEPLOY,
@@ -65,13 +66,19 @@ def test_psql_reads_its_input_and_ends_with_its_own_exit_code(
     user.soon(lambda: not runs(operator))
 
 
+@pytest.mark.parametrize("query", ["", "?token=s3cret"])
 def test_logs_and_status_show_the_requests_without_their_queries(
-    operator: Operator, user: User
+    operator: Operator, user: User, query: str
 ) -> None:
+    if query and not traefik_drops_queries():
+        pytest.skip("the rehearsal's Traefik is older than 3.7.3, and logs every query")
+    step = f"step{len(query)}"
     for number in range(6):  # The edge takes another node each time.
-        user.ask(API, path=f"/step-{number}?token=s3cret")
-    lines = operator.must(*OPS, "logs", "traefik", "--since=5m", "--grep=STEP-").splitlines()
-    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/step-{n}" for n in range(6)]
+        user.ask(API, path=f"/{step}-{number}{query}")
+    lines = operator.must(
+        *OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-"
+    ).splitlines()
+    assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/{step}-{n}" for n in range(6)]
     assert len({line.split()[3] for line in lines}) > 1, "from several pods"
     counted = re.search(r"(?m)^api +([\d,]+) +\d+ +\d+ ms$", operator.run(*OPS, "status").out)
     assert counted

@@ -70,7 +70,10 @@ def variable(operator: Operator) -> str:
 
 @pytest.mark.parametrize(
     "parties",
-    [*(pytest.param([party], id=party, marks=pytest.mark.long) for party in PARTIES), PARTIES],
+    [
+        *(pytest.param([party], id=party, marks=pytest.mark.long) for party in PARTIES),
+        pytest.param(PARTIES, marks=[pytest.mark.long, pytest.mark.gate]),
+    ],
 )
 def test_status_a_variable_and_a_rollback_need_none_of_them(
     operator: Operator, user: User, parties: list[str]

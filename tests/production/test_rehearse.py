@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.production.operator import NODES, OPS, ROOT, STACK_FILE, Operator
-from tests.production.user import User
+from tests.production.operator import NODES, ROOT, STACK_FILE, Operator
 
 pytestmark = pytest.mark.cluster
 
@@ -64,16 +63,3 @@ def test_no_secret_is_on_disk_in_clear_outside_the_nodes(operator: Operator) -> 
                 text = path.read_text(errors="replace")
                 assert key not in text, path
                 assert not re.search(r"K10[0-9a-f]{64}::", text), path
-
-
-def test_a_lost_founder_comes_back_as_itself_while_users_are_served(
-    operator: Operator, user: User
-) -> None:
-    before = operator.servers()
-    operator.rehearsal("lose", "server", "honeydue-1")
-    user.soon(lambda: user.statuses(12) == {200})
-    operator.must(*OPS, "rebuild", "--yes")
-    assert operator.new_since(before) == {"honeydue-1"}
-    assert operator.ready_nodes("honeydue-2") == NODES
-    operator.up()  # That one went through another node. This one goes through the first again.
-    assert operator.changes() == {}

@@ -1,0 +1,98 @@
+"""One production's life, as its operator leads it: releases, a new service, and two accidents."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+import pytest
+
+from rehearsal.database import NAME, Postgres
+from tests.production.operator import NODES, OPS, Operator
+from tests.production.user import User
+
+pytestmark = pytest.mark.cluster
+
+SET = ("pulumi", "config", "set", "--path")
+DATABASE = (*OPS, "database")
+
+
+def test_a_release_comes_with_its_settings_and_a_rollback_brings_both_back(
+    operator: Operator, user: User
+) -> None:
+    git = ("git", "-C", str(operator.home / "app"), "-c", "user.name=a", "-c", "user.email=a@b.c")
+    operator.must(*git, "commit", "--quiet", "--allow-empty", "--message=second")
+    second = operator.must(*git, "rev-parse", "--short=7", "HEAD").strip()
+    user.soon(lambda: user.statuses() == {200})
+    before = operator.settings()
+    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
+    operator.must(*OPS, "deploy", second, "--yes")
+    assert operator.settings()["honeydue:release"] == second
+    assert operator.changes() == {}
+    operator.must(*OPS, "rollback", "--yes")
+    assert operator.settings()["honeydue:release"] == before["honeydue:release"]
+    assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
+    assert operator.changes() == {}
+
+
+def test_a_service_that_crashes_is_not_waited_for_and_its_settings_are_taken_back(
+    operator: Operator,
+) -> None:
+    before = operator.settings()
+    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
+    operator.rehearsal("behave", "api", "crashes")
+    answer = operator.run(*OPS, "deploy", "--yes")
+    operator.rehearsal("behave", "api", "ok")
+    print(answer.text)
+    assert answer.code == 3
+    assert len(answer.text.splitlines()) <= 20
+    assert "| panic: this commit crashes" in answer.out
+    assert f"runs {before['honeydue:release']} again" in answer.out.splitlines()[-1]
+    assert "environment.EMAIL_PORT" in answer.text
+    assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
+    assert operator.changes() == {}
+
+
+def test_a_new_row_of_the_table_answers_at_its_host(operator: Operator, user: User) -> None:
+    image = f"gotenberg/gotenberg:8@sha256:{'1f' * 32}"
+    row = {"image": image, "port": 3000, "hosts": ["pdf"], "calls": ["api"]}
+    operator.edit("honeydue:services", lambda table: table | {"pdf": row})
+    operator.must(*OPS, "deploy", operator.settings()["honeydue:release"], "--yes")
+    assert user.ask("pdf.honeydue.test").json()["pod"].startswith("pdf-")
+
+
+def test_deleted_data_comes_back_beside_the_living_database(operator: Operator) -> None:
+    server = Postgres(operator.home / "database")
+    server.ask("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
+    assert "stored" in operator.must(*DATABASE, "backup")
+    operator.kill_at("fetch", *DATABASE, "verify")
+    assert "restored 1 tables with 1000 rows" in operator.must(*DATABASE, "verify")
+    assert re.search("database +backup .* ago, verify .* ago", operator.must(*OPS, "status"))
+    server.ask("DELETE FROM people")
+    restore = (*DATABASE, "restore", "latest", "honeydue_2", "--yes")
+    change, deploy = map(shlex.split, operator.must(*restore).splitlines()[-2:])
+    assert server.ask("SELECT count(*) FROM people", database="honeydue_2") == "1000"
+    assert server.ask("SELECT count(*) FROM people") == "0", "the living one is as it was"
+    refused = operator.run(*restore)
+    assert "already exists" in refused.err
+    assert "fix: choose another name" in refused.err
+    assert deploy == ["pulumi", "up"]
+    operator.must(*change)
+    operator.up()
+    assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "honeydue_2"
+    operator.must(*change[:-1], NAME)
+    operator.up()
+    assert operator.changes() == {}
+
+
+def test_a_lost_founder_comes_back_as_itself_while_users_are_served(
+    operator: Operator, user: User
+) -> None:
+    before = operator.servers()
+    operator.rehearsal("lose", "server", "honeydue-1")
+    user.soon(lambda: user.statuses(12) == {200})
+    operator.must(*OPS, "rebuild", "--yes")
+    assert operator.new_since(before) == {"honeydue-1"}
+    assert operator.ready_nodes("honeydue-2") == NODES
+    operator.up()  # That one went through another node. This one goes through the first again.
+    assert operator.changes() == {}
