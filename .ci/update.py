@@ -1,4 +1,4 @@
-"""`make update`: newer packages, images, actions, and a newer Pulumi for the runner.
+"""`make update`: newer packages, images, actions, programs of the rehearsal, and a newer Pulumi.
 
 Each is written down with its checksum, and what changes is printed. A new major version is your
 own decision: change it where it is written, then run this again.
@@ -7,6 +7,7 @@ own decision: change it where it is written, then run this again.
 from __future__ import annotations
 
 import difflib
+import itertools
 import re
 import subprocess
 import sys
@@ -16,6 +17,8 @@ from pathlib import Path
 from typing import Final
 
 import httpx
+
+from rehearsal.tools import conda, download, programs
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 REQUIREMENTS: Final = [ROOT / part / "requirements.txt" for part in (".", "ops", "rehearsal")]
@@ -123,6 +126,21 @@ def update_pulumi() -> None:
     show("Pulumi on the runner", old, new)
 
 
+def update_programs() -> None:
+    """The rehearsal's: conda-forge's newest, and the checksums of the releases in programs.py."""
+    conda.write_lock(programs.OF_CONDA)
+    lines = download.PINNED.read_text().splitlines()
+    pinned = {line.split()[-1]: line.split()[0] for line in lines[1:]}
+    del lines[1:]
+    for release, machine in itertools.product(programs.RELEASES, download.MACHINES):
+        url, _ = release.urls(machine)
+        if checksum := pinned.get(url) or release.published_checksum(machine):  # A pin stays.
+            lines.append(f"{checksum}  {url}")
+        else:
+            print(f"no checksum is pinned for {url}: its maker's list cannot be had")
+    download.PINNED.write_text("".join(f"{line}\n" for line in lines))
+
+
 def update_actions() -> None:
     for file in (ROOT / ".gitea").rglob("*.yaml"):
         text = file.read_text()
@@ -171,9 +189,11 @@ def undo(before: dict[Path, str]) -> str:
 
 def main() -> None:
     files = [*REQUIREMENTS, *LOCKS, VERSIONS, PULUMI, *(ROOT / ".gitea").rglob("*.yaml")]
+    files += [conda.LOCK, download.PINNED]
     before = {file: file.read_text() for file in files}
     try:
         update_packages()
+        update_programs()
         update_images()
         update_pulumi()
         update_actions()

@@ -80,7 +80,7 @@ def main(arguments: Sequence[str]) -> int:
 
 def run(command: Sequence[str]) -> int:
     """The command's exit code."""
-    start(images="IMAGES=1" in command)
+    start(images=bool({"IMAGES=1", "test-gate"} & {*command}))
     terminal = ["--tty", "--env=TERM"] if sys.stdin.isatty() and sys.stdout.isatty() else []
     return docker("exec", "--interactive", *terminal, NAME, "sh", "-c", RUN, "sh", *command)
 

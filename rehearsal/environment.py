@@ -52,8 +52,7 @@ def _begin_with_the_first_release(home: Home) -> None:
 def variables(home: Home) -> dict[str, str]:
     """The same, without a look at whether anything runs."""
     home.state.mkdir(parents=True, exist_ok=True)  # Pulumi refuses a backend that is not there
-    virtualenv = Path(sys.executable).parent  # last: its kubectl is for machines that have none
-    path = [home.programs, programs.RESTIC.folder, *os.get_exec_path(), virtualenv]
+    path = [home.programs, *programs.path().split(os.pathsep), Path(sys.executable).parent]
     return {
         "PATH": os.pathsep.join(dict.fromkeys(map(str, path))),
         "PULUMI_HOME": str(home.pulumi),

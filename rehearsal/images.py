@@ -107,7 +107,7 @@ def write_docker(home: Home, build_args: Mapping[str, str]) -> None:
     docker = REAL_DOCKER.format(
         arguments=shlex.join(arguments),
         configuration=shlex.quote(str(home.registry / "buildx")),
-        buildx=shlex.quote(str(programs.BUILDX.path)),
+        buildx=shlex.quote(str(programs.REGISTRY.bin / "docker-buildx")),
     )
     replace_file(home.programs / "docker", docker, 0o755)
 

@@ -7,10 +7,8 @@ and to the cluster's DNS, which keeps an answer as long as CoreDNS does.
 from __future__ import annotations
 
 import contextlib
-import os
 import random
 import shlex
-import shutil
 import socket
 import threading
 import time
@@ -29,6 +27,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import replace_file
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
 from rehearsal.kubelet.invocation import here
+from rehearsal.tools.programs import SERVERS, path
 from rehearsal.traffic.pods import splice
 
 PORT: Final = 6379
@@ -70,7 +69,7 @@ class RedisPods:
         }
         for name, line in scripts.items():
             replace_file(self._folder / address / name, f"#!/bin/sh\nexec {line}\n", 0o755)
-        variables = {"PATH": f"{self._folder / address}:{os.environ['PATH']}", "POD_IP": address}
+        variables = {"PATH": f"{self._folder / address}:{path()}", "POD_IP": address}
         shell = ["busybox"] if container.command[:1] == ["sh"] else []  # as its image has it
         command = [*shell, *(container.command or ["redis-server"]), *container.arguments]
         for file in (Path(word) for word in command if word.endswith(".conf")):
@@ -83,8 +82,8 @@ class RedisPods:
         since, addresses = self._answers.get((kubelets, f"{name}.{namespace}"), (0.0, []))
         if time.monotonic() - since > DNS_SECONDS:
             with contextlib.suppress(NoAnswer, Refused):
-                path = f"/api/v1/namespaces/{namespace}/endpoints/{name}"
-                subsets = (api_of(self._datacenter, kubelets).get(path) or {}).get("subsets") or ()
+                where = f"/api/v1/namespaces/{namespace}/endpoints/{name}"
+                subsets = (api_of(self._datacenter, kubelets).get(where) or {}).get("subsets") or ()
                 ready = [entry["ip"] for subset in subsets for entry in subset.get("addresses", ())]
                 addresses = [self._address(kubelets, address) for address in ready]
                 self._answers[kubelets, f"{name}.{namespace}"] = time.monotonic(), addresses
@@ -139,4 +138,4 @@ def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
 
 
 def _real(program: str) -> str:
-    return shlex.quote(shutil.which(program) or f"/usr/bin/{program}")
+    return shlex.quote(str(SERVERS.bin / program))

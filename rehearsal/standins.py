@@ -28,7 +28,7 @@ from rehearsal.redis import RedisPods
 from rehearsal.registry.made_up import RegistryStandIn
 from rehearsal.registry.service import Forge
 from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, serving, write
-from rehearsal.tools.programs import S3
+from rehearsal.tools.programs import SERVERS
 from rehearsal.tools.pulumi import without_official_plugin
 from rehearsal.traffic.way import Way
 
@@ -92,9 +92,9 @@ def serve(home: Home) -> None:
 
 def _s3_vendor(home: Home, at: Place) -> Supervised:
     """With one bucket, `honeydue`."""
-    options = ["-host", at.s3, "-initialbucket", "honeydue", "-quiet"]
-    options += ["-backend", "fs", "-fs.create", "-fs.path", str(home.clouds / "s3")]
-    command = [str(S3.path), *options]
+    (home.clouds / "s3" / "honeydue").mkdir(parents=True, exist_ok=True)
+    command = [str(SERVERS.bin / "rclone"), "serve", "s3", str(home.clouds / "s3")]
+    command += [f"--addr={at.s3}", "--config="]
     return Supervised("s3", command, log=home.logs / "s3.log").start()
 
 

@@ -22,6 +22,7 @@ from typing import IO, Any, Final, Self
 from rehearsal import images
 from rehearsal.container import readable
 from rehearsal.home import REPOSITORY, Home, RehearsalError
+from rehearsal.tools import programs
 from rehearsal.tools.cache import waiting
 
 Event = Mapping[str, Any]
@@ -59,10 +60,12 @@ Where to look
 def rehearse(home: Home, *, with_images: bool) -> int:
     """The exit code of `ops status`."""
     clock = Progress()
+    if line := programs.other_versions():
+        print(f"{line}\n")
     print("What is planned (pulumi preview)\n")
     plan = preview(home, clock)
     if with_images:
-        with waiting("Gitea and BuildKit start (they and buildx are built once)"):
+        with waiting("Gitea and BuildKit start (they are fetched or built once)"):
             images.turn_on(home)
     print("\nWhat is being made (pulumi up)\n")
     up(home, clock, plan)

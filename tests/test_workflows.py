@@ -18,13 +18,10 @@ import pytest
 import yaml
 
 from rehearsal.tools import cache
-from rehearsal.tools.go import WRAPPERS, GoProgram
+from rehearsal.tools.programs import WORKFLOWS
 from tests.runner import Runner
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-ACTIONLINT: Final = GoProgram(
-    "actionlint", WRAPPERS / "actionlint", "github.com/rhysd/actionlint/cmd/actionlint"
-)
 
 
 def run(command: list[str] | str, folder: Path, **variables: str) -> str:
@@ -35,12 +32,16 @@ def run(command: list[str] | str, folder: Path, **variables: str) -> str:
 
 
 def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
-    cache.make(ACTIONLINT)
+    cache.make(WORKFLOWS)
     (tmp_path / ".git").mkdir()
     for place in (".github", ".gitea"):  # it looks for workflows, and for a repository, in GitHub's
         (tmp_path / place).symlink_to(ROOT / ".gitea")
     done = subprocess.run(
-        [ACTIONLINT.path, "-no-color"], cwd=tmp_path, capture_output=True, text=True, check=False
+        [WORKFLOWS.bin / "actionlint", "-no-color"],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        check=False,
     )
     assert (done.returncode, done.stdout + done.stderr) == (0, "")
 

@@ -158,7 +158,7 @@ def _command(
     arguments = [*(f"{flag}={value}" for flag, value in flags.items()), *extra]
     if address:
         arguments.append(f"bind-address={address}")
-    return [str(KUBERNETES.folder / program), *(f"--{argument}" for argument in arguments)]
+    return [str(KUBERNETES.bin / program), *(f"--{argument}" for argument in arguments)]
 
 
 # --- files that K3s composes -----------------------------------------------------------------

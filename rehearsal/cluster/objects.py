@@ -5,12 +5,9 @@ import re
 import uuid
 from typing import Any, Final
 
-import yaml
-
 from rehearsal.clouds.machines import Machine
 from rehearsal.cluster.boot import AgentConfig
 from rehearsal.cluster.clients import Api, now
-from rehearsal.tools.programs import HELM_CONTROLLER
 
 USABLE_MEMORY: Final = 0.95
 """Of a server's nominal memory, what Linux reports: the kernel keeps some (8 GB: 7.6 GiB)."""
@@ -107,10 +104,25 @@ LAST_PACKAGED: Final = f"{_DEPLOYMENTS}/coredns"
 def install_packaged(api: Api) -> None:
     """What K3s leaves in a cluster, as far as the program uses it: the definition of
     HelmChartConfig, and CoreDNS."""
-    (file,) = HELM_CONTROLLER.folder.iterdir()
-    definition = yaml.safe_load(file.read_text())
-    api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition)
+    api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", _helm_chart_config())
     api.create(_DEPLOYMENTS, _coredns())
+
+
+def _helm_chart_config() -> Object:
+    """With the fields that the program uses (docs.k3s.io/add-ons/helm). Others are refused."""
+    policy = {"type": "string", "enum": ["abort", "reinstall", "retry"], "default": "reinstall"}
+    fields = {"valuesContent": {"type": "string"}, "failurePolicy": policy}
+    schema = {"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    return {
+        "metadata": {"name": "helmchartconfigs.helm.cattle.io"},
+        "spec": {
+            "group": "helm.cattle.io",
+            "scope": "Namespaced",
+            "names": {"kind": "HelmChartConfig", "plural": "helmchartconfigs"},
+            "versions": [version],
+        },
+    }
 
 
 def _coredns() -> Object:

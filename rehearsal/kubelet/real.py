@@ -131,7 +131,10 @@ class RealKubelet:
             f" mount --bind /run/kernel/{key} /proc/sys/{key.replace('.', '/')} || exit"
             for key, value in KERNEL_DEFAULTS.items()
         ]
-        pause, kubelet = base.pause_file(self._node.kubelets.home), str(programs.KUBELET.path)
+        pause, kubelet = (
+            base.pause_file(self._node.kubelets.home),
+            str(programs.KUBERNETES.bin / "kubelet"),
+        )
         for file, text in {
             "containerd/pods.conflist": json.dumps(network),
             "containerd.toml": CONTAINERD.format(root=json.dumps(str(root)), pause=base.PAUSE),

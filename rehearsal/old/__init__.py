@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
 import subprocess
-import sys
 import time
 import uuid
 from pathlib import Path
@@ -28,6 +26,7 @@ from rehearsal.cluster.boot import CONFIG, NODE_ENV, TLS
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.home import Home, replace_file
 from rehearsal.old.programs import PORTS, WEB, Programs
+from rehearsal.tools.programs import KUBERNETES
 from rehearsal.traffic.definitions import definitions
 
 if TYPE_CHECKING:
@@ -123,11 +122,8 @@ class OldProduction:
         return all(self._kubectl("apply", f"--filename={file}") for file in (crds, *OBJECTS))
 
     def _kubectl(self, *words: str) -> bool:
-        path = os.pathsep.join([os.environ["PATH"], str(Path(sys.executable).parent)])
-        command = ["kubectl", f"--kubeconfig={self.kubeconfig}", *words]
-        done = subprocess.run(
-            command, env=os.environ | {"PATH": path}, stdout=subprocess.DEVNULL, check=False
-        )
+        command = [str(KUBERNETES.bin / "kubectl"), f"--kubeconfig={self.kubeconfig}", *words]
+        done = subprocess.run(command, stdout=subprocess.DEVNULL, check=False)
         return done.returncode == 0
 
     def _point_the_zone_here(self) -> None:

@@ -13,11 +13,11 @@ from typing import Final
 from rehearsal.home import EXAMPLE, Home, RehearsalError
 from rehearsal.registry.buildkit import BuildKit
 from rehearsal.registry.gitea import USER
-from rehearsal.tools.go import download_modules, find_go
+from rehearsal.tools.go import download_modules, go_root
 
 PAUSE: Final = "honeydue.test/pause:1"
 _LEFT_OUT: Final = ("testdata", "*_test.go", "__pycache__")
-_SOURCES_OF_TOOLS: Final = "src/cmd"  # two thirds of the sources; the tools themselves are in pkg
+_UNNEEDED: Final = ("src/cmd", "test", "api", "doc")  # the tools themselves are in pkg
 _DOCKERFILE: Final = """\
 FROM scratch AS files
 COPY busybox /bin/busybox
@@ -45,10 +45,10 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
     """The reference, with digest, of the `go` image in the registry; pushed if it is not there.
 
     `scratch`: a folder for the build's context, emptied again."""
-    busybox, go = _busybox(), Path(find_go()).parents[1]
+    busybox, go = _busybox(), go_root(EXAMPLE)
     version = (go / "VERSION").read_text().split()[0].removeprefix("go")
     recipe = hashlib.sha256(
-        repr((_DOCKERFILE, _PACKED, _LEFT_OUT, _SOURCES_OF_TOOLS)).encode() + busybox.read_bytes()
+        repr((_DOCKERFILE, _PACKED, _LEFT_OUT, _UNNEEDED)).encode() + busybox.read_bytes()
     )
     recipe.update((EXAMPLE / "go.sum").read_bytes())
     image = f"{server}/{USER}/go:{version}-{recipe.hexdigest()[:8]}"
@@ -92,10 +92,10 @@ def _fill(folder: Path, go: Path, busybox: Path) -> None:
     unwanted = shutil.ignore_patterns(*_LEFT_OUT)
 
     def left_out(inside: str, names: list[str]) -> set[str]:
-        tools = {name for name in names if Path(inside, name) == go / _SOURCES_OF_TOOLS}
+        tools = {name for name in names if str(Path(inside, name).relative_to(go)) in _UNNEEDED}
         return unwanted(inside, names) | tools
 
-    shutil.copytree(go, folder / "go", symlinks=True, ignore=left_out)
+    shutil.copytree(go, folder / "go", ignore=left_out, ignore_dangling_symlinks=True)
 
 
 def _busybox() -> Path:

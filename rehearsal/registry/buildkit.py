@@ -22,7 +22,7 @@ from typing import Final
 from rehearsal.cluster.processes import Supervised
 from rehearsal.home import RehearsalError
 from rehearsal.registry.gitea import PASSWORD, USER
-from rehearsal.tools.programs import BUILDKITD, BUILDX
+from rehearsal.tools.programs import BUILDKITD, REGISTRY
 
 BUILDER: Final = "honeydue-builder"
 APART: Final = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
@@ -103,7 +103,11 @@ class BuildKit:
             "DOCKER_AUTH_CONFIG": json.dumps({"auths": {server: {"auth": login}}}),
         }
         done = subprocess.run(
-            [BUILDX.path, *arguments], env=environment, capture_output=True, text=True, check=False
+            [REGISTRY.bin / "docker-buildx", *arguments],
+            env=environment,
+            capture_output=True,
+            text=True,
+            check=False,
         )
         if done.returncode:
             last = [line[:300] for line in done.stderr.splitlines() if line.strip()][-6:]

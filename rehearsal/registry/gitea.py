@@ -19,7 +19,7 @@ from typing import Final
 
 from rehearsal.cluster.processes import Supervised, answers, refuse_taken
 from rehearsal.home import RehearsalError
-from rehearsal.tools.programs import GITEA, GITEA_FILES
+from rehearsal.tools.programs import REGISTRY
 
 USER: Final = "admin"
 PASSWORD: Final = "rehearsal-registry"
@@ -35,7 +35,6 @@ I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true
 HTTP_ADDR = 127.0.0.1
 HTTP_PORT = {port}
 ROOT_URL = http://127.0.0.1:{port}/
-STATIC_ROOT_PATH = {files}
 DISABLE_SSH = true
 OFFLINE_MODE = true
 
@@ -79,8 +78,8 @@ def start(folder: Path, port: int, log: Path) -> Supervised:
     """Returns when it answers on 127.0.0.1:<port>."""
     refuse_taken(port)
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / "app.ini").write_text(INI.format(folder=folder, port=port, files=GITEA_FILES.folder))
-    gitea = [str(GITEA.path), "--config", str(folder / "app.ini")]
+    (folder / "app.ini").write_text(INI.format(folder=folder, port=port))
+    gitea = [str(REGISTRY.bin / "gitea"), "--config", str(folder / "app.ini")]
     # Nothing of ours: Gitea reads variables, and git reads the operator's configuration.
     environment = {"HOME": str(folder), "PATH": os.environ["PATH"], "USER": "root"}
     if not (folder / "made").exists():

@@ -1,1 +1,1 @@
-"""The programs that a rehearsal runs: found on the PATH, else downloaded, else built."""
+"""The programs that a rehearsal runs: from their makers, else conda-forge or Debian, else built."""

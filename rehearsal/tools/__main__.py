@@ -9,6 +9,6 @@ from rehearsal.tools.cache import waiting
 try:
     with waiting("The programs of the tests are fetched or built (once)"):
         more = programs.IMAGES if "images" in sys.argv else ()
-        pulumi.install(Home.current(), *programs.PRODUCTION, *more)
+        pulumi.install(Home.current(), *programs.PRODUCTION, programs.WORKFLOWS, *more)
 except RehearsalError as error:
     sys.exit(f"error: {error}")

@@ -2,8 +2,9 @@
 
 They live outside the repository (`rehearsal.home.cache_folder()`), one folder per program, named by
 a hash of everything that decides what is in it. So a clean clone finds what another one made, and a
-changed version never meets an old binary. A folder is made under a temporary name and renamed when
-it is whole. Meanwhile its `.lock` lets a second run wait for the first one's work.
+changed version never meets an old binary. A folder counts once it has the file `.made`; it is
+filled where it stays, because conda's packages have their own path in them. Meanwhile its `.lock`
+lets a second run wait for the first one's work.
 """
 
 import fcntl
@@ -40,12 +41,21 @@ class Part:
         key = hashlib.sha256(f"{self.recipe()} {platform.machine()}".encode()).hexdigest()
         return cache_folder() / f"{self.name}-{key[:12]}"
 
+    @property
+    def bin(self) -> Path:
+        """The folder with its programs, and with nothing else."""
+        return self.folder / "bin"
+
+    @property
+    def is_made(self) -> bool:
+        return (self.folder / ".made").exists()
+
     def recipe(self) -> str:
         """Everything that decides what is in the folder."""
         return repr(self)
 
-    def fill(self, folder: Path) -> None:
-        """Downloads or builds it into an empty folder."""
+    def fill(self) -> None:
+        """Downloads or builds it. Its folder has only an empty `bin`."""
         raise NotImplementedError
 
 
@@ -53,21 +63,21 @@ def make(*parts: Part) -> None:
     """Makes the missing ones, all at once: one compiles while another downloads."""
     try:
         with ThreadPoolExecutor(len(parts) or 1) as pool:
-            list(pool.map(_make, [part for part in parts if not part.folder.is_dir()]))
+            list(pool.map(_make, [part for part in parts if not part.is_made]))
     except OSError as error:
         raise RehearsalError(f"{cache_folder()}: {error.strerror}\n  fix: {NO_SPACE}") from error
 
 
 def _make(part: Part) -> None:
-    target, fresh = part.folder, part.folder.with_suffix(".new")
-    target.parent.mkdir(parents=True, exist_ok=True)
-    with target.with_suffix(".lock").open("a") as lock:
+    part.folder.parent.mkdir(parents=True, exist_ok=True)
+    with part.folder.with_suffix(".lock").open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not target.is_dir():
-            shutil.rmtree(fresh, ignore_errors=True)  # of a run that was killed
-            fresh.mkdir()
-            part.fill(fresh)
-            fresh.rename(target)
+        if not part.is_made:
+            # A run was killed. What it has downloaded or compiled is in other caches.
+            shutil.rmtree(part.folder, ignore_errors=True)
+            part.bin.mkdir(parents=True)
+            part.fill()
+            (part.folder / ".made").touch()
 
 
 def progress() -> str:

@@ -1,7 +1,6 @@
 """Pulumi's CLI and plugins: the official ones where they can be had."""
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -15,7 +14,8 @@ from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 from rehearsal.plugins import PACKAGES
 from rehearsal.tools.cache import Part, make
 from rehearsal.tools.download import curl
-from rehearsal.tools.programs import PULUMI, PULUMI_PYTHON, PULUMI_RELEASE
+from rehearsal.tools.go import numbers
+from rehearsal.tools.programs import PULUMI, PULUMI_RELEASE
 
 
 def install(home: Home, *beside: Part) -> None:
@@ -27,12 +27,12 @@ def install(home: Home, *beside: Part) -> None:
         (home.programs / "pulumi").unlink(missing_ok=True)
         make(*beside)
         return
-    make(PULUMI, PULUMI_PYTHON, *beside)
-    for program in PULUMI.folder.iterdir():
+    make(PULUMI, *beside)
+    for program in PULUMI.bin.iterdir():
         _place(program, home)
-    if not (PULUMI.folder / "pulumi-language-python").exists():  # only the official release has it
+    if not (PULUMI.bin / "pulumi-language-python").exists():  # only the official release has it
         server = Path(__file__).with_name("language_host.py")
-        script = PULUMI_PYTHON.folder / "pulumi-language-python-exec"
+        script = PULUMI.bin / "pulumi-language-python-exec"
         # -P: the modules of this folder are not for the program.
         host = f'#!/bin/sh\nexec "{sys.executable}" -P "{server}" "{script}" "$@"\n'
         replace_file(home.programs / "pulumi-language-python", host, 0o755)
@@ -54,16 +54,12 @@ def _check_version(cli: str) -> None:
     """Said here, because an old CLI does not know `requiredPulumiVersion` either."""
     needed = yaml.safe_load((REPOSITORY / "Pulumi.yaml").read_text())["requiredPulumiVersion"]
     said = subprocess.run([cli, "version"], capture_output=True, text=True, check=False).stdout
-    if _numbers(said) < _numbers(needed):
+    if numbers(said) < numbers(needed):
         raise RehearsalError(
             f"{cli} is {said.strip() or 'broken'}, but requiredPulumiVersion in Pulumi.yaml is"
             f" {needed}\n  fix: install a newer one (https://www.pulumi.com/docs/install/), or take"
             " this one off the PATH: then the rehearsal gets its own"
         )
-
-
-def _numbers(text: str) -> list[int]:
-    return [int(part) for part in re.findall(r"\d+", text)[:3]]
 
 
 def without_official_plugin(home: Home) -> list[str]:

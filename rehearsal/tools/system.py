@@ -14,25 +14,21 @@ from collections.abc import Sequence
 from typing import Final
 
 PACKAGES: Final = {
-    # Downloads need curl, nodes openssl, the database's backups run in busybox's shell, and
-    # Redis is real.
+    # Downloads need curl, nodes openssl, and the scripts of the pods run in busybox's shell.
     "rehearsal": {
         "git": "git",
         "curl": "curl",
         "openssl": "openssl",
         "setpriv": "util-linux",
         "busybox": "busybox-static",
-        "redis-server": "redis-server",
     },
     "tests": {"shellcheck": "shellcheck", "pgbouncer": "pgbouncer"},
-    # The first four run build steps and containers, Gitea's database is in C, and a test runs the
-    # book's metrics agent.
+    # The first four run build steps and containers, and a test runs the book's metrics agent.
     "images": {
         "runc": "runc",
         "containerd": "containerd",
         "ip": "iproute2",
         "/usr/lib/cni/bridge": "containernetworking-plugins",
-        "gcc": "gcc libc6-dev",
         "vmagent": "victoria-metrics",
     },
 }

@@ -17,13 +17,13 @@ from typing import Any, Final
 import yaml
 
 from rehearsal.cluster.clients import Api, Refused
+from rehearsal.tools.programs import TRAEFIK_VERSION
 from rehearsal.traffic.definitions import definitions
 
 Object = dict[str, Any]
 
 VERSION: Final = "40.1.7+up40.1.0"
 IMAGE: Final = "rancher/mirrored-library-traefik"
-TAG: Final = "3.7.15"
 NAMESPACE: Final = "kube-system"
 DAEMON_SET: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/traefik"
 DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
@@ -138,7 +138,7 @@ def _daemon_set(left: _Values, volumes: list[Object], more_arguments: list[str])
         raise WrongValue("a rehearsal's Traefik mounts only volumes of the type configMap")
     container = {
         "name": "traefik",
-        "image": f"{IMAGE}:{TAG}",
+        "image": f"{IMAGE}:{TRAEFIK_VERSION}",
         "args": [*_arguments(left), *more_arguments],
         "readinessProbe": {
             "httpGet": {"path": "/ping", "port": PORTS["traefik"]},

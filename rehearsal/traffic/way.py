@@ -17,7 +17,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.node import K3sNode
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
-from rehearsal.tools.programs import TRAEFIK
+from rehearsal.tools.programs import SERVERS, traefik_drops_queries
 from rehearsal.traffic import chart
 from rehearsal.traffic.edge import CloudflareProxy
 from rehearsal.traffic.pods import Pods
@@ -86,7 +86,7 @@ class Way:
             "HTTP_PROXY": self._pods(kubelets).url,
             "KUBECONFIG": str(node.disk.path(kubeconfig)),
         }
-        return Program([str(TRAEFIK.folder / "bin/traefik"), *arguments], environment, ports)
+        return Program([str(SERVERS.bin / "traefik"), *arguments], environment, ports)
 
 
 def of_service_account(manager: K3sNode, name: str) -> bytes:
@@ -128,6 +128,8 @@ def listening(
         ports[int(found[1])] = at = (address, _free_port(address, int(found[1])))
         return f"={at[0]}:{at[1]}/tcp"
 
+    if not traefik_drops_queries():  # It would not start with this argument.
+        arguments = [word for word in arguments if ".queryparameters." not in word]
     text = "\n".join(arguments).replace(CLOUDFLARE, f"{edge}/32")
     return re.sub(r"=[\d.]*:(\d+)/tcp", here, text).split("\n"), ports
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -30,7 +29,7 @@ class Production:
     def __init__(self, kubeconfig: str, folder: Path) -> None:
         self.cluster, self._api, self._file = Cluster(kubeconfig), Api.of(kubeconfig), folder / "k"
         self._file.write_text(kubeconfig)
-        self._kubectl = Path(sys.executable).with_name("kubectl")
+        self._kubectl = "kubectl"
         # The rule which images may run would refuse those of the other tests.
         self.entries: list[dict[str, Any]] = [
             {"type": resource.type, "inputs": resource.inputs}

@@ -61,13 +61,12 @@ class Bucket:
 
 @pytest.fixture
 def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Bucket]:
-    cache.make(programs.RESTIC, programs.S3)
-    monkeypatch.setenv("PATH", f"{programs.RESTIC.folder}:{os.environ['PATH']}")
+    cache.make(programs.SERVERS)
     monkeypatch.setenv("RESTIC_CACHE_DIR", str(tmp_path))
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    command = [str(programs.S3.path), "-host", f"127.0.0.1:{port}"]
-    command += ["-backend", "memory", "-initialbucket", "honeydue"]
+    (tmp_path / "s3/honeydue").mkdir(parents=True)
+    command = ["rclone", "serve", "s3", f"{tmp_path}/s3", f"--addr=127.0.0.1:{port}", "--config="]
     s3 = Supervised("s3", command, log=tmp_path / "log").start()
     s3.wait_until(lambda: listens(port))
     monkeypatch.setenv("HONEYDUE_S3", f"http://127.0.0.1:{port}")

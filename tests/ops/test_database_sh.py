@@ -19,9 +19,9 @@ from typing import Final
 
 import pytest
 
-from rehearsal.database import NAME, Postgres, as_postgres, path
+from rehearsal.database import NAME, Postgres, as_postgres
 from rehearsal.tools import cache
-from rehearsal.tools.programs import POSTGRES, RESTIC
+from rehearsal.tools.programs import SERVERS, path
 from rehearsal.traffic.pods import splice
 from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner
@@ -70,7 +70,7 @@ class Pods:
 
 @pytest.fixture(scope="module")
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Postgres]:
-    cache.make(POSTGRES, RESTIC)
+    cache.make(SERVERS)
     with Postgres(tmp_path_factory.mktemp("server")) as server:
         yield server
 

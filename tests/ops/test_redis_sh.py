@@ -17,6 +17,7 @@ import pytest
 
 from honeydue.application.redis_manifests import SCRIPT, redis_files
 from honeydue.config.settings import RedisSettings
+from rehearsal.tools import cache, programs
 from rehearsal.tools.system import dying_with_parent
 
 PASSWORD = "password"
@@ -28,13 +29,13 @@ class RedisPod:
         self.folder, self.dns = folder / str(number), folder / "dns"
         self.folder.mkdir()
         binding = f"--bind {self.address} --bind-source-addr {self.address}"
-        programs = {
+        scripts = {
             "redis-server": f'{shutil.which("redis-server")} "$1" {binding} -',
             "redis-cli": f'{shutil.which("redis-cli")} -h {self.address} "$@"',
             "getent": f"cat {self.dns}",  # Without this file, DNS does not answer.
         }
         files = redis_files(RedisSettings()) | {
-            n: f"#!/bin/sh\nexec {programs[n]}\n" for n in programs
+            n: f"#!/bin/sh\nexec {scripts[n]}\n" for n in scripts
         }
         for name, text in files.items():
             (self.folder / name).write_text(text)
@@ -87,6 +88,7 @@ def soon(condition: Callable[[], bool]) -> None:
 @pytest.fixture
 def pods(tmp_path: Path) -> Iterator[tuple[RedisPod, RedisPod]]:
     """One that serves, with 20,000 keys, and one that has not started."""
+    cache.make(programs.SERVERS)
     old, new = RedisPod(tmp_path, 1), RedisPod(tmp_path, 2)
     with ExitStack() as ends:
         ends.callback(old.end)

@@ -28,7 +28,7 @@ from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Address, Known, Kubelets
 from rehearsal.tools import cache
-from rehearsal.tools.programs import TRAEFIK
+from rehearsal.tools.programs import SERVERS, traefik_drops_queries
 from rehearsal.traffic.chart import DAEMON_SET, render
 from rehearsal.traffic.pods import Pods
 from rehearsal.traffic.way import CLOUDFLARE, listening
@@ -181,9 +181,9 @@ def running(
     ]
     assert not old or new in " ".join(wanted)
     wanted.append(f"--accesslog.filepath={folder / 'access.log'}")
+    cache.make(SERVERS)
     arguments, ports = listening(wanted, address, edge)
-    cache.make(TRAEFIK)
-    program = TRAEFIK.folder / "bin/traefik"
+    program = SERVERS.bin / "traefik"
     pods = Pods(kubelets)
     with subprocess.Popen(
         [program, *arguments], env={"HTTP_PROXY": pods.url}, stdout=subprocess.DEVNULL
@@ -262,6 +262,9 @@ def test_only_errors_of_the_application_count_and_no_upload_that_its_sender_brea
 def test_no_token_of_a_query_stands_in_the_access_log(
     tmp_path: Path, k3s: str, has_paths: bool
 ) -> None:
+    cache.make(SERVERS)
+    if has_paths and not traefik_drops_queries():
+        pytest.skip("the rehearsal's Traefik is older than 3.7.3, and logs every query")
     log = tmp_path / "access.log"
     with running(tmp_path, Pod(), k3s=k3s) as traefik:
         url = "http://{}:{}/reset?token=s3cret".format(*traefik.web)

@@ -1,0 +1,127 @@
+"""Programs from conda-forge, installed by the conda project's own library.
+
+On x86 they come from conda.lock, each file with its checksum. On Arm their versions are solved.
+"""
+
+import asyncio
+import platform
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from rehearsal.home import RehearsalError, cache_folder
+from rehearsal.tools.cache import Part
+from rehearsal.tools.download import Download
+
+if TYPE_CHECKING:
+    from rattler import RepoDataRecord
+
+LOCK: Final = Path(__file__).with_name("conda.lock")
+CHANNEL: Final = "conda-forge"
+_SYSTEM: Final = {"__glibc": "2.28", "__linux": "5.4", "__unix": "0"}  # the oldest that will do
+
+
+@dataclass(frozen=True)
+class Packages(Part):
+    """`specs`: as `conda install` takes them. `programs`: those of them that are wanted."""
+
+    specs: tuple[str, ...]
+    programs: tuple[str, ...]
+    releases: tuple[Download, ...] = ()
+    """The makers' own, which come first. On Arm nothing else will do then."""
+
+    def recipe(self) -> str:
+        return repr(self) + "".join(self._locked())
+
+    def fill(self) -> None:
+        if self.releases and all(release.fetch(self.bin) for release in self.releases):
+            return
+        is_x86 = platform.machine() == "x86_64"
+        if self.releases and not is_x86:
+            url, _ = self.releases[0].urls(platform.machine())
+            raise RehearsalError(
+                f"{self.name} for Arm comes only from its makers, and {url} cannot be reached\n"
+                "  fix: check the network, then run this again"
+            )
+        try:
+            records = (
+                [*map(_record, self._locked())] if is_x86 else _solve(self.specs, "linux-aarch64")
+            )
+            _install(records, self.folder / "packages")
+        except Exception as error:  # The library's errors have no common class.
+            raise RehearsalError(
+                f"{self.name} cannot be installed from {CHANNEL}: {error}\n"
+                "  fix: check the network, then run this again (what came is kept)"
+            ) from None
+        for program in self.programs:
+            (self.bin / program).unlink(missing_ok=True)  # Only some releases may have come.
+            found = (
+                file for file in (self.folder / "packages").glob(f"**/{program}") if file.is_file()
+            )
+            (self.bin / program).symlink_to(min(found, key=lambda file: file.parent.name != "bin"))
+
+    def version(self, package: str) -> str:
+        """Of a package that is installed. Empty when the maker's release is."""
+        files = (self.folder / "packages" / "conda-meta").glob(f"{package}-[0-9]*.json")
+        return next((file.name.split("-")[-2] for file in files), "")
+
+    def _locked(self) -> list[str]:
+        sections = dict(re.findall(r"(?m)^\[(.+)\]\n((?:.+\n)*)", LOCK.read_text()))
+        return str(sections.get(self.name, "")).splitlines()
+
+
+def write_lock(parts: Sequence[Packages]) -> None:
+    """With the newest files that fit their specs."""
+    text = (
+        "# `make update` writes this from programs.py: the files of conda-forge, with checksums.\n"
+    )
+    for part in parts:
+        lines = [
+            f"{r.subdir}/{r.file_name} {(r.sha256 or b'').hex()}\n"
+            for r in _solve(part.specs, "linux-64")
+        ]
+        text += f"\n[{part.name}]\n{''.join(sorted(lines))}"
+    LOCK.write_text(text)
+
+
+# The library takes a moment to import, and most runs install nothing.
+
+
+def _solve(specs: Sequence[str], system: str) -> list["RepoDataRecord"]:
+    import rattler  # noqa: PLC0415
+
+    virtual = [
+        rattler.GenericVirtualPackage(
+            rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0")
+        )
+        for name, version in _SYSTEM.items()
+    ]
+    gateway = rattler.Gateway(cache_dir=cache_folder() / "conda")
+    platforms = [rattler.Subdir(system), rattler.Subdir("noarch")]
+    return asyncio.run(
+        rattler.solve([CHANNEL], specs, gateway, platforms, virtual_packages=virtual)
+    )
+
+
+def _record(line: str) -> "RepoDataRecord":
+    import rattler  # noqa: PLC0415
+
+    path, checksum = line.split()
+    system, file = path.split("/")
+    name, version, build = re.sub(r"\.(conda|tar\.bz2)$", "", file).rsplit("-", 2)
+    package = rattler.PackageRecord(
+        name, version, rattler.BuildString(build), 0, system, sha256=bytes.fromhex(checksum)
+    )
+    channel = rattler.Channel(CHANNEL).base_url
+    return rattler.RepoDataRecord(package, file, channel + path, channel)
+
+
+def _install(records: list["RepoDataRecord"], folder: Path) -> None:
+    import rattler  # noqa: PLC0415
+
+    cache = cache_folder() / "conda"
+    asyncio.run(
+        rattler.install(records, folder, cache, execute_link_scripts=False, show_progress=False)
+    )
