@@ -10,6 +10,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import UTC, datetime, timedelta
 from functools import partial
+from itertools import chain, islice
 from pathlib import Path
 from typing import Any, Final
 
@@ -19,7 +20,10 @@ from rehearsal.kubelet import exec
 from rehearsal.kubelet.pod import Pod
 
 POLL: Final = 0.2  # seconds between two looks at a log that is followed
-KNOWN: Final = {"follow", "tailLines", "previous", "sinceSeconds", "sinceTime", "timestamps"}
+KNOWN: Final = {
+    *("follow", "previous", "timestamps"),
+    *("tailLines", "limitBytes", "sinceSeconds", "sinceTime"),
+}
 
 
 def serving(find: Callable[[str, str], Pod | None]) -> Any:
@@ -52,6 +56,8 @@ def serving(find: Callable[[str, str], Pod | None]) -> Any:
         follow = request.environ["werkzeug.socket"] if "follow" in request.args else None
         tail = request.args.get("tailLines", type=int)
         lines = _read(partial(pod.log, container, previous=previous), tail, follow)
+        if limit := request.args.get("limitBytes", type=int):
+            return Response(bytes(islice(chain.from_iterable(_chosen(lines, request.args)), limit)))
         return Response(_chosen(lines, request.args))
 
     return answer

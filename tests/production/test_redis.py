@@ -20,7 +20,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 KUBECTL: Final = ("kubectl", "--namespace=honeydue")
 REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--", "redis-cli")
-OLD: Final = "v1.35.7+k3s1"
+OLD: Final = "v1.36.5+k3s1"
 
 
 @pytest.fixture(autouse=True)
@@ -79,7 +79,7 @@ def test_new_settings_of_redis_keep_its_keys(operator: Operator) -> None:
 
 
 def test_status_names_a_file_that_a_power_cut_has_damaged(operator: Operator) -> None:
-    damage = 'redis-cli SHUTDOWN; head -c 99 /dev/zero >> "$(ls "$DATA"/appendonlydir/*.incr.aof)"'
+    damage = 'head -c 99 /dev/zero >> "$(ls "$DATA"/appendonlydir/*.incr.aof)"; redis-cli SHUTDOWN'
     operator.run(*REDIS[:-1], "sh", "-c", damage)
     User(operator).soon(lambda: "Redis: damaged file" in operator.run(*OPS, "status").out)
     assert operator.must(*REDIS, "GET", "session") == "somebody\n"
