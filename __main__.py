@@ -5,16 +5,16 @@ import pulumi
 from honeydue import providers
 from honeydue.application.application import Application, ApplicationArgs
 from honeydue.cloudflare.edge import Edge, EdgeArgs
-from honeydue.cloudflare.ranges import ranges
+from honeydue.cloudflare.fetch_ranges import ranges
 from honeydue.config.middlewares import expected_statuses
 from honeydue.config.services import gates, urls
 from honeydue.config.settings import load
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
-from honeydue.hetzner.node_pool import Nodes, NodesArgs
+from honeydue.hetzner.nodes import Nodes, NodesArgs
 from honeydue.images.release import Release
-from honeydue.k3s.access import Access
 from honeydue.k3s.pki import Pki, PkiArgs
 from honeydue.kubernetes import provider
+from honeydue.kubernetes.access import Access
 from honeydue.kubernetes.coredns import CoreDns
 from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.moving import standby

@@ -18,7 +18,7 @@ from typing import Final
 
 import httpx
 
-from rehearsal.tools import conda, download, programs
+from rehearsal.tools import binaries, conda, download
 
 ROOT: Final = Path(__file__).resolve().parent.parent
 REQUIREMENTS: Final = [ROOT / part / "requirements.txt" for part in (".", "ops", "rehearsal")]
@@ -128,11 +128,11 @@ def update_pulumi() -> None:
 
 def update_programs() -> None:
     """The rehearsal's: conda-forge's newest, and the checksums of the releases in programs.py."""
-    conda.write_lock(programs.OF_CONDA)
+    conda.write_lock(binaries.OF_CONDA)
     lines = download.PINNED.read_text().splitlines()
     pinned = {line.split()[-1]: line.split()[0] for line in lines[1:]}
     del lines[1:]
-    for release, machine in itertools.product(programs.RELEASES, download.MACHINES):
+    for release, machine in itertools.product(binaries.RELEASES, download.MACHINES):
         url, _ = release.urls(machine)
         if checksum := pinned.get(url) or release.published_checksum(machine):  # A pin stays.
             lines.append(f"{checksum}  {url}")

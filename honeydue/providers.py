@@ -17,7 +17,7 @@ import pulumi_random as random
 import pulumi_tls as tls
 from pydantic import SecretStr
 
-from honeydue.cloudflare import vendor as cloudflare
+from honeydue.cloudflare import resources as cloudflare
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -43,7 +43,8 @@ Exit codes:
 
 
 def command(name: str) -> Any:
-    return typer.main.get_command(import_module(f"ops.{name}").app)
+    module = "status.command" if name == "status" else name
+    return typer.main.get_command(import_module(f"ops.{module}").app)
 
 
 class _LazyGroup(TyperGroup):

@@ -18,14 +18,14 @@ import typer
 from pydantic.alias_generators import to_camel
 
 from honeydue.application.database_jobs import USER, libpq_variables, logins
-from honeydue.application.manifests import DATABASE, SERVING, container_security, pod_security
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import Object, dig, is_true, name_of
+from honeydue.clients.log_lines import harmless
 from honeydue.config.settings import Settings
 from honeydue.config.table import filled
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, dig, is_true, name_of
-from honeydue.kubernetes.log_lines import harmless
+from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, Here, Yes
 from ops.pulumi.changes import ENVIRONMENT

@@ -24,8 +24,9 @@ import httpx
 import typer
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue import programs, registry
-from honeydue.cloudflare.client import TOKENS, Cloudflare, is_ours
+from honeydue.clients import registry, tools
+from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
+from honeydue.clients.hetzner import Hetzner
 from honeydue.config import services, settings, stacks, validators
 from honeydue.config.validators import Check, filled_in
 from honeydue.config.variables import (
@@ -37,7 +38,6 @@ from honeydue.config.variables import (
     is_honeydue,
 )
 from honeydue.errors import RefusedError
-from honeydue.hetzner.client import Hetzner
 from ops import staging
 from ops.command import Commands, Here
 from ops.moving import set_up as moving
@@ -378,7 +378,7 @@ def ssh_key(stack: Stack) -> str:
     if found:
         new = Path.home() / ".ssh" / stack.cluster
         make = ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", stack.cluster, "-f", str(new)]
-        subprocess.run(make, env=programs.environment("ssh-keygen"), check=True)
+        subprocess.run(make, env=tools.environment("ssh-keygen"), check=True)
         print(f"  Hetzner has your other ssh key already, so this is a new one: {new}")
         return check(f"{new}.pub")
     question = "The file of your public ssh key; `ssh-keygen -t ed25519` makes one"

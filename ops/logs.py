@@ -16,11 +16,11 @@ from typing import Annotated, Final, NamedTuple
 
 import typer
 
-from honeydue.application.manifests import DATABASE
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, name_of
+from honeydue.clients.log_lines import masking
 from honeydue.config.services import PRE_DEPLOY, REDIS
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.kubernetes.client import NAME, NAMESPACE, Kubernetes, Object, dig, name_of
-from honeydue.kubernetes.log_lines import masking
+from honeydue.kubernetes.manifests import DATABASE
 from ops.cluster.container_log import ContainerLog, LogLine, statuses
 from ops.command import Commands, Here
 from ops.pulumi.changes import table_of

@@ -20,20 +20,20 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from honeydue.clients.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node
+from honeydue.clients.hetzner import Hetzner, Thing
+from honeydue.clients.kubernetes import HANDS_OVER, dig
+from honeydue.clients.waiting import Patience
 from honeydue.config.services import REDIS
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.hetzner.client import Hetzner, Thing
-from honeydue.hetzner.joining import BOOT_SECONDS
-from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node
-from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, check_step, minor, numbers
-from honeydue.kubernetes.client import HANDS_OVER, dig
-from honeydue.patience import Patience
+from honeydue.hetzner.join_cluster import BOOT_SECONDS
+from honeydue.k3s.releases import CARRIED, VERSION, K3s, check_step, minor, numbers
 from ops import rebuild
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
-from ops.cluster.operation import alone, break_cluster_lock
 from ops.command import BreakLock, Commands, Here, Yes
+from ops.lock import alone, break_cluster_lock
 from ops.pulumi.changes import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed, paint, phase, table

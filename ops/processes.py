@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from honeydue.clients.kubernetes import Kubernetes
+from honeydue.clients.tools import environment, install
 from honeydue.errors import OpsError
-from honeydue.kubernetes.client import Kubernetes
-from honeydue.programs import environment, install
 
 
 def run(

@@ -15,21 +15,21 @@ from typing import Annotated, Final
 import typer
 from pulumi.automation.events import EngineEvent
 
+from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.registry import RegistryError
+from honeydue.clients.waiting import Patience
 from honeydue.config import digests, services
 from honeydue.config.middlewares import expected_statuses
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.hetzner.client import Hetzner
-from honeydue.hetzner.preflight import sold_out
+from honeydue.hetzner.check_plan import sold_out
 from honeydue.images import build, release
-from honeydue.k3s.upgrade import K3s
-from honeydue.patience import Patience
-from honeydue.registry import RegistryError
+from honeydue.k3s.releases import K3s
 from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.cluster.operation import alone_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.command import BreakLock, Commands, Here, Yes
+from ops.lock import alone_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables

@@ -12,9 +12,9 @@ from honeydue.errors import OpsError
 from ops.cluster import drift
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.cluster.operation import Operation, alone_if_possible, break_locks
 from ops.command import BreakLock, Commands, Here, Yes
 from ops.deploy import deploy
+from ops.lock import Operation, alone_if_possible, break_locks
 from ops.moving import progress
 from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack

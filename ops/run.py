@@ -9,9 +9,9 @@ from typing import Annotated
 
 import typer
 
-from honeydue.application.manifests import SERVING
+from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.errors import OpsError
-from honeydue.kubernetes.client import Object, dig, name_of
+from honeydue.kubernetes.manifests import SERVING
 from ops.cluster.drift import WORKLOADS
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, Here

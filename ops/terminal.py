@@ -11,9 +11,9 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Final
 
+from honeydue.clients.log_lines import harmless, plain
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
-from honeydue.kubernetes.log_lines import harmless, plain
 
 _COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
 

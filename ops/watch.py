@@ -17,11 +17,11 @@ from typing import Annotated, Final
 import httpx
 import typer
 
+from honeydue.clients.log_lines import plain
 from honeydue.errors import OpsError
-from honeydue.kubernetes.log_lines import plain
-from ops.cluster.health import read, screen
 from ops.command import Commands
 from ops.pulumi.stack import Stack, local_folder
+from ops.status.health import read, screen
 from ops.terminal import confirmed
 
 PING_URL: Final = "HEALTHCHECKS_PING_URL"

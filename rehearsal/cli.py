@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 from rehearsal import images, serve, tour
 from rehearsal.environment import environment
 from rehearsal.home import Home, RehearsalError
-from rehearsal.kubelet.trouble import KINDS
+from rehearsal.kubelet.failures import KINDS
 from rehearsal.lose import lose
 from rehearsal.tools import system
 from rehearsal.tools.cache import make, waiting
@@ -90,7 +90,7 @@ def old_verb(_options: argparse.Namespace, home: Home) -> int:
     system.install_missing("rehearsal")
     environment(home)
     with waiting("The sample application is built (once)"):
-        make(*old.programs.BINARIES.values())
+        make(*old.processes.BINARIES.values())
     made = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
     print(old.next_steps(made["kubeconfig"]))
     return 0

@@ -14,7 +14,7 @@ from typing import Final, Self
 
 from rehearsal.cluster.processes import Supervised
 from rehearsal.kubelet.addresses import Container, Kubelets, Program, Start
-from rehearsal.tools.programs import path
+from rehearsal.tools.binaries import path
 
 NAME: Final = "honeydue"
 """Of the database, and of the user that the application has there."""

@@ -10,7 +10,7 @@ from typing import Final
 
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
-from rehearsal.tools import programs, pulumi
+from rehearsal.tools import binaries, pulumi
 from rehearsal.tools.cache import waiting
 
 STACK: Final = "rehearsal"
@@ -22,8 +22,8 @@ def environment(home: Home) -> dict[str, str]:
     """Starts what is missing, and says where everything is."""
     serve.refuse_older(home)
     with waiting("Pulumi, Kubernetes and some smaller programs are fetched or built (once)"):
-        more = programs.IMAGES if images.is_on(home) else ()
-        pulumi.install(home, *programs.PRODUCTION, *more)
+        more = binaries.IMAGES if images.is_on(home) else ()
+        pulumi.install(home, *binaries.PRODUCTION, *more)
     if not serve.serving(home):
         pulumi.download_plugins(home, variables(home))
     images.prepare(home)
@@ -52,7 +52,7 @@ def _begin_with_the_first_release(home: Home) -> None:
 def variables(home: Home) -> dict[str, str]:
     """The same, without a look at whether anything runs."""
     home.state.mkdir(parents=True, exist_ok=True)  # Pulumi refuses a backend that is not there
-    path = [home.programs, *programs.path().split(os.pathsep), Path(sys.executable).parent]
+    path = [home.programs, *binaries.path().split(os.pathsep), Path(sys.executable).parent]
     return {
         "PATH": os.pathsep.join(dict.fromkeys(map(str, path))),
         "PULUMI_HOME": str(home.pulumi),

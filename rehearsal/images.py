@@ -20,7 +20,7 @@ from typing import Final
 from rehearsal import serve
 from rehearsal.home import EXAMPLE, Home, RehearsalError, replace_file
 from rehearsal.registry.service import Forge, why_not
-from rehearsal.tools import cache, programs
+from rehearsal.tools import binaries, cache
 
 PROGRAMS: Final = ("docker", "trivy")
 
@@ -91,7 +91,7 @@ def turn_on(home: Home) -> None:
         )
     if reason := why_not():
         raise RehearsalError(reason)
-    cache.make(*programs.IMAGES)
+    cache.make(*binaries.IMAGES)
     serve.ensure_registry(home)
     write_docker(home, Forge(home, serve.REGISTRY_PORT).build_args)
     os.environ.update(serve.addresses(home))  # Pulumi asks the real registry from now on
@@ -107,7 +107,7 @@ def write_docker(home: Home, build_args: Mapping[str, str]) -> None:
     docker = REAL_DOCKER.format(
         arguments=shlex.join(arguments),
         configuration=shlex.quote(str(home.registry / "buildx")),
-        buildx=shlex.quote(str(programs.REGISTRY.bin / "docker-buildx")),
+        buildx=shlex.quote(str(binaries.REGISTRY.bin / "docker-buildx")),
     )
     replace_file(home.programs / "docker", docker, 0o755)
 

@@ -27,7 +27,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import replace_file
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
 from rehearsal.kubelet.invocation import here
-from rehearsal.tools.programs import SERVERS, path
+from rehearsal.tools.binaries import SERVERS, path
 from rehearsal.traffic.pods import splice
 
 PORT: Final = 6379

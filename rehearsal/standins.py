@@ -28,7 +28,7 @@ from rehearsal.redis import RedisPods
 from rehearsal.registry.made_up import RegistryStandIn
 from rehearsal.registry.service import Forge
 from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, serving, write
-from rehearsal.tools.programs import SERVERS
+from rehearsal.tools.binaries import SERVERS
 from rehearsal.tools.pulumi import without_official_plugin
 from rehearsal.traffic.way import Way
 

@@ -22,7 +22,7 @@ from typing import IO, Any, Final, Self
 from rehearsal import images
 from rehearsal.container import readable
 from rehearsal.home import REPOSITORY, Home, RehearsalError
-from rehearsal.tools import programs
+from rehearsal.tools import binaries
 from rehearsal.tools.cache import waiting
 
 Event = Mapping[str, Any]
@@ -60,7 +60,7 @@ Where to look
 def rehearse(home: Home, *, with_images: bool) -> int:
     """The exit code of `ops status`."""
     clock = Progress()
-    if line := programs.other_versions():
+    if line := binaries.other_versions():
         print(f"{line}\n")
     print("What is planned (pulumi preview)\n")
     plan = preview(home, clock)

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
-from rehearsal.tools import programs
+from rehearsal.tools import binaries
 from tests.registry.forge import forge, forge_home
 
 __all__ = ["forge", "forge_home"]
@@ -19,7 +19,7 @@ __all__ = ["forge", "forge_home"]
 # inherit that: tests of Ctrl-C would wait for what never comes.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` has installed them before the tests that need them.
-os.environ["PATH"] = programs.path()
+os.environ["PATH"] = binaries.path()
 
 _SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_life.py": 2, "test_destroy.py": 3}
 """The places of the files that must come first or last."""

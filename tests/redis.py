@@ -9,7 +9,7 @@ import time
 from pathlib import Path
 from typing import Self
 
-from rehearsal.tools import cache, programs
+from rehearsal.tools import binaries, cache
 from rehearsal.tools.system import dying_with_parent
 
 PASSWORD = "p@ss 100%"
@@ -24,7 +24,7 @@ class LocalRedis:
             self.port = str(free.getsockname()[1])
 
     def __enter__(self) -> Self:
-        cache.make(programs.SERVERS)
+        cache.make(binaries.SERVERS)
         self.folder.mkdir()
         client = self.folder / "redis-cli"
         client.write_text(f'#!/bin/sh\nexec {shutil.which("redis-cli")} -p {self.port} "$@"\n')

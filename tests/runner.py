@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from rehearsal.tools import cache
-from rehearsal.tools.programs import WORKFLOWS
+from rehearsal.tools.binaries import WORKFLOWS
 
 
 @dataclass(frozen=True)

@@ -70,7 +70,7 @@ def test_what_the_verbs_share_needs_no_verb(folder: str) -> None:
 
 @pytest.mark.parametrize("part", ["honeydue", "ops"])
 def test_a_program_that_is_started_does_not_get_all_secrets_of_the_shell(part: str) -> None:
-    """honeydue/programs.py chooses its variables."""
+    """honeydue/clients/tools.py chooses its variables."""
     calls = [
         (f"{file}:{node.lineno}", {word.arg for word in node.keywords})
         for file, node in nodes(part)

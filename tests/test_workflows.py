@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from rehearsal.tools import cache
-from rehearsal.tools.programs import WORKFLOWS
+from rehearsal.tools.binaries import WORKFLOWS
 from tests.runner import Runner
 
 ROOT: Final = Path(__file__).resolve().parent.parent

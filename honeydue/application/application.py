@@ -15,15 +15,15 @@ from honeydue.application.policies import Policies
 from honeydue.application.redis import Redis, RedisArgs
 from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArgs
 from honeydue.application.workloads import Workloads, WorkloadsArgs
+from honeydue.clients.cluster import Cluster, Node
 from honeydue.config import services
+from honeydue.config.mode import is_rollback
 from honeydue.config.settings import Settings
 from honeydue.images.release import Release
-from honeydue.k3s.cluster import Cluster, Node
-from honeydue.k3s.upgrade import K3s, numbers
+from honeydue.k3s.releases import K3s, numbers
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
-from honeydue.mode import is_rollback
 
 
 @dataclass(frozen=True, kw_only=True)

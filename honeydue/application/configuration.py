@@ -9,13 +9,13 @@ import pulumi
 import pulumi_random as random
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application.manifests import encoded, metadata, name_of
 from honeydue.application.pods import CA_FILE, PodConfiguration, text_files
+from honeydue.clients.kubernetes import PULL_SECRET
 from honeydue.config import services
 from honeydue.config.hashing import content_hash, keyed_hash
 from honeydue.config.services import ALL, Service
 from honeydue.config.settings import Settings
-from honeydue.kubernetes.client import PULL_SECRET
+from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
 
 

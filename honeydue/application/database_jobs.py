@@ -14,10 +14,10 @@ from pulumi_kubernetes.batch import v1 as batch
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 
-from honeydue.application import manifests
-from honeydue.application.manifests import BACKGROUND, BACKUP, DATABASE, encoded, labels
 from honeydue.config.settings import Settings
 from honeydue.config.versions import DATABASE_IMAGES
+from honeydue.kubernetes import manifests
+from honeydue.kubernetes.manifests import BACKGROUND, BACKUP, DATABASE, encoded, labels
 from honeydue.kubernetes.namespace import Namespace
 
 Logins = dict[str, dict[str, str]]  # name of a Secret → its variables, for libpq or for restic

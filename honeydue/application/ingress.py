@@ -11,12 +11,12 @@ import pulumi_command as command
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.networking import v1 as networking
 
-from honeydue.application.manifests import encoded, metadata
 from honeydue.application.traefik_middlewares import ANNOTATION
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Route
-from honeydue.kubernetes.client import NAMESPACE
+from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace
 
 TLS_SECRET: Final = "honeydue-origin-tls"

@@ -15,13 +15,13 @@ from typing import Final
 from pulumi_kubernetes.meta.v1 import LabelSelectorArgsDict
 from pulumi_kubernetes.networking import v1 as networking
 
-from honeydue.application.manifests import DATABASE
 from honeydue.application.redis_manifests import REDIS
+from honeydue.clients.kubernetes import NAME
 from honeydue.config import networks, services
 from honeydue.config.services import ALL, PRE_DEPLOY, RUN, Service, Table
 from honeydue.config.settings import Settings
 from honeydue.config.table import filled
-from honeydue.kubernetes.client import NAME
+from honeydue.kubernetes.manifests import DATABASE
 
 Policy = networking.NetworkPolicySpecArgsDict
 Peer = networking.NetworkPolicyPeerArgsDict

@@ -13,11 +13,11 @@ import pulumi
 from pulumi_kubernetes.core import v1 as core
 from pydantic.alias_generators import to_snake
 
-from honeydue.application import manifests
-from honeydue.application.manifests import BACKGROUND, SERVING, TOLERATIONS
+from honeydue.clients.kubernetes import NAME, PULL_SECRET
 from honeydue.config.services import Service
 from honeydue.config.table import in_order
-from honeydue.kubernetes.client import NAME, PULL_SECRET
+from honeydue.kubernetes import manifests
+from honeydue.kubernetes.manifests import BACKGROUND, SERVING, TOLERATIONS
 
 CA_FILE: Final = "ca.pem"  # in its ConfigMap, and in the pods
 PROBE_SECONDS: Final = 5  # the period of the startup and readiness probes

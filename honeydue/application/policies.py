@@ -6,12 +6,12 @@ import pulumi
 from pulumi_kubernetes.networking import v1 as networking
 from pulumi_kubernetes.policy import v1 as policy
 
-from honeydue.application.manifests import DATABASE, metadata
 from honeydue.application.network_rules import network_policies
+from honeydue.clients.kubernetes import NAME
 from honeydue.config import services
 from honeydue.config.services import Table
 from honeydue.config.settings import Settings
-from honeydue.kubernetes.client import NAME
+from honeydue.kubernetes.manifests import DATABASE, metadata
 from honeydue.kubernetes.namespace import Namespace
 
 

@@ -14,13 +14,13 @@ import pulumi
 from pulumi_kubernetes.batch import v1 as batch
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application.manifests import metadata
+from honeydue.clients import jobs
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.log_lines import last_words, masking
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes import jobs
-from honeydue.kubernetes.log_lines import last_words, masking
+from honeydue.kubernetes.manifests import metadata
 
 
 class PreDeployJob:

@@ -14,11 +14,11 @@ import pulumi_random as random
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application.manifests import encoded, metadata, name_of
 from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files, redis_service
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS, WAIT_LONGER_SECONDS
+from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
 
 

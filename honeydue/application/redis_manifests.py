@@ -11,13 +11,13 @@ import pulumi
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application import manifests
-from honeydue.application.manifests import SERVING, TOLERATIONS, labels
+from honeydue.clients.kubernetes import HANDS_OVER, NAME, NAMESPACE
 from honeydue.config import services
 from honeydue.config.settings import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.config.versions import REDIS_IMAGE
-from honeydue.kubernetes.client import HANDS_OVER, NAME, NAMESPACE
+from honeydue.kubernetes import manifests
+from honeydue.kubernetes.manifests import SERVING, TOLERATIONS, labels
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -12,17 +12,17 @@ from typing import Any, Final
 import pulumi
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application.manifests import encoded, metadata
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import dig
+from honeydue.clients.waiting import Patience
 from honeydue.config import middlewares
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Middleware, Route
 from honeydue.config.settings import Settings
-from honeydue.k3s.cluster import Cluster
 from honeydue.kubernetes import middleware_trial
-from honeydue.kubernetes.client import dig
+from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject
-from honeydue.patience import Patience
 
 ANNOTATION: Final = "traefik.ingress.kubernetes.io/router.middlewares"
 

@@ -13,15 +13,15 @@ from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.application.configuration import Configuration
-from honeydue.application.manifests import labels, metadata, strategy
 from honeydue.application.pods import pod_spec
 from honeydue.application.pre_deploy import PreDeployJob
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAME, TAG_ANNOTATION
 from honeydue.config import services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
 from honeydue.config.timeouts import WAIT_LONGER_SECONDS, rollout_seconds
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAME, TAG_ANNOTATION
+from honeydue.kubernetes.manifests import labels, metadata, strategy
 from honeydue.kubernetes.namespace import Namespace
 
 After = Sequence[pulumi.Input[pulumi.Resource]]

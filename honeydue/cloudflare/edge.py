@@ -8,13 +8,13 @@ from dataclasses import dataclass
 import pulumi
 from pydantic import SecretStr
 
-from honeydue.cloudflare.dns import Dns, DnsArgs
-from honeydue.cloudflare.guard import Guard, GuardArgs
-from honeydue.cloudflare.taken import Claim
+from honeydue.cloudflare.check_conflicts import Claim
+from honeydue.cloudflare.protection import Guard, GuardArgs
+from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
+from honeydue.config.mode import is_rollback
 from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.mode import is_rollback
 
 
 @dataclass(frozen=True, kw_only=True)

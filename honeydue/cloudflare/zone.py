@@ -14,12 +14,12 @@ from typing import Any, Final
 import pulumi
 import pulumi_tls as tls
 
-from honeydue import deployed
-from honeydue.cloudflare.client import Cloudflare, is_ours
-from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.clients import state
+from honeydue.clients.cloudflare import Cloudflare, is_ours
+from honeydue.cloudflare.resources import CloudflareResource
+from honeydue.config.mode import is_rollback
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
-from honeydue.mode import is_rollback
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
 EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone
@@ -85,7 +85,7 @@ class Zone(pulumi.ComponentResource):
     async def _warn_of_other_hosts(self, setting: str, value: str | int) -> Any:
         """Asks Cloudflare only about a setting that this run would change."""
         with suppress(Exception):  # the SDK raises no other
-            for _, outputs in await deployed.resources():
+            for _, outputs in await state.resources():
                 if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
                     return
         ours = self._args.hosts

@@ -29,6 +29,7 @@ from pydantic import (
     model_validator,
 )
 
+from honeydue.clients.registry import Login
 from honeydue.config import (
     digests,
     networks,
@@ -58,8 +59,7 @@ from honeydue.config.messages import SettingsError, explain, fields, is_secret
 from honeydue.config.services import ALL, REDIS, Build, HostAndPath, Service, Table
 from honeydue.config.validators import Check, matching, one_of
 from honeydue.k3s.kubeconfig import PERSON
-from honeydue.k3s.upgrade import VERSION
-from honeydue.registry import Login
+from honeydue.k3s.releases import VERSION
 
 # Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).
 ZONES: Final = {

@@ -9,14 +9,14 @@ from ipaddress import IPv4Address
 import pulumi
 import pulumi_hcloud as hcloud
 
+from honeydue.clients.registry import Login
 from honeydue.config import versions
 from honeydue.config.settings import ClusterSettings, NodeSettings
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.network import Network
 from honeydue.k3s import cloud_init
 from honeydue.k3s.pki import Pki, node_password
-from honeydue.k3s.upgrade import K3s
-from honeydue.registry import Login
+from honeydue.k3s.releases import K3s
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -32,12 +32,12 @@ from pathlib import Path
 from textwrap import shorten
 from typing import Any, Final
 
+from honeydue.clients.registry import Login, LoginError, RegistryError
+from honeydue.clients.tools import environment, install
 from honeydue.config.base import INHERITED
+from honeydue.config.mode import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.images import dockerfile
-from honeydue.mode import is_rollback
-from honeydue.programs import environment, install
-from honeydue.registry import Login, LoginError, RegistryError
 
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan

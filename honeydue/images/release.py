@@ -22,7 +22,7 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
-from honeydue import deployed
+from honeydue.clients import state
 from honeydue.config import digests, variables
 from honeydue.config.digests import Digests
 from honeydue.config.hashing import content_hash
@@ -165,7 +165,7 @@ async def _known_digests(settings: Settings) -> Digests:
     """A new row must not build the others again, also when only the state has their digests."""
     known = dict(settings.images)
     if {digests.key(*entry) for entry in settings.builds.items()} - known.keys():
-        known |= digests.of_outputs(await deployed.outputs())
+        known |= digests.of_outputs(await state.outputs())
     return known
 
 

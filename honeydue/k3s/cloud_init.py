@@ -20,9 +20,9 @@ from typing import Any, Final
 
 import yaml
 
+from honeydue.clients.registry import Login
 from honeydue.config import networks
-from honeydue.k3s.upgrade import K3s
-from honeydue.registry import Login
+from honeydue.k3s.releases import K3s
 
 LIMIT: Final = 32 * 1024
 """Bytes of user_data that Hetzner takes."""

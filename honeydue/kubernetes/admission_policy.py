@@ -11,8 +11,8 @@ import re
 from collections.abc import Sequence
 from typing import Any, Final
 
-from honeydue.application.manifests import labels
 from honeydue.config.versions import DATABASE_IMAGES, REDIS_IMAGE
+from honeydue.kubernetes.manifests import labels
 
 Manifest = dict[str, Any]
 

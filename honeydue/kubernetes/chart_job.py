@@ -7,10 +7,10 @@ from typing import Final
 
 import pulumi
 
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import dig
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import dig
+from honeydue.clients.waiting import Patience
 from honeydue.kubernetes.traefik_values import VALUES
-from honeydue.patience import Patience
 
 SYSTEM: Final = "/api/v1/namespaces/kube-system"
 TRAEFIK: Final = "/apis/apps/v1/namespaces/kube-system/daemonsets/traefik"

@@ -15,9 +15,9 @@ from typing import Final
 import pulumi
 import pulumi_tls as tls
 
-from honeydue.k3s.access import User
 from honeydue.k3s.kubeconfig import group
 from honeydue.k3s.pki import Pki, client_certificate
+from honeydue.kubernetes.access import User
 from honeydue.kubernetes.objects import KubernetesObject
 from honeydue.kubernetes.provider import remove_copies
 

@@ -13,10 +13,10 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, dig, is_true, name_of
+from honeydue.clients.log_lines import harmless
+from honeydue.clients.waiting import Patience
 from honeydue.errors import OpsError
-from honeydue.kubernetes.client import NAME, NAMESPACE, Kubernetes, dig, is_true, name_of
-from honeydue.kubernetes.log_lines import harmless
-from honeydue.patience import Patience
 
 VERSION: Final = "traefik.io/v1alpha1"
 BOOK: Final = "docs/book/05-traefik.md#middlewares"

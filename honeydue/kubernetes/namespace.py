@@ -6,7 +6,7 @@ from dataclasses import dataclass
 
 import pulumi
 
-from honeydue.application.manifests import PRIORITIES
+from honeydue.kubernetes.manifests import PRIORITIES
 from honeydue.kubernetes.objects import KubernetesObject
 
 _POD_SECURITY = {

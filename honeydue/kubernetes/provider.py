@@ -11,8 +11,8 @@ from typing import Any, cast
 import pulumi
 import pulumi_kubernetes as kubernetes
 
-from honeydue.application.manifests import encoded
-from honeydue.kubernetes.client import FIELD_OWNER
+from honeydue.clients.kubernetes import FIELD_OWNER
+from honeydue.kubernetes.manifests import encoded
 
 
 def connect(

@@ -9,7 +9,8 @@ from typing import Any, Final
 import pulumi
 import yaml
 
-from honeydue.k3s.cluster import Cluster
+from honeydue.clients.cluster import Cluster
+from honeydue.config.mode import is_rollback
 from honeydue.kubernetes import chart_job
 from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.objects import KubernetesObject
@@ -19,7 +20,6 @@ from honeydue.kubernetes.traefik_values import (
     dynamic_configuration,
     traefik_values,
 )
-from honeydue.mode import is_rollback
 
 SYSTEM: Final = "kube-system"
 READS: Final = {

@@ -20,7 +20,7 @@ from honeydue.config.timeouts import (
     TRAEFIK_IDLE_SECONDS,
     UPLOAD_SECONDS,
 )
-from honeydue.k3s.upgrade import numbers
+from honeydue.k3s.releases import numbers
 
 VALUES: Final = "honeydue/values"
 """An annotation of Traefik's DaemonSet: the hash of the values that it was made with."""

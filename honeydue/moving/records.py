@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Literal
 
-from honeydue.cloudflare.client import CONSOLE, Record, is_ours
+from honeydue.clients.cloudflare import CONSOLE, Record, is_ours
 from honeydue.errors import OpsError
 
 Side = Literal["old", "new"]

@@ -12,13 +12,13 @@ from typing import Any, Final
 
 import pulumi
 
-from honeydue import deployed
-from honeydue.cloudflare.client import Cloudflare, Record
+from honeydue.clients import state
+from honeydue.clients.cloudflare import Cloudflare, Record
+from honeydue.clients.kubernetes import Kubernetes, dig
+from honeydue.config.mode import is_rollback
 from honeydue.config.services import Service, Table
 from honeydue.config.settings import Move, Settings
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.kubernetes.client import Kubernetes, dig
-from honeydue.mode import is_rollback
 from honeydue.moving.records import parked, side_of, users_of
 
 PROGRESS: Final = "move"
@@ -38,7 +38,7 @@ class Standby:
 def read(settings: Settings) -> Standby:
     """Raises OpsError when this run would move users or workers. Call it before any resource."""
     move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
-    resources = deployed.resources_now()
+    resources = state.resources_now()
     in_state = {outputs["name"] for kind, outputs in resources if kind.endswith(":DnsRecord")}
     names = {host: parked("new", host, zone) for host in hosts}
     waiting = [host for host in hosts if names[host] in in_state]
@@ -49,7 +49,7 @@ def read(settings: Settings) -> Standby:
         # A host that is added to the table later waits for the next `ops move`, too.
         old = {record["name"] for record in records if side_of(record) == "old"}
         waiting = [host for host in hosts if host in old or users_of(host, records, zone) == "old"]
-    outputs = next((values for kind, values in resources if kind == deployed.ROOT), {})
+    outputs = next((values for kind, values in resources if kind == state.ROOT), {})
     if "adminKubeconfig" in outputs:
         check_progress(move, progress(Kubernetes(outputs["adminKubeconfig"])))
     if not move:

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 from urllib.parse import urlencode
 
+from honeydue.clients.kubernetes import Kubernetes, Object, dig, name_of, path
 from honeydue.errors import NoAnswerError
-from honeydue.kubernetes.client import Kubernetes, Object, dig, name_of, path
 
 _SILENCE: Final = 30.0  # seconds, after which a connection may be dead, and is made again
 

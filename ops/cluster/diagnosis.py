@@ -12,8 +12,8 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, condition, dig, is_true, name_of
 from honeydue.config.services import RUN
-from honeydue.kubernetes.client import NAME, NAMESPACE, Object, condition, dig, is_true, name_of
 from ops.terminal import duration
 
 KINDS: Final = ("Node", "Pod", "Event", "Deployment", "ReplicaSet")

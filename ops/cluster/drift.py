@@ -16,9 +16,9 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Any, Final
 
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import APPLY, FIELD_OWNER, Object, dig, name_of, path
-from honeydue.kubernetes.log_lines import harmless
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Object, dig, name_of, path
+from honeydue.clients.log_lines import harmless
 from ops.moving.progress import Scaling
 from ops.pulumi.stack import Stack
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from honeydue.clients.hetzner import Hetzner
 from honeydue.errors import OpsError
-from honeydue.hetzner.client import Hetzner
 from ops.pulumi.stack import Stack
 
 KEYS: Final = ("tls:", "random:")

@@ -9,9 +9,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from honeydue.clients.cluster import Cluster
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.k3s.upgrade import VERSION
+from honeydue.k3s.releases import VERSION
 from ops.pulumi.stack import Stack
 from ops.terminal import ago
 

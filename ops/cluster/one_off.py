@@ -22,10 +22,10 @@ from datetime import UTC, datetime, timedelta
 from threading import Thread, Timer
 from typing import Final
 
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, name_of, path
+from honeydue.clients.log_lines import harmless
 from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.kubernetes.client import NAME, NAMESPACE, Kubernetes, Object, dig, name_of, path
-from honeydue.kubernetes.log_lines import harmless
 from ops.cluster.container_log import ContainerLog
 from ops.cluster.diagnosis import diagnose_pod, is_one_off, moment, short
 from ops.processes import require, started_kubectl

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, dig, is_true, name_of
 from honeydue.config.services import Table, row_of
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAME, NAMESPACE, Object, dig, is_true, name_of
 
 MOST: Final = 10_000
 """So many of the newest requests are read from each node."""

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import httpx
 
-from honeydue.https import HEADERS, stopped_by_cloudflare
+from honeydue.clients.https import HEADERS, stopped_by_cloudflare
 from ops.terminal import aligned, paint
 
 Statuses = Mapping[str, Sequence[int]]

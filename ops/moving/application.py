@@ -12,11 +12,11 @@ from functools import cached_property, partial
 from typing import Final
 from urllib.parse import unquote
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAMESPACE, Object, dig, name_of
 from honeydue.config.services import REDIS
 from honeydue.config.table import TAKEN
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAMESPACE, Object, dig, name_of
 from ops.moving import routes, workloads
 from ops.moving.redis import RedisServer
 from ops.moving.routes import IngressRule

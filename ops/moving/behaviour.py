@@ -15,15 +15,15 @@ from typing import Final, NamedTuple
 
 import httpx
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.https import stopped_by_cloudflare
+from honeydue.clients.kubernetes import APPLY, NAMESPACE, Object
+from honeydue.clients.waiting import Patience
 from honeydue.config import middlewares, services
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.https import stopped_by_cloudflare
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import APPLY, NAMESPACE, Object
 from honeydue.moving.records import parked
-from honeydue.patience import Patience
 from ops.cluster import urls
 from ops.moving import routes
 from ops.moving.routes import IngressRule

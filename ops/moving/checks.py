@@ -7,9 +7,9 @@ from collections.abc import Iterator
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.cluster.diagnosis import Fact, Finding
-from ops.cluster.world import World
 from ops.moving import progress
 from ops.moving.sides import ClusterSide, NewSide, OldSide
+from ops.status.snapshot import World
 
 
 def check(world: World) -> Iterator[Fact | Finding]:

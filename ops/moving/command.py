@@ -17,16 +17,16 @@ from typing import Annotated, Final
 
 import typer
 
-from honeydue.cloudflare.client import Cloudflare
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.log_lines import harmless
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError
-from honeydue.kubernetes.log_lines import harmless
 from honeydue.moving import standby
 from honeydue.moving.records import renames, side_of, users_of
 from ops.cluster import urls
-from ops.cluster.operation import alone_if_possible, break_locks
 from ops.command import BreakLock, Commands, Here, Yes
+from ops.lock import alone_if_possible, break_locks
 from ops.moving import behaviour, progress, routes
 from ops.moving.behaviour import Reply
 from ops.moving.progress import MOVE

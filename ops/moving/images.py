@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from honeydue.clients.kubernetes import dig
 from honeydue.config.base import INHERITED
-from honeydue.kubernetes.client import dig
 from ops.moving.application import OldApplication
 from ops.moving.workloads import Workload, repository_of
 from ops.processes import run

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from subprocess import CompletedProcess
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import Object, dig, is_true, name_of
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, dig, is_true, name_of
 from ops.processes import kubectl, run
 
 

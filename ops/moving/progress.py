@@ -7,10 +7,10 @@ from typing import Final
 
 from pydantic import ValidationError
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import APPLY, Object, name_of, path
 from honeydue.config.settings import Move
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import APPLY, Object, name_of, path
 from honeydue.moving import standby
 from ops.pulumi.changes import table_of
 from ops.pulumi.stack import Stack

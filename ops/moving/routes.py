@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from itertools import product
 from typing import Final
 
-from honeydue.cloudflare.client import Record, is_ours
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import Object, dig, name_of
+from honeydue.clients.cloudflare import Record, is_ours
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import Object, dig, name_of
 
 ANNOTATION: Final = "traefik.ingress.kubernetes.io/router."
 _GROUPS: Final = ("traefik.io", "traefik.containo.us")  # the second is that of Traefik 2

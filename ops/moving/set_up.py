@@ -7,11 +7,11 @@ import shlex
 from itertools import count
 from typing import Any
 
-from honeydue.cloudflare.client import Cloudflare
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.hetzner import Hetzner
 from honeydue.config.services import gates
 from honeydue.config.settings import RedisSettings, Settings
 from honeydue.errors import OpsError
-from honeydue.hetzner.client import Hetzner
 from honeydue.moving import standby
 from ops.moving import routes
 from ops.moving.application import OldApplication

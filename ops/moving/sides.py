@@ -7,14 +7,14 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAMESPACE, dig, is_true, name_of, path
+from honeydue.clients.waiting import Patience
 from honeydue.config import services
 from honeydue.config.services import REDIS, Service, Table
 from honeydue.config.settings import Move
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAMESPACE, dig, is_true, name_of, path
 from honeydue.moving import records, standby
-from honeydue.patience import Patience
 from ops.moving.application import OldApplication
 from ops.moving.pods import old_cluster, pods_of
 from ops.moving.redis import RedisServer

@@ -14,12 +14,12 @@ from pydantic.alias_generators import to_snake
 
 from honeydue.application.network_rules import external_ports
 from honeydue.application.pods import PodConfiguration, pod_spec
+from honeydue.clients.kubernetes import Object, dig, name_of
+from honeydue.clients.log_lines import harmless
 from honeydue.config import middlewares, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
 from honeydue.config.variables import OF_REDIS
-from honeydue.kubernetes.client import Object, dig, name_of
-from honeydue.kubernetes.log_lines import harmless
 from ops.moving import routes, workloads
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.pods import selects

@@ -13,11 +13,11 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.config import digests, stacks, variables
 from honeydue.config.services import ALL, REDIS, Build, Row
 from honeydue.config.validators import VARIABLE
 from honeydue.config.variables import OF_REDIS, PUBLIC, SECRETS
-from honeydue.kubernetes.client import Object, dig, name_of
 from ops.moving.application import OldApplication, http_probes
 from ops.moving.images import ImageSources
 from ops.moving.pods import selects

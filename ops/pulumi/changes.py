@@ -7,10 +7,10 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
+from honeydue.clients.kubernetes import dig
 from honeydue.config import stacks
 from honeydue.config.services import REDIS, Table
 from honeydue.config.settings import read_table
-from honeydue.kubernetes.client import dig
 from ops.pulumi.stack import Stack, keep
 from ops.terminal import say
 

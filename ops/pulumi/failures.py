@@ -10,8 +10,8 @@ from typing import Final
 from pulumi.automation import errors
 from semver import VersionInfo
 
+from honeydue.clients.tools import install
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.programs import install
 from ops.pulumi import passphrase
 
 # Older ones do not know `replacement_trigger`, or could replace a server by mistake.

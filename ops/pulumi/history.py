@@ -11,11 +11,11 @@ from datetime import UTC, datetime
 from itertools import takewhile
 from typing import Any, Final
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import FIELD_OWNER, TAG_ANNOTATION, Object, dig
+from honeydue.clients.log_lines import harmless
 from honeydue.config import digests
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import FIELD_OWNER, TAG_ANNOTATION, Object, dig
-from honeydue.kubernetes.log_lines import harmless
 from ops.pulumi.changes import IMAGES, RELEASE, SERVICES, Change, Config, applied, table_of
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.stack import Stack

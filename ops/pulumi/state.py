@@ -12,8 +12,8 @@ import uuid
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
+from honeydue.clients.kubernetes import dig
 from honeydue.errors import OpsError
-from honeydue.kubernetes.client import dig
 from ops.pulumi.stack import SECRET, Exported, Stack
 from ops.terminal import say
 from ops.vendors.inventory import VENDORS, Found, Vendors

@@ -14,13 +14,13 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from urllib.parse import urlsplit
 
+from honeydue.clients import jobs
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.log_lines import harmless
 from honeydue.config import digests
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes import jobs
-from honeydue.kubernetes.log_lines import harmless
 from ops.cluster import drift, traffic, urls
-from ops.cluster.operation import Lock, Operation, alone, break_cluster_lock, break_pulumi_lock
+from ops.lock import Lock, Operation, alone, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, RECORDED, RETAINED_HOSTS, Change, Config, take_back, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.history import (

@@ -12,9 +12,9 @@ from datetime import UTC, datetime, timedelta
 from threading import Event
 from typing import Final
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAME, dig, is_true
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAME, dig, is_true
 from ops.cluster import traffic
 from ops.terminal import say, table
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from honeydue.clients.log_lines import harmless
 from honeydue.config.base import INHERITED
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.kubernetes.log_lines import harmless
 from ops.processes import run
 from ops.pulumi.changes import SERVICES, value
 from ops.pulumi.stack import Stack

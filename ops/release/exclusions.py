@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
-from honeydue.mode import ROLLBACK
+from honeydue.config.mode import ROLLBACK
 from ops.pulumi.changes import Change, value
 from ops.pulumi.history import PastRelease
 from ops.pulumi.stack import Stack, variables
@@ -62,7 +62,7 @@ def create_records(draft: Stack, names: list[str]) -> None:
 
 
 def _wanted_records(draft: Stack) -> dict[str, str]:
-    """As honeydue/cloudflare/dns.py names them, for the nodes that have a server."""
+    """As honeydue/cloudflare/records.py names them, for the nodes that have a server."""
     if not (servers := _entries(draft, "server:Server")):
         return {}
     settings = draft.settings()

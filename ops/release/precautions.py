@@ -6,9 +6,9 @@ A deploy removes these notes when they are about nothing any more.
 
 from __future__ import annotations
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import is_true
 from honeydue.config import services
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import is_true
 from ops.pulumi.changes import RETAINED_HOSTS, SKIP_PRE_DEPLOY, Change, table_of, value
 from ops.pulumi.stack import Stack
 

@@ -7,10 +7,10 @@ import re
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes import jobs
-from honeydue.kubernetes.client import dig, is_true, name_of
-from honeydue.kubernetes.log_lines import masking
+from honeydue.clients import jobs
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import dig, is_true, name_of
+from honeydue.clients.log_lines import masking
 from ops.cluster.diagnosis import moment
 from ops.cluster.one_off import delete_ended
 from ops.pulumi.stack import Stack, keep

@@ -10,12 +10,12 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.jobs import label_of
+from honeydue.clients.kubernetes import NAME, Object, condition, dig, is_true, name_of
+from honeydue.clients.log_lines import last_words, masking
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAME, Object, condition, dig, is_true, name_of
-from honeydue.kubernetes.jobs import label_of
-from honeydue.kubernetes.log_lines import last_words, masking
 from ops.cluster import drift
 from ops.cluster.diagnosis import KINDS, Finding, diagnose
 from ops.pulumi.stack import Stack

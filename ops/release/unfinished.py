@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from ops.cluster.drift import Drift
-from ops.cluster.operation import Operation
+from ops.lock import Operation
 from ops.pulumi.history import ERRORS, ROLL_BACK, UNDO, PastRelease
 from ops.pulumi.state import pending_types
 

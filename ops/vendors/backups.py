@@ -13,12 +13,12 @@ from typing import Any, Final
 
 import httpx
 
+from honeydue.clients.kubernetes import Object, dig
+from honeydue.clients.log_lines import harmless
+from honeydue.clients.tools import environment, install
 from honeydue.config.settings import DatabaseBackups
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.kubernetes.client import Object, dig
-from honeydue.kubernetes.log_lines import harmless
-from honeydue.programs import environment, install
 from ops.cluster.diagnosis import Finding
 from ops.pulumi.stack import Stack
 from ops.terminal import ago

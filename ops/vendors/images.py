@@ -8,11 +8,11 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.registry import Login, RegistryError
 from honeydue.config.services import built
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.registry import Login, RegistryError
 from ops.pulumi.changes import RELEASE, Config, table_of
 from ops.pulumi.history import PastRelease, updates
 from ops.pulumi.stack import Stack

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from honeydue.cloudflare.client import Cloudflare
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.hetzner import Hetzner
 from honeydue.errors import OpsError, RefusedError
-from honeydue.hetzner.client import Hetzner
 
 HETZNER, CLOUDFLARE = VENDORS = ("hcloud:", "cloudflare:")
 """The prefixes of the vendors' resource types."""

@@ -9,10 +9,10 @@ from urllib.parse import quote, unquote
 
 import httpx
 
+from honeydue.clients.https import HEADERS
 from honeydue.config.versions import K3S_NEWEST_ON, SUPPORTED_UNTIL
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.https import HEADERS
-from honeydue.k3s.upgrade import CARRIED, VERSION, K3s, minor, numbers
+from honeydue.k3s.releases import CARRIED, VERSION, K3s, minor, numbers
 from ops.terminal import say
 
 

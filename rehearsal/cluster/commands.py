@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from rehearsal.cluster.boot import TLS, Disk, ServerConfig
-from rehearsal.tools.programs import KUBERNETES
+from rehearsal.tools.binaries import KUBERNETES
 
 API_PORT: Final = 6443
 ETCD_PORT: Final = 2379

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 from rehearsal import serve
 from rehearsal.clouds.machines import Machine
+from rehearsal.cluster.agent_node import Worker
 from rehearsal.cluster.node import K3sNode
-from rehearsal.cluster.worker import Worker
 from rehearsal.home import Home, replace_file
 from rehearsal.kubelet.addresses import Kubelets, Start
 

@@ -25,8 +25,8 @@ from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
 from rehearsal.kubelet.console import Console, stamped
+from rehearsal.kubelet.failures import ImageFault, trouble_of
 from rehearsal.kubelet.invocation import given, here
-from rehearsal.kubelet.trouble import ImageFault, trouble_of
 from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]

@@ -30,7 +30,7 @@ from rehearsal.kubelet.pod import NodeFacts
 from rehearsal.kubelet.relay import Relay
 from rehearsal.registry import base
 from rehearsal.registry.buildkit import APART, path
-from rehearsal.tools import programs
+from rehearsal.tools import binaries
 
 REAL: Final = "honeydue.test/real"
 """The label of the pods that the real kubelet has."""
@@ -133,7 +133,7 @@ class RealKubelet:
         ]
         pause, kubelet = (
             base.pause_file(self._node.kubelets.home),
-            str(programs.KUBERNETES.bin / "kubelet"),
+            str(binaries.KUBERNETES.bin / "kubelet"),
         )
         for file, text in {
             "containerd/pods.conflist": json.dumps(network),

@@ -25,8 +25,8 @@ from rehearsal.cluster import commands
 from rehearsal.cluster.boot import CONFIG, NODE_ENV, TLS
 from rehearsal.cluster.certificates import self_signed
 from rehearsal.home import Home, replace_file
-from rehearsal.old.programs import PORTS, WEB, Programs
-from rehearsal.tools.programs import KUBERNETES
+from rehearsal.old.processes import PORTS, WEB, Programs
+from rehearsal.tools.binaries import KUBERNETES
 from rehearsal.traffic.definitions import definitions
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from typing import Final
 from rehearsal.cluster.processes import Supervised
 from rehearsal.home import RehearsalError
 from rehearsal.registry.gitea import PASSWORD, USER
-from rehearsal.tools.programs import BUILDKITD, REGISTRY
+from rehearsal.tools.binaries import BUILDKITD, REGISTRY
 
 BUILDER: Final = "honeydue-builder"
 APART: Final = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")

@@ -19,7 +19,7 @@ from typing import Final
 
 from rehearsal.cluster.processes import Supervised, answers, refuse_taken
 from rehearsal.home import RehearsalError
-from rehearsal.tools.programs import REGISTRY
+from rehearsal.tools.binaries import REGISTRY
 
 USER: Final = "admin"
 PASSWORD: Final = "rehearsal-registry"

@@ -12,10 +12,10 @@ import yaml
 
 from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 from rehearsal.plugins import PACKAGES
+from rehearsal.tools.binaries import PULUMI, PULUMI_RELEASE
 from rehearsal.tools.cache import Part, make
 from rehearsal.tools.download import curl
 from rehearsal.tools.go import numbers
-from rehearsal.tools.programs import PULUMI, PULUMI_RELEASE
 
 
 def install(home: Home, *beside: Part) -> None:

@@ -17,7 +17,7 @@ from typing import Any, Final
 import yaml
 
 from rehearsal.cluster.clients import Api, Refused
-from rehearsal.tools.programs import TRAEFIK_VERSION
+from rehearsal.tools.binaries import TRAEFIK_VERSION
 from rehearsal.traffic.definitions import definitions
 
 Object = dict[str, Any]

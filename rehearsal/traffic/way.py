@@ -17,7 +17,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.node import K3sNode
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
-from rehearsal.tools.programs import SERVERS, traefik_drops_queries
+from rehearsal.tools.binaries import SERVERS, traefik_drops_queries
 from rehearsal.traffic import chart
 from rehearsal.traffic.edge import CloudflareProxy
 from rehearsal.traffic.pods import Pods

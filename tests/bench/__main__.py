@@ -22,7 +22,7 @@ from rehearsal import images, serve
 from rehearsal.environment import STACK
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry import gitea, service
-from rehearsal.tools.programs import PULUMI_VERSION
+from rehearsal.tools.binaries import PULUMI_VERSION
 from tests.production.operator import OPS, Operator
 
 ROUNDS: Final = 3

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from honeydue.cloudflare.client import Cloudflare
-from honeydue.hetzner.client import Hetzner
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.hetzner import Hetzner
 from ops.pulumi.state import complete_state
 from ops.rebuild import forget
 from rehearsal.standins import ZONES

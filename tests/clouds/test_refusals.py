@@ -10,12 +10,12 @@ import httpx
 import pytest
 from werkzeug.wrappers import Request, Response
 
-from honeydue import programs, registry
-from honeydue.cloudflare.client import Cloudflare
-from honeydue.cloudflare.vendor import OTHER_CREDENTIALS
+from honeydue.clients import registry, tools
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.https import stopped_by_cloudflare
+from honeydue.cloudflare.resources import OTHER_CREDENTIALS
 from honeydue.errors import OpsError
-from honeydue.hetzner.client import Hetzner
-from honeydue.https import stopped_by_cloudflare
 from ops.cluster import urls
 from rehearsal.clouds import cloudflare
 from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
@@ -145,5 +145,5 @@ def test_credentials_of_the_shell_are_never_sent(monkeypatch: pytest.MonkeyPatch
     Cloudflare("our-token").call("GET", "zones")
     (headers,) = sent
     assert "Bearer our-token" in headers
-    for text in (headers, programs.environment("restic"), programs.environment("trivy")):
+    for text in (headers, tools.environment("restic"), tools.environment("trivy")):
         assert "of-the-shell" not in str(text)

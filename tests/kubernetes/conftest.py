@@ -12,14 +12,14 @@ import pytest
 from rehearsal.cluster.clients import Api
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import Home
-from rehearsal.tools import cache, programs
+from rehearsal.tools import binaries, cache
 from tests.rehearsal.machines import machine, real_keys, user_data
 
 
 @pytest.fixture(scope="session")
 def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     home = Home(tmp_path_factory.mktemp("kubernetes"))
-    cache.make(*programs.PRODUCTION)
+    cache.make(*binaries.PRODUCTION)
     # An address of this process' own, below those that rehearsals choose.
     address = f"127.34.{os.getpid() // 254 % 256}.{1 + os.getpid() % 254}"
     cluster = LocalDatacenter(home)

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import name_of
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import name_of
 from ops.cluster import drift
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of

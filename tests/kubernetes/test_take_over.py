@@ -13,9 +13,9 @@ from unittest import mock
 import pytest
 import yaml
 
+from honeydue.clients.cluster import Cluster
 from honeydue.config.settings import Settings, parse
 from honeydue.config.variables import fingerprint
-from honeydue.k3s.cluster import Cluster
 from ops.moving import images
 from ops.moving.application import OldApplication
 from ops.moving.pods import RunningContainer

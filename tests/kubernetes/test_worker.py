@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from honeydue.application.manifests import strategy
+from honeydue.kubernetes.manifests import strategy
 from rehearsal.cluster.clients import Api
 from tests.kubernetes.test_policies import create, images_of, thing, until
 

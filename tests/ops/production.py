@@ -20,7 +20,7 @@ from werkzeug.wrappers import Response
 
 from ops.pulumi.stack import Stack
 from rehearsal.clouds.http import Listener
-from tests.program.world import World
+from tests.program.fake_cluster import World
 
 PROGRAM = """
 import json

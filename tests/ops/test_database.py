@@ -19,7 +19,7 @@ from honeydue.errors import OpsError
 from ops import database
 from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
-from rehearsal.tools import cache, programs
+from rehearsal.tools import binaries, cache
 
 SETTINGS: Final = {
     **{"endpoint": "s3.vendor.net", "region": "eu", "bucket": "honeydue"},
@@ -61,7 +61,7 @@ class Bucket:
 
 @pytest.fixture
 def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Bucket]:
-    cache.make(programs.SERVERS)
+    cache.make(binaries.SERVERS)
     monkeypatch.setenv("RESTIC_CACHE_DIR", str(tmp_path))
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]

@@ -21,7 +21,7 @@ import pytest
 
 from rehearsal.database import NAME, Postgres, as_postgres
 from rehearsal.tools import cache
-from rehearsal.tools.programs import SERVERS, path
+from rehearsal.tools.binaries import SERVERS, path
 from rehearsal.traffic.pods import splice
 from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner

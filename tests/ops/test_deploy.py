@@ -13,9 +13,9 @@ from unittest import mock
 import pytest
 
 from honeydue.errors import OpsError
-from ops.cluster import health, urls
-from ops.cluster.operation import alone
+from ops.cluster import urls
 from ops.deploy import _may_migrate, deploy
+from ops.lock import alone
 from ops.pulumi.changes import difference
 from ops.pulumi.failures import LockedError, UpdateError
 from ops.pulumi.stack import Stack
@@ -23,10 +23,11 @@ from ops.pulumi.state import JOB
 from ops.release import plan
 from ops.release.rollout import Rollout
 from ops.rollback import rollback
+from ops.status import health
 from ops.terminal import Clock
 from tests.ops.production import Production
 from tests.ops.test_status import node
-from tests.program.world import pod
+from tests.program.fake_cluster import pod
 
 _UP = Stack.up
 

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from ops.cluster.diagnosis import diagnose
-from ops.cluster.health import explain
+from ops.status.health import explain
 from tests.golden import agrees
 
 GOLDEN = Path(__file__).with_name("diagnosis.txt")

@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.clients.registry import Login
 from honeydue.errors import OpsError
-from honeydue.registry import Login
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn

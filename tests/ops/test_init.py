@@ -12,8 +12,8 @@ from unittest import mock
 
 import pytest
 
+from honeydue.clients.registry import Login
 from honeydue.errors import OpsError
-from honeydue.registry import Login
 from ops import init
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
@@ -69,7 +69,7 @@ def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
     def may(login: Login, _: str, right: str) -> bool:
         return right in TOKENS.get(login.token, ())
 
-    monkeypatch.setattr("honeydue.registry.may", may)
+    monkeypatch.setattr("honeydue.clients.registry.may", may)
 
 
 @pytest.fixture

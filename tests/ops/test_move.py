@@ -11,7 +11,7 @@ from unittest import mock
 
 import pytest
 
-from honeydue.cloudflare import client
+from honeydue.clients import cloudflare
 from honeydue.errors import OpsError
 from honeydue.moving import records
 from ops import init
@@ -228,11 +228,11 @@ def test_records_of_any_kind_lead_users_in_and_back(
 ) -> None:
     cloud = CloudflareStandIn(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
-    zone = client.Cloudflare("c" * 40, ZONE)
+    zone = cloudflare.Cloudflare("c" * 40, ZONE)
     others = [(f"host-{number}", "A", OLD) for number in range(30)]  # more than one page
     for name, type_, content in (*others, ("servers", "A", OLD), old, ("standby-api", "A", NEW)):
         record = {"name": name, "type": type_, "content": content, "proxied": True, "ttl": 1}
-        comment = f"honeydue-1{client.MADE_BY}prod" if content == NEW else None
+        comment = f"honeydue-1{cloudflare.MADE_BY}prod" if content == NEW else None
         zone.call("POST", "zones/{zone}/dns_records", record | {"comment": comment})
     ways: list[records.Side] = ["new", "new", "old", "new"]
     for to in ways:

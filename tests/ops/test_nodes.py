@@ -12,7 +12,7 @@ from typing import cast
 import pytest
 
 from honeydue.errors import OpsError
-from honeydue.k3s.upgrade import CARRIED
+from honeydue.k3s.releases import CARRIED
 from ops import nodes
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import begin, unfinished
@@ -20,7 +20,7 @@ from ops.nodes import Maintenance, replace, restart, upgrade
 from ops.pulumi.stack import Stack
 from rehearsal.clouds.k3s import RELEASES
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
-from tests.program.world import HEALTHY, SILENT, World, node, pod
+from tests.program.fake_cluster import HEALTHY, SILENT, World, node, pod
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
 LOG = """\

@@ -17,7 +17,7 @@ import pytest
 
 from honeydue.application.redis_manifests import SCRIPT, redis_files
 from honeydue.config.settings import RedisSettings
-from rehearsal.tools import cache, programs
+from rehearsal.tools import binaries, cache
 from rehearsal.tools.system import dying_with_parent
 
 PASSWORD = "password"
@@ -88,7 +88,7 @@ def soon(condition: Callable[[], bool]) -> None:
 @pytest.fixture
 def pods(tmp_path: Path) -> Iterator[tuple[RedisPod, RedisPod]]:
     """One that serves, with 20,000 keys, and one that has not started."""
-    cache.make(programs.SERVERS)
+    cache.make(binaries.SERVERS)
     old, new = RedisPod(tmp_path, 1), RedisPod(tmp_path, 2)
     with ExitStack() as ends:
         ends.callback(old.end)

@@ -15,7 +15,7 @@ from ops.pulumi.stack import Exported, Stack
 from ops.pulumi.state import put
 from ops.repair import repair
 from tests.ops.production import Production
-from tests.ops.test_operation import begun
+from tests.ops.test_lock import begun
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
 

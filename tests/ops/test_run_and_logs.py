@@ -19,7 +19,7 @@ from ops.run import pod_for
 from tests.ops.production import Production
 from tests.program.cluster_program import pod, workloads
 from tests.program.conftest import _vendors, cloudflare, hetzner
-from tests.program.world import pod as running_pod
+from tests.program.fake_cluster import pod as running_pod
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 

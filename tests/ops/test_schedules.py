@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from ops import staging
-from ops.cluster import schedules
-from tests.program.world import World
+from ops.status import schedules
+from tests.program.fake_cluster import World
 from tests.settings import sample
 
 

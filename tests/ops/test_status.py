@@ -7,15 +7,16 @@ from typing import Any
 
 import pytest
 
+from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.errors import OpsError
-from honeydue.kubernetes.client import TAG_ANNOTATION
-from ops.cluster import checks, drift, health
+from ops.cluster import drift
 from ops.cluster.losses import Losses
+from ops.status import checks, health
 from tests.clouds.hetzner_cloud import BASE, TOKEN, running
 from tests.ops.production import Production
 from tests.ops.test_diagnosis import crash
-from tests.ops.test_operation import begun
-from tests.program.world import SILENT
+from tests.ops.test_lock import begun
+from tests.program.fake_cluster import SILENT
 
 ASK_HETZNER = Losses.of
 

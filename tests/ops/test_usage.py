@@ -6,7 +6,7 @@ import json
 from types import SimpleNamespace
 from typing import Any
 
-from ops.cluster import usage
+from ops.status import usage
 from tests.program.boots import boot
 from tests.program.test_cloud_init import k3s
 

@@ -10,7 +10,7 @@ from ops import cli, watch
 from tests.ops.healthchecks import Healthchecks, healthchecks
 from tests.ops.production import Production
 from tests.ops.test_status import api, node
-from tests.program.world import SILENT
+from tests.program.fake_cluster import SILENT
 
 
 @pytest.fixture

@@ -15,7 +15,7 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from rehearsal.tools.programs import traefik_drops_queries
+from rehearsal.tools.binaries import traefik_drops_queries
 from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
 from tests.production.test_table import (
     DEPLOY,

@@ -11,7 +11,7 @@ import pytest
 from rehearsal import serve
 from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
-from rehearsal.old.programs import BINARIES
+from rehearsal.old.processes import BINARIES
 from rehearsal.tools import cache
 from tests.production.operator import OPS, Operator
 from tests.production.user import User

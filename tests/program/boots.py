@@ -6,10 +6,10 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from typing import Final
 
+from honeydue.clients.registry import Login
 from honeydue.k3s.cloud_init import NodeBoot
 from honeydue.k3s.pki import AUTHORITIES
-from honeydue.k3s.upgrade import K3s
-from honeydue.registry import Login
+from honeydue.k3s.releases import K3s
 
 TOKEN: Final = f"K10{'0' * 64}::server:canary-password"
 SECRETS: Final = (TOKEN, "canary-node-password", "canary-registry-token")

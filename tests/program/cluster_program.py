@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from honeydue.kubernetes.client import NAME
+from honeydue.clients.kubernetes import NAME
 from tests.settings import sample
 
 from .recording import Recorded, Recording

@@ -6,11 +6,10 @@ from typing import Any
 
 import pytest
 
+from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.kubernetes import Answer
 from honeydue.errors import NoAnswerError
-from honeydue.k3s import access
-from honeydue.k3s.cluster import Cluster, Node
-from honeydue.kubernetes import chart_job
-from honeydue.kubernetes.client import Answer
+from honeydue.kubernetes import access, chart_job
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.http import Listener
 from tests.clouds.hetzner_cloud import Running, running

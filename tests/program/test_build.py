@@ -21,9 +21,9 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.clients.registry import Login
 from honeydue.images import build, dockerfile
 from honeydue.images.build import BuildRequest, Image
-from honeydue.registry import Login
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
 

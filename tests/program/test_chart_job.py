@@ -9,10 +9,10 @@ from typing import Any, cast
 import pulumi
 import pytest
 
-from honeydue.k3s.cluster import Cluster
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import Answer
+from honeydue.clients.waiting import Patience
 from honeydue.kubernetes import chart_job
-from honeydue.kubernetes.client import Answer
-from honeydue.patience import Patience
 
 WORDS = "UPGRADE FAILED: requests must be less than or equal to memory limit of 256Mi"
 

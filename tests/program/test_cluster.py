@@ -9,14 +9,14 @@ from typing import Any
 import pytest
 from werkzeug.wrappers import Request, Response
 
+from honeydue.clients import cluster
+from honeydue.clients.cluster import Cluster, quorum_problem
+from honeydue.clients.kubernetes import Answer
 from honeydue.errors import NoAnswerError, NodeError
-from honeydue.k3s import cluster
-from honeydue.k3s.cluster import Cluster, quorum_problem
 from honeydue.k3s.kubeconfig import kubeconfig
-from honeydue.kubernetes.client import Answer
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed
-from tests.program.world import SILENT, World, node, pod
+from tests.program.fake_cluster import SILENT, World, node, pod
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from honeydue.cloudflare.client import Cloudflare
-from honeydue.cloudflare.ranges import MOST, PINNED, UnusableRangesError, checked
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.cloudflare.fetch_ranges import MOST, PINNED, UnusableRangesError, checked
 from tests.settings import sample
 
 from .test_whole_program import run

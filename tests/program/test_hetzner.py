@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from honeydue.cloudflare.ranges import PINNED
+from honeydue.cloudflare.fetch_ranges import PINNED
+from honeydue.hetzner.check_plan import Project
 from honeydue.hetzner.firewall import rules
-from honeydue.hetzner.preflight import Project
 from tests.settings import sample
 
 from .recording import Recording

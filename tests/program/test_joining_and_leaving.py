@@ -11,14 +11,14 @@ from unittest import mock
 import pulumi
 import pytest
 
-from honeydue import deployed
+from honeydue.clients import state
+from honeydue.clients.hetzner import Hetzner
 from honeydue.errors import NodeError
-from honeydue.hetzner import joining, preflight
-from honeydue.hetzner.client import Hetzner
-from honeydue.hetzner.leaving import Leaving
-from honeydue.hetzner.node_pool import _preflight, _prepare_cluster
+from honeydue.hetzner import check_plan, join_cluster
+from honeydue.hetzner.leave_cluster import Leaving
+from honeydue.hetzner.nodes import _preflight, _prepare_cluster
 from tests.clouds.hetzner_cloud import BASE, Running
-from tests.program.world import SILENT, World
+from tests.program.fake_cluster import SILENT, World
 from tests.settings import sample
 
 NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
@@ -32,7 +32,7 @@ def world(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> World:
     monkeypatch.setattr(pulumi.log, "info", lambda *_, **__: None)
     world = World()
     state_has(monkeypatch)
-    monkeypatch.setattr(joining, "Patience", lambda seconds, _: world.patience(seconds))
+    monkeypatch.setattr(join_cluster, "Patience", lambda seconds, _: world.patience(seconds))
     # Pulumi would want an engine.
     monkeypatch.setattr(pulumi, "ResourceHook", lambda _name, callback, _options: callback)
     monkeypatch.setattr(pulumi, "ResourceHookBinding", SimpleNamespace)
@@ -40,7 +40,7 @@ def world(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> World:
 
 
 def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
-    monkeypatch.setattr(deployed, "resources", lambda: asyncio.sleep(0, resources))
+    monkeypatch.setattr(state, "resources", lambda: asyncio.sleep(0, resources))
 
 
 def make(hetzner: Running, name: str, role: str = "manager") -> None:
@@ -54,8 +54,8 @@ def client() -> Hetzner:
     return Hetzner(sample.CONFIG["hcloudToken"], optional=True)
 
 
-def project() -> preflight.Project:
-    return preflight.Project.read(client(), sample.settings().labels)
+def project() -> check_plan.Project:
+    return check_plan.Project.read(client(), sample.settings().labels)
 
 
 def known(value: object) -> Any:
@@ -72,18 +72,18 @@ def nodes(*numbers: int, **more: Any) -> sample.Change:
 
 def test_a_server_does_not_become_another_one(world: World) -> None:
     assert world
-    preflight.refuse_changed(sample.settings().cluster, project())
+    check_plan.refuse_changed(sample.settings().cluster, project())
     for key, value in (("serverType", "cx43"), ("location", "fsn1")):
         changed = sample.settings(sample.config(f"cluster.nodes.1.{key}", value)).cluster
         with pytest.raises(NodeError, match=f"the {key} of honeydue-2 is.*\n.*call it honeydue-4"):
-            preflight.refuse_changed(changed, project())
+            check_plan.refuse_changed(changed, project())
 
 
 def test_each_server_that_cannot_change_is_given_a_number_of_its_own(world: World) -> None:
     assert world
     larger = sample.settings(nodes(1, 2, 3, serverType="cx43")).cluster
     with pytest.raises(NodeError, match=r"(?s)honeydue-4 .*honeydue-5 .*honeydue-6 "):
-        preflight.refuse_changed(larger, project())
+        check_plan.refuse_changed(larger, project())
 
 
 def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -> None:
@@ -91,12 +91,12 @@ def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -
     hetzner.operate("PUT", "/sold-out", gone)
     types = client().all("server_types")
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
-    (lack,) = preflight.sold_out(wanted, types)
+    (lack,) = check_plan.sold_out(wanted, types)
     assert "Hetzner has no cx33 left in nbg1 for honeydue-4\n  fix: take another" in lack
     assert "cx43 (8 vCPU, 16 GB)" in lack
     assert "cx32" not in lack, "it ends soon"
     pricing = client().call("GET", "/pricing")["pricing"]
-    assert preflight.cost(wanted, pricing) == pytest.approx(2 * (5.49 + 0.5))
+    assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (5.49 + 0.5))
 
 
 def check(*, keys_known: bool) -> None:
@@ -131,7 +131,7 @@ def begin(world: World, *changes: sample.Change) -> None:
 @pytest.mark.usefixtures("world")
 def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Running) -> None:
     def exists(*changes: sample.Change) -> bool:
-        return joining.cluster_exists(sample.settings(*changes).cluster, project())
+        return join_cluster.cluster_exists(sample.settings(*changes).cluster, project())
 
     assert exists()
     for name in NODES[1:]:
@@ -172,14 +172,16 @@ def test_a_server_without_the_hook_is_not_dropped(world: World) -> None:
     with pytest.raises(NodeError, match="honeydue-2 has no line any more"):
         begin(world, nodes(1))
     with pytest.raises(NodeError, match="honeydue-2 has no line any more"):
-        joining.refuse_to_drop(sample.settings(nodes(1)).cluster, project().ours, nodes={})
+        join_cluster.refuse_to_drop(sample.settings(nodes(1)).cluster, project().ours, nodes={})
     for name in NODES[1:]:
         del world.listed[name]
     begin(world, nodes(1))  # they have left, and `up` was killed
 
 
 def wait(world: World) -> None:
-    asyncio.run(joining.wait(client(), project(), {name: name for name in NODES}, world, "a.0"))
+    asyncio.run(
+        join_cluster.wait(client(), project(), {name: name for name in NODES}, world, "a.0")
+    )
 
 
 def test_up_waits_for_new_servers_and_for_no_others(
@@ -191,7 +193,7 @@ def test_up_waits_for_new_servers_and_for_no_others(
     state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
     wait(world)
     state_has(monkeypatch)
-    monkeypatch.setattr(joining, "BOOT_SECONDS", 0)  # they are older
+    monkeypatch.setattr(join_cluster, "BOOT_SECONDS", 0)  # they are older
     wait(world)
 
 

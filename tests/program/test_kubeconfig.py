@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from honeydue.k3s import access
-from tests.program.world import SILENT, World
+from honeydue.kubernetes import access
+from tests.program.fake_cluster import SILENT, World
 from tests.settings import sample
 
 from .recording import Recording

@@ -9,11 +9,11 @@ import pulumi
 import pytest
 from cryptography import x509
 
+from honeydue.clients.kubernetes import FIELD_OWNER, dig
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
 from honeydue.config.versions import TRAEFIK_CHART
-from honeydue.k3s.upgrade import CARRIED
+from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import admission
-from honeydue.kubernetes.client import FIELD_OWNER, dig
 from honeydue.kubernetes.provider import never_empty
 from honeydue.kubernetes.traefik_values import traefik_values
 from rehearsal.traffic import chart

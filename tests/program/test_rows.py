@@ -8,10 +8,10 @@ import pulumi
 import pulumi_kubernetes as k8s
 import pytest
 
+from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.config import services
 from honeydue.images import release
 from honeydue.kubernetes import provider
-from honeydue.kubernetes.client import FIELD_OWNER
 from tests.settings import sample
 from tests.settings.sample import GROWN, config, env, row
 

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from honeydue.cloudflare.client import MADE_BY, Cloudflare
+from honeydue.clients.cloudflare import MADE_BY, Cloudflare
+from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
-from honeydue.mode import ROLLBACK
 from honeydue.moving import standby
 from tests.settings import sample
 
@@ -49,7 +49,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     if is_rollback:
         monkeypatch.setenv(ROLLBACK, "1")
     root: Any = ("pulumi:pulumi:Stack", {"adminKubeconfig": ""})
-    monkeypatch.setattr("honeydue.deployed.resources_now", lambda: [root])
+    monkeypatch.setattr("honeydue.clients.state.resources_now", lambda: [root])
     monkeypatch.setattr(standby, "Kubernetes", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):

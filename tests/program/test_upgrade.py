@@ -5,7 +5,7 @@ from datetime import date
 import pytest
 
 from honeydue.errors import NodeError
-from honeydue.k3s.upgrade import check_step, ended
+from honeydue.k3s.releases import check_step, ended
 
 OLD = ["v1.34.6+k3s1"]
 HALF_WAY = [*OLD, "v1.35.2+k3s1"]

@@ -13,7 +13,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from honeydue.cloudflare import guard
+from honeydue.cloudflare import protection
 from honeydue.config import settings as honeydue_settings
 from honeydue.config.hashing import content_hash
 from tests.golden import agrees
@@ -89,7 +89,9 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     """Pulumi shows what is new, and each resource with another or an unknown input, but for those
     that it ignores. test_nodes.py asks Pulumi itself."""
     new = ("honeydue-4", "honeydue-5")
-    monkeypatch.setattr("honeydue.cloudflare.taken.Claim.check", lambda *_: None)  # it asks Pulumi
+    monkeypatch.setattr(
+        "honeydue.cloudflare.check_conflicts.Claim.check", lambda *_: None
+    )  # it asks Pulumi
 
     def made(resource: Recorded) -> Mapping[str, Any]:
         if any(name in resource.name for name in new):
@@ -217,8 +219,8 @@ def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
         new = {"id": ""} if resource.type.endswith(":Ruleset") else {}
         return {**vendor(resource), **new}
 
-    monkeypatch.setattr(guard, "rate_rules", lambda _: "cannot be had")
+    monkeypatch.setattr(protection, "rate_rules", lambda _: "cannot be had")
     with pytest.raises(pulumi.RunError, match="clientLimit cannot be had"):
         run_anew(monkeypatch, preview=True, outputs=planned)
-    monkeypatch.setattr(guard, "rate_rules", lambda _: guard.LEFT)
+    monkeypatch.setattr(protection, "rate_rules", lambda _: protection.LEFT)
     run_anew(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview

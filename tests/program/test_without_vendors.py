@@ -7,8 +7,8 @@ from typing import Any
 import pulumi
 import pytest
 
+from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
-from honeydue.mode import ROLLBACK
 from rehearsal.clouds.cloudflare import CloudflareStandIn, public
 from tests.clouds.hetzner_cloud import Running
 from tests.settings import sample
@@ -67,7 +67,7 @@ def test_no_server_is_created_without_a_look_at_those_that_exist(
 ) -> None:
     before = run_anew(monkeypatch)
     take_away(hetzner, cloudflare)
-    monkeypatch.setattr("honeydue.hetzner.client.time.sleep", lambda _: None)
+    monkeypatch.setattr("honeydue.clients.hetzner.time.sleep", lambda _: None)
     names = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
     with pytest.raises(OpsError, match="Hetzner"):
         run_anew(monkeypatch, sample.config("cluster.nodes", names), state=before)

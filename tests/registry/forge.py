@@ -10,7 +10,7 @@ import pytest
 
 from rehearsal.home import Home
 from rehearsal.registry.service import Forge, why_not
-from rehearsal.tools import cache, programs
+from rehearsal.tools import binaries, cache
 
 
 @pytest.fixture(scope="session")
@@ -23,7 +23,7 @@ def forge(forge_home: Home) -> Iterator[Forge]:
     """Ready: Gitea, BuildKit, the base image. Leave it as you found it, but for new images."""
     if reason := why_not():
         pytest.skip(reason)
-    cache.make(*programs.IMAGES)
+    cache.make(*binaries.IMAGES)
     running = Forge(forge_home, free_port())
     try:
         running.start()

@@ -12,16 +12,16 @@ from typing import Any, Final
 import pytest
 import yaml
 
-from honeydue.application.manifests import PRIORITIES, encoded
-from honeydue.kubernetes.client import PULL_SECRET
-from honeydue.registry import Login
+from honeydue.clients.kubernetes import PULL_SECRET
+from honeydue.clients.registry import Login
+from honeydue.kubernetes.manifests import PRIORITIES, encoded
 from ops.cluster.diagnosis import diagnose
 from rehearsal.cluster.clients import Api
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import EXAMPLE, Home
 from rehearsal.registry.gitea import PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
-from rehearsal.tools import cache, programs
+from rehearsal.tools import binaries, cache
 from tests.rehearsal.machines import machine, real_keys, user_data
 
 pytestmark = [pytest.mark.images, pytest.mark.long]
@@ -39,7 +39,7 @@ def home(forge: Forge, forge_home: Home) -> Iterator[Home]:
         def images_server(self) -> str:
             return forge.server
 
-    cache.make(*programs.PRODUCTION)
+    cache.make(*binaries.PRODUCTION)
     cluster = Real(forge_home)
     cluster.start(machine(user_data(address=ADDRESS, keys=real_keys()), ADDRESS))
     try:

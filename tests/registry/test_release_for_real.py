@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue import registry
+from honeydue.clients import registry
+from honeydue.clients.registry import Login
 from honeydue.images.build import READER, SECRET, BuildRequest, Image
-from honeydue.registry import Login
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN, USER

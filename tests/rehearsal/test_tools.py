@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from rehearsal.home import REPOSITORY, RehearsalError
-from rehearsal.tools import cache, conda, download, go, programs
+from rehearsal.tools import binaries, cache, conda, download, go
 from rehearsal.tools.download import Download
 
 URL = "https://r/x.tar.gz"
@@ -42,7 +42,7 @@ def test_a_makers_release_comes_before_conda_forge() -> None:
 def test_a_wrong_checksum_is_an_error_and_starts_no_build(served: dict[str, bytes]) -> None:
     served[RELEASE.checksums] = b"00\n"
     with pytest.raises(RehearsalError, match="its maker's list says 00"):
-        cache.make(replace(programs.PULUMI, release=RELEASE))
+        cache.make(replace(binaries.PULUMI, release=RELEASE))
 
 
 @pytest.mark.usefixtures("served")
@@ -61,7 +61,7 @@ def test_on_arm_kubernetes_comes_only_from_its_makers(
     served.clear()
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
     with pytest.raises(RehearsalError, match=r"kubernetes-server-linux-arm64\.tar\.gz cannot be"):
-        cache.make(programs.KUBERNETES)
+        cache.make(binaries.KUBERNETES)
 
 
 @pytest.mark.usefixtures("served")
@@ -93,7 +93,7 @@ def test_a_go_that_is_too_old_is_named_with_where_to_get_one(
 
 
 def test_the_lock_has_every_package_that_is_asked_for() -> None:
-    for part in programs.OF_CONDA:
+    for part in binaries.OF_CONDA:
         files = " ".join(part._locked())
         assert [s for s in part.specs if f"/{s.split('=')[0].rstrip('>')}-" not in files] == []
 
@@ -105,5 +105,5 @@ def test_no_committed_file_names_the_host_of_a_package_registry() -> None:
 
 
 def test_the_pulumi_that_is_downloaded_is_the_one_that_is_built() -> None:
-    module = f"github.com/pulumi/pulumi/pkg/v3 {programs.PULUMI_VERSION}"
-    assert module in (programs.PULUMI.wrapper / "go.mod").read_text()
+    module = f"github.com/pulumi/pulumi/pkg/v3 {binaries.PULUMI_VERSION}"
+    assert module in (binaries.PULUMI.wrapper / "go.mod").read_text()

@@ -20,7 +20,7 @@ import httpx
 import pytest
 import yaml
 
-from honeydue.k3s.upgrade import CARRIED
+from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import traefik_values as kubernetes_values
 from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
 from ops.cluster import traffic
@@ -28,7 +28,7 @@ from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Address, Known, Kubelets
 from rehearsal.tools import cache
-from rehearsal.tools.programs import SERVERS, traefik_drops_queries
+from rehearsal.tools.binaries import SERVERS, traefik_drops_queries
 from rehearsal.traffic.chart import DAEMON_SET, render
 from rehearsal.traffic.pods import Pods
 from rehearsal.traffic.way import CLOUDFLARE, listening

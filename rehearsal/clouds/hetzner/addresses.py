@@ -3,9 +3,9 @@
 from ipaddress import IPv4Address, IPv6Network
 from typing import Any, Literal
 
-from rehearsal.clouds.hetzner.catalogue import LOCATIONS, Record, pick
 from rehearsal.clouds.hetzner.cloud import Cloud, Labels, get, take_number
 from rehearsal.clouds.hetzner.dialect import refuse
+from rehearsal.clouds.hetzner.offers import LOCATIONS, Record, pick
 from rehearsal.clouds.http import Call, Reply
 
 Version = Literal["ipv4", "ipv6"]

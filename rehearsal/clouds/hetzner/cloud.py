@@ -15,8 +15,8 @@ from typing import Any, Final
 from hcloud.helpers.labels import LabelValidator
 from typing_extensions import TypedDict, Unpack
 
-from rehearsal.clouds.hetzner.catalogue import Record, pick, server_types
 from rehearsal.clouds.hetzner.dialect import invalid, refuse
+from rehearsal.clouds.hetzner.offers import Record, pick, server_types
 from rehearsal.clouds.http import UNKNOWN_FIELD, Call, Reply, RestApi, State
 from rehearsal.clouds.machines import Datacenter, Machine
 

@@ -7,9 +7,9 @@ from typing import Annotated, Any, Final, Literal, Required
 from pydantic import AfterValidator, Field
 from typing_extensions import TypedDict
 
-from rehearsal.clouds.hetzner.catalogue import Record
 from rehearsal.clouds.hetzner.cloud import Cloud, Labels, get
 from rehearsal.clouds.hetzner.dialect import invalid, refuse
+from rehearsal.clouds.hetzner.offers import Record
 from rehearsal.clouds.http import Call, Reply
 
 MOST_CIDRS: Final = 100  # of one rule

@@ -5,9 +5,9 @@ from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Strict
 
-from rehearsal.clouds.hetzner.catalogue import ZONE, Record
 from rehearsal.clouds.hetzner.cloud import Cloud, Labels, get
 from rehearsal.clouds.hetzner.dialect import invalid, refuse
+from rehearsal.clouds.hetzner.offers import ZONE, Record
 from rehearsal.clouds.http import Call, Reply, State
 
 

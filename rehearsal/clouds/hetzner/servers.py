@@ -11,7 +11,9 @@ from pydantic import Field
 from typing_extensions import TypedDict
 
 from rehearsal.clouds.hetzner import addresses
-from rehearsal.clouds.hetzner.catalogue import (
+from rehearsal.clouds.hetzner.cloud import LIST_QUERY, Cloud, Labels, actions, get, is_busy, listed
+from rehearsal.clouds.hetzner.dialect import invalid, refuse
+from rehearsal.clouds.hetzner.offers import (
     IMAGES,
     LOCATIONS,
     Record,
@@ -19,8 +21,6 @@ from rehearsal.clouds.hetzner.catalogue import (
     pricing,
     server_types,
 )
-from rehearsal.clouds.hetzner.cloud import LIST_QUERY, Cloud, Labels, actions, get, is_busy, listed
-from rehearsal.clouds.hetzner.dialect import invalid, refuse
 from rehearsal.clouds.http import Call, Reply, State
 
 # Of a stored server, what the API does not show.

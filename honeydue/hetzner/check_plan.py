@@ -12,10 +12,10 @@ from typing import Any
 
 import pulumi
 
+from honeydue.clients.hetzner import Hetzner, Thing
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError, OpsError
-from honeydue.hetzner.client import Hetzner, Thing
-from honeydue.k3s.upgrade import ended
+from honeydue.k3s.releases import ended
 
 CORES, MEMORY = 4, 8  # vCPU and GB (x86) of a manager
 

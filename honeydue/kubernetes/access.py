@@ -10,13 +10,13 @@ from typing import Any
 
 import pulumi
 
+from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NoAnswerError
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.k3s.pki import Pki
-from honeydue.kubernetes.client import NAMESPACE
 
 
 @dataclass(frozen=True)

@@ -10,14 +10,14 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from honeydue.cloudflare.client import Cloudflare
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAME, NAMESPACE, dig, name_of
+from honeydue.clients.log_lines import last_words, masking
 from honeydue.config import messages, settings
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.k3s.upgrade import ended, minor, numbers
-from honeydue.kubernetes.client import NAME, NAMESPACE, dig, name_of
-from honeydue.kubernetes.log_lines import last_words, masking
-from ops.cluster import certificates, schedules, traffic, usage
+from honeydue.k3s.releases import ended, minor, numbers
+from ops.cluster import traffic
 from ops.cluster.diagnosis import (
     BUILD_AGAIN,
     LOGS,
@@ -29,14 +29,15 @@ from ops.cluster.diagnosis import (
     is_ours,
 )
 from ops.cluster.drift import Drift
-from ops.cluster.operation import Operation
-from ops.cluster.world import World
+from ops.lock import Operation
 from ops.moving import checks as moving
 from ops.moving import progress
 from ops.pulumi.history import good_before, last_good, timeline
 from ops.pulumi.scope import EVERYTHING, Scope, source_of
 from ops.pulumi.state import pending_types
 from ops.release.unfinished import Command
+from ops.status import certificates, schedules, usage
+from ops.status.snapshot import World
 from ops.terminal import ago
 from ops.vendors import backups, images
 

@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from honeydue.kubernetes.client import Kubernetes, name_of
+from honeydue.clients.kubernetes import Kubernetes, name_of
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret

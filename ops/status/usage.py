@@ -13,8 +13,8 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from honeydue.application.redis_manifests import REDIS
-from honeydue.k3s.cluster import Cluster, Node
-from honeydue.kubernetes.client import NAME, Object, dig, name_of
+from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.kubernetes import NAME, Object, dig, name_of
 from ops.cluster.diagnosis import Finding, is_ours, moment
 from ops.terminal import ago
 

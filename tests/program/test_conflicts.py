@@ -6,15 +6,17 @@ from typing import Any
 
 import pytest
 
-from honeydue.cloudflare import guard
-from honeydue.cloudflare.client import Cloudflare
-from honeydue.cloudflare.taken import Claim
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.cloudflare import protection
+from honeydue.cloudflare.check_conflicts import Claim
 from honeydue.errors import OpsError, RefusedError
 from tests.settings import sample
 
 DNS, HOSTS = sample.settings().dns, sample.settings().hosts
 PANEL = "admin.myhoneydue.com"
-GUARD = guard.GuardArgs(dns=DNS, token="t", stack="prod", cluster="honeydue", operator_cidrs=())
+GUARD = protection.GuardArgs(
+    dns=DNS, token="t", stack="prod", cluster="honeydue", operator_cidrs=()
+)
 
 
 def record(name: str, content: str, comment: str = "", type_: str = "A") -> dict[str, Any]:
@@ -57,19 +59,19 @@ def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, [])
-    assert guard.rate_rules(GUARD) == guard.hidden_hosts(GUARD, PANEL) == ""
+    assert protection.rate_rules(GUARD) == protection.hidden_hosts(GUARD, PANEL) == ""
     zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
-    assert "give the token more" in guard.rate_rules(GUARD)
-    assert "give the token more" in guard.hidden_hosts(GUARD, PANEL)
+    assert "give the token more" in protection.rate_rules(GUARD)
+    assert "give the token more" in protection.hidden_hosts(GUARD, PANEL)
     for theirs in ("default", "honeydue-staging"):
         zone_has(monkeypatch, {"name": theirs, "rules": ["theirs"]})
-        assert "the zone's own rate limiting rules" in guard.rate_rules(GUARD)
+        assert "the zone's own rate limiting rules" in protection.rate_rules(GUARD)
 
 
 def test_what_a_broken_run_has_left_in_the_zone_does_not_keep_ops_repair_from_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, {"name": "honeydue", "rules": ["ours"]})
-    assert guard.rate_rules(GUARD) == guard.LEFT
+    assert protection.rate_rules(GUARD) == protection.LEFT
     zone_has(monkeypatch, [{"domain": PANEL}])
-    assert guard.hidden_hosts(GUARD, PANEL) == guard.LEFT
+    assert protection.hidden_hosts(GUARD, PANEL) == protection.LEFT

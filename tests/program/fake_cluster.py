@@ -9,10 +9,10 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
-from honeydue.k3s.cluster import ETCD, Cluster
-from honeydue.k3s.upgrade import CARRIED
-from honeydue.kubernetes.client import Answer, dig
-from honeydue.patience import Patience
+from honeydue.clients.cluster import ETCD, Cluster
+from honeydue.clients.kubernetes import Answer, dig
+from honeydue.clients.waiting import Patience
+from honeydue.k3s.releases import CARRIED
 
 HEALTHY = Answer(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
 SILENT = Answer(0, "no answer")

@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 
 from cryptography import x509
 
+from honeydue.clients.cluster import Cluster
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
-from honeydue.k3s.cluster import Cluster
 from ops.cluster.diagnosis import Finding
 
 SOON: Final = timedelta(days=60)

@@ -11,22 +11,22 @@ import pulumi
 import pulumi_hcloud as hcloud
 from pydantic import SecretStr
 
-from honeydue import deployed
+from honeydue.clients import state
+from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.registry import Login
+from honeydue.config.mode import is_rollback
 from honeydue.config.settings import ClusterSettings, Operator
 from honeydue.errors import OpsError
-from honeydue.hetzner import joining, preflight
+from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.hetzner.client import Hetzner
+from honeydue.hetzner.check_plan import Project
 from honeydue.hetzner.firewall import Firewall, FirewallArgs
-from honeydue.hetzner.leaving import Leaving
+from honeydue.hetzner.leave_cluster import Leaving
 from honeydue.hetzner.network import Network, NetworkArgs
-from honeydue.hetzner.preflight import Project
 from honeydue.hetzner.servers import Servers, ServersArgs
-from honeydue.k3s.cluster import Cluster, Node
 from honeydue.k3s.pki import Pki
-from honeydue.k3s.upgrade import K3s, check_step
-from honeydue.mode import is_rollback
-from honeydue.registry import Login
+from honeydue.k3s.releases import K3s, check_step
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -77,8 +77,8 @@ class Nodes(pulumi.ComponentResource):
             firewall_id=firewall.id,
             addresses=args.addresses,
             pki=args.pki,
-            cluster_exists=project.apply(lambda found: joining.cluster_exists(cluster, found)),
-            managers=project.apply(lambda known: joining.managers(cluster, known)),
+            cluster_exists=project.apply(lambda found: join_cluster.cluster_exists(cluster, found)),
+            managers=project.apply(lambda known: join_cluster.managers(cluster, known)),
             registry=args.registry,
             ssh_public_key=args.operator.ssh_public_key,
             protect=args.protect,
@@ -101,7 +101,7 @@ class Nodes(pulumi.ComponentResource):
             project.apply(lambda found: _preflight(args, hetzner, found))
         else:
             created = pulumi.Output.all(project, ids, args.api, args.pki.workers_key)
-            joined = created.apply(lambda known: joining.wait(hetzner, *known))
+            joined = created.apply(lambda known: join_cluster.wait(hetzner, *known))
             self.ready = joined.apply(lambda _: servers)
         self.register_outputs({"joined": joined})
 
@@ -122,16 +122,16 @@ async def _project(args: NodesArgs) -> Project | None:
 
 async def _new_servers(cluster: ClusterSettings) -> set[str]:
     """The names of the servers that this run creates."""
-    known = {server["name"] for server in await deployed.of_type("server:Server")}
+    known = {server["name"] for server in await state.of_type("server:Server")}
     return {node.name for node in cluster.nodes} - known
 
 
 async def _preflight(args: NodesArgs, hetzner: Hetzner, project: Project | None) -> Any:
     if project:
         if not await args.pki.password.is_known():
-            preflight.refuse_new_keys(project, args.labels["stack"])
-        preflight.refuse_changed(args.cluster, project)
-        await preflight.describe_new(args.cluster, args.k3s, project, hetzner)
+            check_plan.refuse_new_keys(project, args.labels["stack"])
+        check_plan.refuse_changed(args.cluster, project)
+        await check_plan.describe_new(args.cluster, args.k3s, project, hetzner)
 
 
 async def _prepare_cluster(args: NodesArgs, asked: pulumi.Output[Any]) -> list[pulumi.Resource]:
@@ -147,10 +147,10 @@ async def _prepare_cluster(args: NodesArgs, asked: pulumi.Output[Any]) -> list[p
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(args.k3s).version)
     project, api = await asked.future(), await args.api.future()
     if project and project.ours and api:
-        joining.refuse_to_drop(args.cluster, project.ours, nodes)
+        join_cluster.refuse_to_drop(args.cluster, project.ours, nodes)
         lost = set() if pulumi.runtime.is_dry_run() else nodes.keys() - project.names
         if lost and not await _new_servers(args.cluster):  # It is only in the way of new nodes.
             lost -= {node.name for node in args.cluster.nodes}
         for name in sorted(lost):
-            await asyncio.to_thread(joining.remove_lost_node, api, name)
+            await asyncio.to_thread(join_cluster.remove_lost_node, api, name)
     return []

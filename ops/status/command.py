@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from ops.cluster.health import read, screen
 from ops.command import Commands, Here, check_this_machine
+from ops.status.health import read, screen
 
 app = Commands(first=check_this_machine)
 

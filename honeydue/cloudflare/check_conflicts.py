@@ -12,9 +12,9 @@ from typing import Any
 
 import pulumi
 
-from honeydue import deployed
-from honeydue.cloudflare.client import CONSOLE, MADE_BY, Cloudflare, Record
-from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.clients import state
+from honeydue.clients.cloudflare import CONSOLE, MADE_BY, Cloudflare, Record
+from honeydue.cloudflare.resources import CloudflareResource
 from honeydue.config import stacks
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
@@ -93,7 +93,7 @@ async def _not_in_the_state(found: Sequence[Record]) -> list[Record]:
     def key(record: Record) -> tuple[str, str]:
         return record["name"], record["content"]
 
-    resources = await deployed.resources()
+    resources = await state.resources()
     ours = {key(outputs) for type_, outputs in resources if type_.endswith(":DnsRecord")}
     return [each for each in found if key(each) not in ours]
 

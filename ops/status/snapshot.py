@@ -10,16 +10,16 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.kubernetes import Object
 from honeydue.config import services
 from honeydue.config.middlewares import expected_statuses
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster, Node
-from honeydue.kubernetes.client import Object
 from ops.cluster import drift, urls
 from ops.cluster.diagnosis import KINDS
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
-from ops.cluster.operation import Operation, current
+from ops.lock import Operation, current
 from ops.pulumi.changes import table_of
 from ops.pulumi.history import PastRelease, timeline, updates
 from ops.pulumi.stack import Stack

@@ -13,7 +13,7 @@ from typing import Final, Literal
 
 import httpx
 
-from honeydue.https import HEADERS, stopped_by_cloudflare
+from honeydue.clients.https import HEADERS, stopped_by_cloudflare
 
 PATIENCE: Final = 10  # seconds
 

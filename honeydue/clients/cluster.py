@@ -16,10 +16,10 @@ from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from honeydue.clients.kubernetes import HANDS_OVER, NAME, Answer, Kubernetes, dig, is_true, name_of
+from honeydue.clients.waiting import Patience
 from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NoAnswerError, NodeError
-from honeydue.kubernetes.client import HANDS_OVER, NAME, Answer, Kubernetes, dig, is_true, name_of
-from honeydue.patience import Patience
 
 ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label of a manager."""

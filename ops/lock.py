@@ -25,10 +25,10 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAMESPACE, Object, path
+from honeydue.clients.log_lines import harmless
 from honeydue.errors import OpsError
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes.client import NAMESPACE, Object, path
-from honeydue.kubernetes.log_lines import harmless
 from ops.processes import run
 from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack

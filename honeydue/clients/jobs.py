@@ -5,9 +5,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Sequence
 
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, is_true, name_of
+from honeydue.clients.waiting import Patience
 from honeydue.config.services import PRE_DEPLOY
-from honeydue.kubernetes.client import NAME, NAMESPACE, Kubernetes, Object, dig, is_true, name_of
-from honeydue.patience import Patience
 
 
 def has_ended(job: Object) -> bool:

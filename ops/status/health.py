@@ -8,15 +8,16 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
+from honeydue.clients.kubernetes import Object, dig, name_of
+from honeydue.clients.log_lines import harmless
 from honeydue.errors import OpsError
-from honeydue.kubernetes.client import Object, dig, name_of
-from honeydue.kubernetes.log_lines import harmless
-from ops.cluster import checks, schedules, urls
-from ops.cluster.checks import Line, Traffic
+from ops.cluster import urls
 from ops.cluster.diagnosis import Fact, Finding, is_ours
-from ops.cluster.world import World, look
 from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack
+from ops.status import checks, schedules
+from ops.status.checks import Line, Traffic
+from ops.status.snapshot import World, look
 from ops.terminal import aligned, paint, table
 
 _BESIDE_THE_TABLE: Final = ("redis", "traefik")

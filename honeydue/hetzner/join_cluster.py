@@ -10,13 +10,13 @@ from typing import Final
 
 import pulumi
 
-from honeydue import deployed
+from honeydue.clients import state
+from honeydue.clients.cluster import JOIN_SECONDS, WHERE_TO_LOOK, Cluster, Node
+from honeydue.clients.hetzner import Hetzner, Thing
+from honeydue.clients.waiting import Patience
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
-from honeydue.hetzner.client import Hetzner, Thing
-from honeydue.hetzner.preflight import Project
-from honeydue.k3s.cluster import JOIN_SECONDS, WHERE_TO_LOOK, Cluster, Node
-from honeydue.patience import Patience
+from honeydue.hetzner.check_plan import Project
 
 BOOT_SECONDS: Final = 1800
 """A new node takes two to four minutes."""
@@ -96,7 +96,7 @@ async def wait(
         return ids
     if all(name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS for name in ids):
         return ids
-    pools = await deployed.of_type("honeydue:hetzner:Nodes")
+    pools = await state.of_type("honeydue:hetzner:Nodes")
     joined = {id_ for pool in pools for id_ in (pool.get("joined") or {}).values()}
     if not (names := [name for name in ids if ids[name] not in joined]):
         return ids

@@ -1,4 +1,4 @@
-"""`honeydue.cloudflare.vendor` against the package whose place it takes."""
+"""`honeydue.cloudflare.resources` against the package whose place it takes."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from honeydue.cloudflare import dns, guard, zone
+from honeydue.cloudflare import protection, records, zone
 
 from . import recording
 from .test_whole_program import EVERYTHING, run_anew
@@ -46,13 +46,15 @@ def test_pulumi_gets_of_each_resource_what_the_packages_own_class_sends(
 
     ours = to_cloudflare()
     assert len({urn.split("::")[2] for urn in ours}) == 5
-    for module in (dns, guard, zone):
+    for module in (records, protection, zone):
         monkeypatch.setattr(module, "CloudflareResource", theirs)
     assert ours == to_cloudflare()
 
 
 def test_no_preview_waits_for_the_package() -> None:
     """Two seconds (docs/decisions.md)."""
-    asked = "import sys, honeydue.cloudflare.edge, honeydue.providers, honeydue.cloudflare.ranges"
+    asked = (
+        "import sys, honeydue.cloudflare.edge, honeydue.providers, honeydue.cloudflare.fetch_ranges"
+    )
     asked += "; assert 'pulumi_cloudflare' not in sys.modules"
     subprocess.run([sys.executable, "-c", asked], check=True)

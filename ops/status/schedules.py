@@ -8,11 +8,11 @@ from typing import Final
 
 from cronsim import CronSim, CronSimError
 
+from honeydue.clients import jobs
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import NAMESPACE, Object, dig, is_true, name_of
+from honeydue.clients.log_lines import last_words, masking
 from honeydue.config.services import Table
-from honeydue.k3s.cluster import Cluster
-from honeydue.kubernetes import jobs
-from honeydue.kubernetes.client import NAMESPACE, Object, dig, is_true, name_of
-from honeydue.kubernetes.log_lines import last_words, masking
 from ops.cluster.diagnosis import Finding, is_ours, moment
 from ops.terminal import ago
 

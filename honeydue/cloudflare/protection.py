@@ -10,11 +10,11 @@ from typing import Any, Final
 
 import pulumi
 
-from honeydue.cloudflare.client import Cloudflare
-from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.cloudflare.resources import CloudflareResource
+from honeydue.config.mode import is_rollback
 from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.errors import NoAnswerError, RefusedError
-from honeydue.mode import is_rollback
 
 LEFT: Final = "exists at Cloudflare already, probably from an interrupted run\n  fix: ops repair"
 

@@ -12,10 +12,9 @@ from unittest import mock
 import pytest
 
 from honeydue.errors import OpsError
-from ops import cli
-from ops.cluster import operation
-from ops.cluster.operation import NAME, alone, current
+from ops import cli, lock
 from ops.deploy import deploy
+from ops.lock import NAME, alone, current
 from ops.pulumi.failures import LockedError
 from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
@@ -72,8 +71,8 @@ def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
         return True
 
     begun(production)
-    monkeypatch.setattr(operation, "_was_killed", yes_but_late)
-    operation.break_cluster_lock(production.stack, force=False)
+    monkeypatch.setattr(lock, "_was_killed", yes_but_late)
+    lock.break_cluster_lock(production.stack, force=False)
     with pytest.raises(OpsError, match="by ben"), alone(production.stack, "repair"):
         pass
 
@@ -82,9 +81,9 @@ def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
     stack, names = mock.Mock(), ("anna", "ben")
     stack.history.return_value = []
     stack.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
-    monkeypatch.setattr(operation, "_was_killed", mock.Mock(side_effect=[True, False]))
+    monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
     with pytest.raises(LockedError, match="ben"):
-        operation.break_pulumi_lock(stack, force=False)
+        lock.break_pulumi_lock(stack, force=False)
     stack.unlock.assert_not_called()
 
 
@@ -95,9 +94,9 @@ def test_pulumi_cloud_names_only_the_user_and_a_relative_time(
     stack, said = mock.Mock(), ("10 seconds ago", "25 seconds ago")
     stack.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
     stack.locked = (LockedError("prod", [("anna", since)]) for since in said).__next__
-    monkeypatch.setattr(operation, "_was_killed", mock.Mock(side_effect=[True, False]))
+    monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
     with suppress(LockedError):
-        operation.break_pulumi_lock(stack, force=False)
+        lock.break_pulumi_lock(stack, force=False)
     assert stack.unlock.call_count == removed
 
 
@@ -126,20 +125,20 @@ def test_the_flag_breaks_the_locks_that_are_there(production: Production) -> Non
         "hostname": "laptop",
         "timestamp": "2026-12-01T03:00:00Z",
     }
-    lock = production.folder / "state/.pulumi/locks/organization/honeydue/test/1.json"
-    lock.parent.mkdir(parents=True, exist_ok=True)
-    lock.write_text(json.dumps(holder))
+    file = production.folder / "state/.pulumi/locks/organization/honeydue/test/1.json"
+    file.parent.mkdir(parents=True, exist_ok=True)
+    file.write_text(json.dumps(holder))
     with pytest.raises(LockedError, match="anna@laptop"):
-        operation.break_pulumi_lock(production.stack, force=False)
-    operation.break_locks(production.stack, force=True)
+        lock.break_pulumi_lock(production.stack, force=False)
+    lock.break_locks(production.stack, force=True)
     with alone(production.stack, "repair"):
-        assert not lock.exists()
+        assert not file.exists()
 
 
 def test_a_forged_lock_is_read_and_names_no_commit_to_deploy(production: Production) -> None:
     begun(production, process=1e999)
     assert "an unknown command" in str(current(production.cluster))
     begun(production, title="deploy 666aaaa --no-rollback")
-    killed = operation.break_cluster_lock(production.stack, force=True)
+    killed = lock.break_cluster_lock(production.stack, force=True)
     stack, drifts = production.stack, [mock.Mock(by_hand=False)]
     assert unfinished_release(killed, updates(stack), stack.state(), drifts) is None

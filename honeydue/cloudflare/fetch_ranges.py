@@ -17,10 +17,10 @@ from typing import Final
 import httpx
 import pulumi
 
-from honeydue import deployed
+from honeydue.clients import state
+from honeydue.clients.https import HEADERS
+from honeydue.config.mode import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
-from honeydue.https import HEADERS
-from honeydue.mode import is_rollback
 
 API: Final = "https://api.cloudflare.com/client/v4"
 
@@ -86,7 +86,7 @@ def checked(live: Sequence[str]) -> list[str]:
         raise UnusableRangesError(
             f"Cloudflare's list of its ranges has {len(networks)} networks, {kept} of the "
             f"{len(PINNED)} known ones. If https://www.cloudflare.com/ips says the same, bring "
-            "PINNED in honeydue/cloudflare/ranges.py up to date"
+            "PINNED in honeydue/cloudflare/fetch_ranges.py up to date"
         )
     return sorted(networks, key=lambda text: (ip_network(text).version, int(ip_network(text)[0])))
 
@@ -104,7 +104,7 @@ async def _current() -> list[str]:
     except (httpx.HTTPError, ValueError, LookupError, TypeError) as error:
         cause = error if isinstance(error, UnusableRangesError) else "Cloudflare does not answer"
         pulumi.log.warn(f"{cause}. The firewall keeps Cloudflare's last known ranges.")
-    firewalls = await deployed.of_type("firewall:Firewall")
+    firewalls = await state.of_type("firewall:Firewall")
     rules = [rule for firewall in firewalls for rule in firewall.get("rules") or ()]
     last = next((rule["sourceIps"] for rule in rules if rule.get("port") == "443"), PINNED)
     try:

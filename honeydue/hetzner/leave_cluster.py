@@ -13,11 +13,11 @@ from collections.abc import Mapping
 
 import pulumi
 
+from honeydue.clients.cluster import EMPTY_SECONDS, JOIN_SECONDS, Cluster, Node, quorum_problem
+from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.waiting import Patience
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
-from honeydue.hetzner.client import Hetzner
-from honeydue.k3s.cluster import EMPTY_SECONDS, JOIN_SECONDS, Cluster, Node, quorum_problem
-from honeydue.patience import Patience
 
 
 class Leaving:

@@ -7,10 +7,10 @@ from dataclasses import dataclass
 
 import pulumi
 
-from honeydue.cloudflare.client import MADE_BY
-from honeydue.cloudflare.vendor import CloudflareResource
+from honeydue.clients.cloudflare import MADE_BY
+from honeydue.cloudflare.resources import CloudflareResource
+from honeydue.config.mode import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
-from honeydue.mode import is_rollback
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,0 +1,1 @@
+"""Whatever asks something: vendors, the cluster, the registry, tools. It declares no resource."""
