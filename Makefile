@@ -85,9 +85,10 @@ test-program: $(STAMP) ## the program's own tests: two minutes, no Go, no networ
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests
 	@$(PYTEST) tests/program tests/settings
 
-lint: $(STAMP) ## ruff and mypy --strict, for a Mac too
+lint: $(STAMP) ## ruff, import-linter, and mypy --strict, for a Mac too
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
+	@$(BIN)/lint-imports --no-cache
 	@$(BIN)/mypy
 	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/mac __main__.py honeydue ops
 

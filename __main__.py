@@ -1,18 +1,23 @@
 """honeyDue's production, in the order in which it comes to life."""
 
 import pulumi
+import pulumi_command
+import pulumi_random
+import pulumi_tls
 
-from honeydue import providers
 from honeydue.application.application import Application, ApplicationArgs
+from honeydue.clients.registry import read_only_credentials
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
+from honeydue.cloudflare.resources import CloudflareProvider
 from honeydue.config.middlewares import expected_statuses
 from honeydue.config.services import gates, urls
 from honeydue.config.settings import load
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
+from honeydue.hetzner.provider import hetzner_provider
 from honeydue.images.release import Release
-from honeydue.k3s.pki import Pki, PkiArgs
+from honeydue.k3s.pki import Pki
 from honeydue.kubernetes import provider
 from honeydue.kubernetes.access import Access
 from honeydue.kubernetes.coredns import CoreDns
@@ -22,13 +27,21 @@ from honeydue.moving import standby
 settings = load()
 at_the_old_cluster = standby.read(settings)
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect
-vendors = providers.connect(settings.hcloud_token, settings.cloudflare_token)
-options = pulumi.ResourceOptions(providers=vendors.all)
+
+# Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.
+providers = [
+    hetzner_provider(settings.hcloud_token),
+    CloudflareProvider("cloudflare", settings.cloudflare_token),
+    pulumi_tls.Provider("tls"),
+    pulumi_random.Provider("random"),
+    pulumi_command.Provider("command"),
+]
+options = pulumi.ResourceOptions(providers=providers)
 cloudflare_cidrs = ranges()
 
 # Images, keys and addresses. None of them needs a server.
 release = Release("release", settings, options)
-pki = Pki("cluster", PkiArgs(protect=protect), options)
+pki = Pki("cluster", protect=protect, opts=options)
 addresses_args = AddressesArgs(cluster=cluster, labels=labels, protect=protect)
 addresses = Addresses("addresses", addresses_args, options).nodes
 access = Access(cluster, addresses, pki)
@@ -54,7 +67,7 @@ nodes_args = NodesArgs(
     token=settings.hcloud_token,
     operator=settings.operator,
     k3s=settings.k3s,
-    registry=settings.reader,
+    registry=read_only_credentials(settings),
     addresses=addresses,
     pki=pki,
     api=access.api,
@@ -66,7 +79,7 @@ nodes = Nodes("nodes", nodes_args, options)
 # The objects in the cluster.
 identifier = settings.cluster_identifier
 kubernetes = provider.connect("kubernetes", access.provider_kubeconfig, identifier, nodes.ready)
-in_cluster = provider.inside(kubernetes, *vendors.all, deleted_with=nodes)
+in_cluster = provider.inside(kubernetes, *providers, deleted_with=nodes)
 kubeconfigs_args = KubeconfigsArgs(people=settings.kubeconfigs, pki=pki)
 kubeconfigs = Kubeconfigs("kubeconfigs", kubeconfigs_args, in_cluster)
 CoreDns("coredns", len(cluster.nodes), in_cluster)

@@ -304,7 +304,7 @@ def registry_token(config: Mapping[str, Any], right: Literal["read", "write"]) -
 
     def check(token: str) -> str:
         validators.secret(token)
-        login = registry.Login(place["address"], place["username"], token)
+        login = registry.Credentials(place["address"], place["username"], token)
         if registry.may(login, namespace, right) is False:
             raise ValueError(f"lacks {right}:package, or {place['address']} does not know it")
         if right == "read" and registry.may(login, namespace, "write"):

@@ -25,10 +25,10 @@ from honeydue.clients.hetzner import Hetzner, Thing
 from honeydue.clients.kubernetes import HANDS_OVER, dig
 from honeydue.clients.waiting import Patience
 from honeydue.config.services import REDIS
-from honeydue.config.versions import NODE_IMAGE
+from honeydue.config.versions import K3S_PATTERN, NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
-from honeydue.k3s.releases import CARRIED, VERSION, K3s, check_step, minor, numbers
+from honeydue.k3s.releases import CARRIED, K3s, check_step, minor, numbers
 from ops import rebuild
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
@@ -88,7 +88,7 @@ def upgrade(
     break_lock: BreakLock = False,
 ) -> bool:
     """Bring K3s, Ubuntu and Traefik up to date, node by node."""
-    if version and not re.fullmatch(rf"v1\.\d+|{VERSION}", version):
+    if version and not re.fullmatch(rf"v1\.\d+|{K3S_PATTERN}", version):
         raise OpsError(f"{version} is no version of K3s", "write it as v1.37, or as v1.37.2+k3s1")
 
     def choose(at: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:

@@ -22,7 +22,7 @@ from honeydue.config.settings import Settings
 from honeydue.images.release import Release
 from honeydue.k3s.releases import K3s, numbers
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
-from honeydue.kubernetes.namespace import Namespace, NamespaceArgs
+from honeydue.kubernetes.namespace import Namespace
 from honeydue.kubernetes.traefik import Traefik, TraefikArgs
 
 
@@ -54,7 +54,7 @@ class Application(pulumi.ComponentResource):
         super().__init__("honeydue:kubernetes:Application", name, None, opts)
         child, settings = pulumi.ResourceOptions(parent=self), args.settings
         table = settings.services
-        namespace = Namespace(name, NamespaceArgs(), child)
+        namespace = Namespace(name, child)
         policies = Policies("policies", namespace, settings, child)
         traefik_args = TraefikArgs(
             namespace=namespace,

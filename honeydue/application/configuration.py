@@ -11,6 +11,7 @@ from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.pods import CA_FILE, PodConfiguration, text_files
 from honeydue.clients.kubernetes import PULL_SECRET
+from honeydue.clients.registry import read_only_credentials
 from honeydue.config import services
 from honeydue.config.hashing import content_hash, keyed_hash
 from honeydue.config.services import ALL, Service
@@ -58,14 +59,14 @@ class Configuration(pulumi.ComponentResource):
         self._pods = {
             pod.name: self._declare(pod) for pod in services.with_gates(settings.services)
         }
-        if settings.reader:
+        if credentials := read_only_credentials(settings):
             # Its name is fixed and its content is not: a rotated token must reach the pods of
             # every revision without rolling one of them (the provider's `enable_secret_mutable`).
             core.Secret(
                 f"{name}-pull",
                 metadata=metadata(PULL_SECRET, args.namespace.namespace, "configuration"),
                 type="kubernetes.io/dockerconfigjson",
-                data={".dockerconfigjson": encoded(settings.reader.docker_config)},
+                data={".dockerconfigjson": encoded(credentials.docker_config)},
                 opts=in_namespace,
             )
         self.register_outputs({})

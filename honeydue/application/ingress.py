@@ -77,8 +77,6 @@ class Ingress(pulumi.ComponentResource):
         ingresses: list[networking.Ingress] = []
         for chain, routes in _by_chain(args.routes):
             titles.append(title := name_of(routes, chain, tls=tls))
-            # An older production has it by this name.
-            aliases = [] if any(args.routes.values()) else [pulumi.Alias(name=name)]
             ingress = networking.Ingress(
                 title,
                 metadata={
@@ -86,9 +84,7 @@ class Ingress(pulumi.ComponentResource):
                     "annotations": _annotations(chain, tls=tls),
                 },
                 spec=spec(routes, tls=tls),
-                opts=child.merge(
-                    pulumi.ResourceOptions(depends_on=[*first, *ingresses], aliases=aliases)
-                ),
+                opts=child.merge(pulumi.ResourceOptions(depends_on=[*first, *ingresses])),
             )
             ingresses.append(ingress)
         self.answers = command.local.Command(

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import pulumi
+from pulumi_kubernetes import apiextensions
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.clients.cluster import Cluster
@@ -22,7 +23,6 @@ from honeydue.config.settings import Settings
 from honeydue.kubernetes import middleware_trial
 from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject
 
 ANNOTATION: Final = "traefik.ingress.kubernetes.io/router.middlewares"
 
@@ -49,7 +49,7 @@ class Middlewares:
         self._args, table = args, args.settings.services
         self._options = pulumi.ResourceOptions(parent=parent, deleted_with=args.namespace.resource)
         self._secrets: dict[str, core.Secret] = {}
-        self._objects: dict[str, KubernetesObject] = {}
+        self._objects: dict[str, apiextensions.CustomResource] = {}
         self._settings: dict[str, str] = {}
         for row in table.values():
             for index, entry in enumerate(row.middlewares):
@@ -75,9 +75,10 @@ class Middlewares:
                 lambda api: middleware_trial.check_schema(api, setting, name, spec)
             )
         self._settings[name] = setting
-        self._objects[name] = KubernetesObject(
-            f"{middleware_trial.VERSION}:Middleware",
+        self._objects[name] = apiextensions.CustomResource(
             name,
+            api_version=middleware_trial.VERSION,
+            kind="Middleware",
             metadata=metadata(name, self._args.namespace.namespace, row),
             spec=spec,
             opts=self._options.merge(pulumi.ResourceOptions(depends_on=after)),

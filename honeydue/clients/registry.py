@@ -14,6 +14,7 @@ from typing import Final, Literal
 import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare
+from honeydue.config.settings import Settings
 
 PATIENCE: Final = 10  # seconds
 
@@ -22,23 +23,23 @@ class RegistryError(Exception):
     """The registry does not answer, or somebody else answers for it."""
 
 
-class LoginError(RegistryError):
+class CredentialsError(RegistryError):
     """The registry refuses the token."""
 
 
 @dataclass(frozen=True)
-class Login:
+class Credentials:
     server: str  # gitea.treytartt.com
     username: str
     token: str = field(repr=False)
     timeout: float = PATIENCE
 
     @staticmethod
-    def read(docker_config: str) -> Login:
+    def read(docker_config: str) -> Credentials:
         """Reads the text that `docker_config` makes."""
         ((server, login),) = json.loads(docker_config)["auths"].items()
         username, _, token = base64.b64decode(login["auth"]).decode().partition(":")
-        return Login(server, username, token)
+        return Credentials(server, username, token)
 
     @property
     def docker_config(self) -> str:
@@ -65,7 +66,7 @@ class Login:
         except httpx.HTTPError as error:
             raise RegistryError(str(error)) from None
         if answer.status_code == 401:  # Gitea's answer also to a token that lacks a right
-            raise LoginError("it refuses the login")
+            raise CredentialsError("it refuses the login")
         if not answer.is_success and answer.status_code != 404:
             raise RegistryError(stopped_by_cloudflare(answer) or f"HTTP {answer.status_code}")
         return answer
@@ -75,13 +76,21 @@ class Login:
         return base64.b64encode(f"{self.username}:{self.token}".encode()).decode()
 
 
-def may(login: Login, namespace: str, right: Literal["read", "write"]) -> bool | None:
+def read_only_credentials(settings: Settings) -> Credentials | None:
+    """Those of nodes, pods and look-ups. None for a stack without a registry."""
+    if not settings.registry_auth:
+        return None
+    (auth,) = settings.registry_auth
+    return Credentials(auth.server, auth.username, auth.password.get_secret_value())
+
+
+def may(login: Credentials, namespace: str, right: Literal["read", "write"]) -> bool | None:
     """True when the token has this right; None without an answer. This changes nothing: Gitea
     knows no such upload, and says so only to those who may write."""
     path = {"read": "token", "write": f"{namespace}/honeydue-api/blobs/uploads/0"}[right]
     try:
         return login.answers("GET", f"/v2/{path}") or right == "write"
-    except LoginError:
+    except CredentialsError:
         return False
     except RegistryError:
         return None

@@ -2,21 +2,15 @@
 
 from __future__ import annotations
 
-import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, Final
 
 import pulumi
 
-from honeydue.clients.cloudflare import Cloudflare
+from honeydue.cloudflare import check_zone
 from honeydue.cloudflare.resources import CloudflareResource
-from honeydue.config.mode import is_rollback
 from honeydue.config.settings import DnsSettings, OperatorNetwork
-from honeydue.errors import NoAnswerError, RefusedError
-
-LEFT: Final = "exists at Cloudflare already, probably from an interrupted run\n  fix: ops repair"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,6 +28,7 @@ class Guard(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:cloudflare:Guard", name, None, opts)
         self._args, self._child = args, pulumi.ResourceOptions(parent=self)
+        self._zone = check_zone.ZoneAccess(args.token, args.dns.zone_id)
         if args.dns.client_limit:
             self._limit_clients(f"{name}-client-limit", args.dns.client_limit)
         if args.dns.admin_emails:
@@ -65,7 +60,8 @@ class Guard(pulumi.ComponentResource):
             ],
             opts=pulumi.ResourceOptions(parent=self, aliases=aliases),
         )
-        _look_first(application, "adminEmails", partial(hidden_hosts, host=host), args)
+        check = partial(check_zone.access_problem, self._zone, args.stack, host)
+        check_zone.before_creating(application, "adminEmails", check)
 
     def _limit_clients(self, name: str, requests: int) -> None:
         """The free plan has one rule for the whole zone. It can look at the path only, count by
@@ -93,65 +89,7 @@ class Guard(pulumi.ComponentResource):
             rules=[rule],
             opts=self._child,
         )
-        _look_first(ruleset, "clientLimit", rate_rules, self._args)
-
-
-def _look_first(
-    resource: pulumi.CustomResource,
-    setting: str,
-    look: Callable[[GuardArgs], str],
-    args: GuardArgs,
-) -> None:
-    """Ends a preview that creates a resource which Cloudflare would refuse. `look` says why."""
-
-    async def ask(_: object) -> Any:
-        if await resource.id.is_known():
-            return
-        why = await asyncio.to_thread(look, args)
-        if why == LEFT:  # `ops repair` begins with a preview, too
-            pulumi.log.warn(f"the rule of honeydue:dns.{setting} {why}")
-        elif why:
-            raise pulumi.RunError(f"honeydue:dns.{setting} {why}")
-
-    if pulumi.runtime.is_dry_run() and not is_rollback():
-        resource.id.apply(ask, run_with_unknowns=True)
-
-
-def rate_rules(args: GuardArgs) -> str:
-    """Says why the zone cannot get our rate limit. Empty when it can, or Cloudflare is silent."""
-    off = f"pulumi config set -s {args.stack} --path honeydue:dns.clientLimit 0"
-    found, lacks = _ask(args, "rulesets/phases/http_ratelimit/entrypoint")
-    if lacks:
-        return f"{lacks}\n  To do without a limit: {off}"
-    if not found:
-        return ""
-    if found["name"] == args.cluster or not found.get("rules"):
-        return LEFT
-    return (
-        "would take the place of the zone's own rate limiting rules, and the free plan has one\n"
-        f"  fix: {off}"
-    )
-
-
-def hidden_hosts(args: GuardArgs, host: str) -> str:
-    """Says why Cloudflare would not hide the admin panel. Empty when it would, or is silent."""
-    found, lacks = _ask(args, f"access/apps?domain={host}")
-    if lacks:
-        return (
-            f"{lacks}\n  If it has that: choose a team and the free plan at "
-            "https://one.dash.cloudflare.com\n  To do without: "
-            f"pulumi config rm -s {args.stack} --path honeydue:dns.adminEmails"
+        check = partial(
+            check_zone.rate_limit_problem, self._zone, self._args.stack, self._args.cluster
         )
-    return LEFT if any(each.get("domain") == host for each in found or ()) else ""
-
-
-def _ask(args: GuardArgs, path: str) -> tuple[Any, str]:
-    """Returns Cloudflare's answer or None, and the permission that the token lacks or ""."""
-    cloudflare = Cloudflare(args.token, args.dns.zone_id, optional=True)
-    try:
-        return cloudflare.call("GET", f"zones/{{zone}}/{path}"), ""
-    except RefusedError as error:
-        lacks = f"needs one more permission of the Cloudflare token\n  fix: {error.fix}"
-        return None, lacks if error.code == "forbidden" else ""
-    except NoAnswerError:
-        return None, ""
+        check_zone.before_creating(ruleset, "clientLimit", check)

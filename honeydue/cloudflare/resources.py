@@ -1,8 +1,8 @@
 """Cloudflare's resources, declared with the names of its API.
 
 `import pulumi_cloudflare` runs 780 modules and 12 MB of types before the first resource is
-declared: most of the time of a preview (docs/decisions.md). What goes over the wire is the same,
-which a test holds against each other. The package stays in requirements.txt for its plugin.
+declared, which takes 2 s of every preview (docs/decisions.md). A test checks that both send the
+same request. The package stays in requirements.txt for its plugin.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from importlib.metadata import version
 from typing import Any, Final
 
 import pulumi
+from pydantic import SecretStr
 from pydantic.alias_generators import to_camel
 
 from honeydue.errors import OpsError
@@ -27,11 +28,14 @@ OTHER_CREDENTIALS: Final = (
 """The plugin sends these variables of the shell beside our token. No input switches that off."""
 
 
-class Provider(pulumi.ProviderResource):
-    def __init__(self, name: str, *, api_token: pulumi.Input[str]) -> None:
+class CloudflareProvider(pulumi.ProviderResource):
+    """The state holds the token encrypted. CLOUDFLARE_BASE_URL points it at another server."""
+
+    def __init__(self, name: str, token: SecretStr) -> None:
+        api_token = pulumi.Output.secret(token.get_secret_value())
         secrets = ["apiKey", "apiToken", "apiUserServiceKey"]
         options = pulumi.ResourceOptions(version=VERSION, additional_secret_outputs=secrets)
-        super().__init__("cloudflare", name, {"apiToken": pulumi.Output.secret(api_token)}, options)
+        super().__init__("cloudflare", name, {"apiToken": api_token}, options)
 
 
 class CloudflareResource(pulumi.CustomResource):

@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pulumi
 import pulumi_tls as tls
 
-from honeydue.clients import state
-from honeydue.clients.cloudflare import Cloudflare, is_ours
+from honeydue.cloudflare import check_zone
 from honeydue.cloudflare.resources import CloudflareResource
-from honeydue.config.mode import is_rollback
 from honeydue.config.settings import DnsSettings
-from honeydue.errors import OpsError
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
 EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone
@@ -82,22 +76,11 @@ class Zone(pulumi.ComponentResource):
         """Tells Cloudflare how to speak to the nodes, once they answer that way (`after`)."""
         return self._setting("ssl", self._args.dns.ssl, after)
 
-    async def _warn_of_other_hosts(self, setting: str, value: str | int) -> Any:
-        """Asks Cloudflare only about a setting that this run would change."""
-        with suppress(Exception):  # the SDK raises no other
-            for _, outputs in await state.resources():
-                if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
-                    return
-        ours = self._args.hosts
-        cloudflare = Cloudflare(self._args.token, self._args.dns.zone_id, optional=True)
-        if warning := await asyncio.to_thread(side_effect, cloudflare, ours, setting, value):
-            pulumi.log.warn(warning)
-
     def _setting(
         self, setting: str, value: str | int, *after: pulumi.Resource
     ) -> CloudflareResource:
-        if pulumi.runtime.is_dry_run() and not is_rollback():
-            pulumi.Output.from_input(setting).apply(partial(self._warn_of_other_hosts, value=value))
+        zone = check_zone.ZoneAccess(self._args.token, self._args.dns.zone_id)
+        check_zone.warn_of_other_hosts(zone, self._args.hosts, setting, value)
         # Deleting a zone setting does nothing at Cloudflare: the last value stays.
         return CloudflareResource(
             "ZoneSetting",
@@ -140,21 +123,3 @@ class Zone(pulumi.ComponentResource):
             certificate=certificate.certificate,
             private_key=pulumi.Output.secret(key.private_key_pem),
         )
-
-
-def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value: object) -> str:
-    """A warning when this value changes the zone for other hosts, too; else ""."""
-    try:
-        now, records = cloudflare.setting(setting), cloudflare.records()
-    except OpsError as error:
-        return f"could not look for other hosts that the zone's {setting} changes: {error.what}"
-    proxied = {record["name"] for record in records if record["proxied"] and not is_ours(record)}
-    if now == value or not (hosts := sorted(proxied.difference(ours))):
-        return ""
-    warning = f"the zone's {setting} changes from {now} to {value}, also for {', '.join(hosts)}"
-    if setting == "ssl":
-        warning += (
-            ". Their users get errors unless their servers are ready for it\n"
-            f"  fix: to keep it: pulumi config set --path honeydue:dns.ssl {now}"
-        )
-    return warning

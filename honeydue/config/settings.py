@@ -29,7 +29,6 @@ from pydantic import (
     model_validator,
 )
 
-from honeydue.clients.registry import Login
 from honeydue.config import (
     digests,
     networks,
@@ -58,8 +57,6 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.messages import SettingsError, explain, fields, is_secret
 from honeydue.config.services import ALL, REDIS, Build, HostAndPath, Service, Table
 from honeydue.config.validators import Check, matching, one_of
-from honeydue.k3s.kubeconfig import PERSON
-from honeydue.k3s.releases import VERSION
 
 # Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).
 ZONES: Final = {
@@ -102,11 +99,13 @@ ServerType = Annotated[
     str, text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")
 ]
 Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
-K3sRelease = Annotated[str, text(VERSION + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")]
+K3sRelease = Annotated[
+    str, text(versions.K3S_PATTERN + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")
+]
 ZoneId = Annotated[str, text(r"[0-9a-f]{32}", "32 hexadecimal digits")]
 Namespace = Annotated[str, text(r"[a-z0-9]+([._-][a-z0-9]+)*", "in lower case, without /")]
 UserName = Annotated[str, text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,38}", "a Gitea user name")]
-Person = Annotated[str, text(PERSON, "a short name in lower case")]
+Person = Annotated[str, text(r"[a-z][a-z0-9-]{0,30}", "a short name in lower case")]
 Authorities = Annotated[str, AfterValidator(validators.authorities)]
 S3Region = Annotated[str, text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
 
@@ -319,9 +318,9 @@ class RegistryAuth(Section):
     password: Secret = Field(description="Gitea: a token with read:package")
 
     @property
-    def login(self) -> Login:
-        server = self.address.removeprefix("http://")
-        return Login(server, self.username, self.password.get_secret_value())
+    def server(self) -> str:
+        """The address as it begins the name of an image."""
+        return self.address.removeprefix("http://")
 
 
 class Registry(Section):
@@ -571,16 +570,11 @@ class Settings(Section):
         return f"{self.cluster.name}-{self.stack}"
 
     @property
-    def reader(self) -> Login | None:
-        """The registry's credentials for nodes, pods and look-ups."""
-        return self.registry_auth[0].login if self.registry_auth else None
-
-    @property
     def image_prefix(self) -> str:
         """`gitea.treytartt.com/admin/honeydue`; `-<row>` follows. Empty without a registry."""
-        if not (self.reader and self.registry):
+        if not (self.registry_auth and self.registry):
             return ""
-        return f"{self.reader.server}/{self.registry.namespace}/{self.cluster.name}"
+        return f"{self.registry_auth[0].server}/{self.registry.namespace}/{self.cluster.name}"
 
 
 def _builds_the_application(rows: Table) -> bool:

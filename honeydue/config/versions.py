@@ -7,6 +7,7 @@ from typing import Final
 
 # Each stack has its own K3s, in honeydue:k3s. This one is taken where K3s's servers do not answer.
 K3S: Final = "v1.36.6+k3s1@sha256:66ceb8e67edfa547195135d74783bfadc2ecc04a91059e90ae5f70a3dbc98c15"
+K3S_PATTERN: Final = r"v1\.\d+\.\d+\+k3s\d+"
 K3S_NEWEST_ON: Final = date(2026, 12, 22)
 
 # The minor versions that this program was tried with, and until when Kubernetes fixes each

@@ -11,10 +11,14 @@ from itertools import count
 from typing import Any
 
 import pulumi
+from pydantic import SecretStr
 
+from honeydue.clients import state
 from honeydue.clients.hetzner import Hetzner, Thing
+from honeydue.config.mode import is_rollback
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError, OpsError
+from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import ended
 
 CORES, MEMORY = 4, 8  # vCPU and GB (x86) of a manager
@@ -37,6 +41,38 @@ class Project:
     def managers(self) -> Mapping[str, Thing]:
         ours = self.ours.items()
         return {name: server for name, server in ours if server["labels"]["role"] == "manager"}
+
+
+async def read_project(
+    token: SecretStr, cluster: ClusterSettings, labels: Mapping[str, str]
+) -> Project | None:
+    """None when Hetzner does not answer and this run creates no server. Raises OpsError."""
+    if is_rollback():
+        return None
+    secret = token.get_secret_value()
+    try:
+        return await asyncio.to_thread(Project.read, Hetzner(secret, optional=True), labels)
+    except OpsError as error:
+        if not await new_servers(cluster):
+            pulumi.log.warn(f"could not check the servers: {error.what}")
+            return None
+    return await asyncio.to_thread(Project.read, Hetzner(secret), labels)
+
+
+async def new_servers(cluster: ClusterSettings) -> set[str]:
+    """The names of the servers that this run creates."""
+    known = {server["name"] for server in await state.of_type("server:Server")}
+    return {node.name for node in cluster.nodes} - known
+
+
+async def check(
+    project: Project, cluster: ClusterSettings, k3s: str, pki: Pki, hetzner: Hetzner
+) -> None:
+    """All checks of a preview. Raises NodeError."""
+    if not await pki.password.is_known():
+        refuse_new_keys(project, pulumi.get_stack())
+    refuse_changed(cluster, project)
+    await describe_new(cluster, k3s, project, hetzner)
 
 
 def refuse_new_keys(project: Project, stack: str) -> None:

@@ -14,9 +14,11 @@ from honeydue.clients import state
 from honeydue.clients.cluster import JOIN_SECONDS, WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import Hetzner, Thing
 from honeydue.clients.waiting import Patience
+from honeydue.config.mode import is_rollback
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
-from honeydue.hetzner.check_plan import Project
+from honeydue.hetzner.check_plan import Project, new_servers
+from honeydue.k3s.releases import K3s, check_step
 
 BOOT_SECONDS: Final = 1800
 """A new node takes two to four minutes."""
@@ -44,6 +46,34 @@ def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv
         for network in server["private_net"]
     }
     return wanted | running
+
+
+async def prepare(
+    cluster: ClusterSettings,
+    k3s: str,
+    running: pulumi.Output[Mapping[str, Node]],
+    client: pulumi.Output[Cluster],
+    at_hetzner: pulumi.Output[Project | None],
+) -> list[pulumi.Resource]:
+    """Checks the running cluster, and removes its lost nodes. Raises NodeError. The list is always
+    empty: the servers depend on it only to wait until this has ended."""
+    nodes = await running.future() or {}  # unknown in the first preview
+    for node in nodes.values():
+        if not node.ready:
+            why = "If the worker's pod is there, no new worker starts before that node is back"
+            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: ops status")
+    if is_rollback():
+        return []
+    check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
+    project, api = await at_hetzner.future(), await client.future()
+    if project and project.ours and api:
+        refuse_to_drop(cluster, project.ours, nodes)
+        lost = set() if pulumi.runtime.is_dry_run() else nodes.keys() - project.names
+        if lost and not await new_servers(cluster):  # It is only in the way of new nodes.
+            lost -= {node.name for node in cluster.nodes}
+        for name in sorted(lost):
+            await asyncio.to_thread(remove_lost_node, api, name)
+    return []
 
 
 def remove_lost_node(api: Cluster, name: str) -> None:

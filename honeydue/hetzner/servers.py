@@ -9,7 +9,7 @@ from ipaddress import IPv4Address
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.config import versions
 from honeydue.config.settings import ClusterSettings, NodeSettings
 from honeydue.hetzner.addresses import NodeAddress
@@ -32,7 +32,7 @@ class ServersArgs:
     """Then nobody founds one: the first manager joins, as the others do."""
     managers: pulumi.Input[Mapping[str, IPv4Address]]
     """Name → private address of those that a new node may join."""
-    registry: Login | None
+    registry: Credentials | None
     ssh_public_key: str
     protect: bool
     after: pulumi.Output[list[pulumi.Resource]]

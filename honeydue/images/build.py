@@ -32,7 +32,7 @@ from pathlib import Path
 from textwrap import shorten
 from typing import Any, Final
 
-from honeydue.clients.registry import Login, LoginError, RegistryError
+from honeydue.clients.registry import Credentials, CredentialsError, RegistryError
 from honeydue.clients.tools import environment, install
 from honeydue.config.base import INHERITED
 from honeydue.config.mode import is_rollback
@@ -136,7 +136,9 @@ class BuildRequest:
         return f"{self.prefix}-{image.row}"
 
 
-def credentials(*, reader: Login, writer: Login, secrets: Mapping[str, str]) -> dict[str, str]:
+def credentials(
+    *, reader: Credentials, writer: Credentials, secrets: Mapping[str, str]
+) -> dict[str, str]:
     """The environment of a build: what docker and trivy log in with, and the build secrets."""
     return {
         **{SECRET + name: value for name, value in secrets.items()},
@@ -252,13 +254,13 @@ def build_and_scan(request: BuildRequest, images: Sequence[Image]) -> dict[str, 
 
 def in_registry(images: Sequence[str], *, must_answer: bool) -> Sequence[str]:
     """Those that it has. Without an answer all count as there, because nodes may have them."""
-    registry = Login.read(os.environ[READER])
+    registry = Credentials.read(os.environ[READER])
     if not must_answer:
         registry = replace(registry, timeout=OPTIONAL_SECONDS)
     try:
         return [image for image in images if registry.has(image)]
     except RegistryError as error:
-        if isinstance(error, LoginError) and not is_rollback():
+        if isinstance(error, CredentialsError) and not is_rollback():
             raise Failed(
                 f"{registry.server} refuses the token with read:package",
                 "pulumi config set --secret --path 'docker:registryAuth[0].password'",

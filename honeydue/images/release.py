@@ -23,6 +23,7 @@ import pulumi
 import pulumi_command as command
 
 from honeydue.clients import state
+from honeydue.clients.registry import read_only_credentials
 from honeydue.config import digests, variables
 from honeydue.config.digests import Digests
 from honeydue.config.hashing import content_hash
@@ -153,12 +154,13 @@ def _has_pages(settings: Settings, row: str, *, serves_browsers: bool) -> bool:
 
 def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, str]:
     """The environment of a build."""
-    assert settings.reader  # a table that builds has both
+    reader = read_only_credentials(settings)
+    assert reader  # a table that builds has both
     assert settings.registry
-    writer = replace(settings.reader, token=settings.registry.token.get_secret_value())
+    writer = replace(reader, token=settings.registry.token.get_secret_value())
     values = settings.secret_values
     secrets = {name: values[name] for source in builds.values() for name in source.secrets}
-    return build.credentials(reader=settings.reader, writer=writer, secrets=secrets)
+    return build.credentials(reader=reader, writer=writer, secrets=secrets)
 
 
 async def _known_digests(settings: Settings) -> Digests:

@@ -1,0 +1,1 @@
+"""K3s on a node: its releases, the keys of the cluster, and what cloud-init writes."""

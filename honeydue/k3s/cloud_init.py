@@ -20,7 +20,7 @@ from typing import Any, Final
 
 import yaml
 
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.config import networks
 from honeydue.k3s.releases import K3s
 
@@ -58,7 +58,7 @@ class NodeBoot:
     tls_files: Mapping[str, str] = field(repr=False)
     token: str = field(repr=False)
     node_password: str = field(repr=False)
-    registry: Login | None
+    registry: Credentials | None
 
 
 class UserDataTooLargeError(ValueError):
@@ -216,7 +216,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
     return config
 
 
-def registries(registry: Login | None) -> dict[str, Any]:
+def registries(registry: Credentials | None) -> dict[str, Any]:
     """/etc/rancher/k3s/registries.yaml: containerd's login to the registry. Our pods have a pull
     secret, too; this also serves pods without one, and a node that boots alone."""
     if registry is None:

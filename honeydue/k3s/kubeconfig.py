@@ -5,12 +5,9 @@ from __future__ import annotations
 import base64
 import hashlib
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 import yaml
-
-PERSON: Final = r"[a-z][a-z0-9-]{0,30}"
-"""The name of somebody who has one."""
 
 
 def group(person: str, public_key: str) -> str:

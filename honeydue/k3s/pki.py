@@ -16,7 +16,6 @@ import base64
 import hashlib
 import hmac
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Final
 
 import pulumi
@@ -94,11 +93,6 @@ def client_certificate(
     ).cert_pem
 
 
-@dataclass(frozen=True, kw_only=True)
-class PkiArgs:
-    protect: bool
-
-
 class Pki(pulumi.ComponentResource):
     files: Mapping[str, pulumi.Output[str]]
     """Path below K3s's `server/tls` (`server-ca.crt`, `etcd/peer-ca.key`, `service.key`) → PEM."""
@@ -113,12 +107,12 @@ class Pki(pulumi.ComponentResource):
     workers_token: pulumi.Output[str]
 
     def __init__(
-        self, name: str, args: PkiArgs, opts: pulumi.ResourceOptions | None = None
+        self, name: str, *, protect: bool, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:k3s:Pki", name, None, opts)
         self._name = name
         # Lost keys are a lost cluster and unreadable snapshots.
-        self._child = pulumi.ResourceOptions(parent=self, protect=args.protect)
+        self._child = pulumi.ResourceOptions(parent=self, protect=protect)
         files: dict[str, pulumi.Output[str]] = {}
         for authority in AUTHORITIES:
             files[f"{authority}.key"], files[f"{authority}.crt"] = self._authority(authority)

@@ -11,8 +11,6 @@ from typing import Final
 from honeydue.config import versions
 from honeydue.errors import NodeError
 
-VERSION: Final = r"v1\.\d+\.\d+\+k3s\d+"
-
 
 @dataclass(frozen=True)
 class K3s:

@@ -1,0 +1,1 @@
+"""What every cluster has, whatever the table of services says."""

@@ -8,9 +8,9 @@ from dataclasses import dataclass
 from typing import Final
 
 import pulumi
+from pulumi_kubernetes.admissionregistration import v1 as admission
 
 from honeydue.kubernetes.admission_policy import binding, policy
-from honeydue.kubernetes.objects import KubernetesObject
 
 # An API server takes up a changed policy at its next look, once a second (policyRefreshInterval in
 # k8s.io/apiserver, admission/plugin/policy/generic/policy_source.go), and learns of it by a watch.
@@ -42,8 +42,7 @@ class Admission(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:kubernetes:Admission", name, None, opts)
         settled = pulumi.ResourceHook(f"{name}-settled", settle)
-        rule = KubernetesObject(
-            "admissionregistration.k8s.io/v1:ValidatingAdmissionPolicy",
+        rule = admission.ValidatingAdmissionPolicy(
             f"{name}-pods",
             **policy(args.prefix, args.others),
             opts=pulumi.ResourceOptions(
@@ -52,8 +51,7 @@ class Admission(pulumi.ComponentResource):
                 hooks=pulumi.ResourceHookBinding(after_create=[settled], after_update=[settled]),
             ),
         )
-        KubernetesObject(
-            "admissionregistration.k8s.io/v1:ValidatingAdmissionPolicyBinding",
+        admission.ValidatingAdmissionPolicyBinding(
             f"{name}-pods-binding",
             **binding(),
             opts=pulumi.ResourceOptions(parent=self, depends_on=[rule]),

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import pulumi
-
-from honeydue.kubernetes.objects import KubernetesObject
+from pulumi_kubernetes.apps import v1 as apps
 
 
 class CoreDns(pulumi.ComponentResource):
@@ -16,8 +15,7 @@ class CoreDns(pulumi.ComponentResource):
 
     def __init__(self, name: str, nodes: int, opts: pulumi.ResourceOptions | None = None) -> None:
         super().__init__("honeydue:kubernetes:CoreDns", name, None, opts)
-        KubernetesObject(
-            "apps/v1:DeploymentPatch",
+        apps.DeploymentPatch(
             name,
             metadata={
                 "name": "coredns",

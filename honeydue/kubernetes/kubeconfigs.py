@@ -14,11 +14,11 @@ from typing import Final
 
 import pulumi
 import pulumi_tls as tls
+from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.k3s.kubeconfig import group
 from honeydue.k3s.pki import Pki, client_certificate
 from honeydue.kubernetes.access import User
-from honeydue.kubernetes.objects import KubernetesObject
 from honeydue.kubernetes.provider import remove_copies
 
 ONE_YEAR: Final = 365 * 24  # hours, as K3s's own kubeconfig
@@ -45,17 +45,16 @@ class Kubeconfigs(pulumi.ComponentResource):
             user, its_group = self._person(f"{name}-{person}-{number}", person)
             self.users.append(user)
             groups.append(its_group)
-        binding = KubernetesObject(
-            "rbac.authorization.k8s.io/v1:ClusterRoleBinding",
+        binding = rbac.ClusterRoleBinding(
             name,
             metadata={"name": "honeydue-kubeconfigs"},
-            roleRef={
-                "apiGroup": "rbac.authorization.k8s.io",
+            role_ref={
+                "api_group": "rbac.authorization.k8s.io",
                 "kind": "ClusterRole",
                 "name": "cluster-admin",
             },
             subjects=[
-                {"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": each}
+                {"api_group": "rbac.authorization.k8s.io", "kind": "Group", "name": each}
                 for each in groups
             ],
             opts=self._child,

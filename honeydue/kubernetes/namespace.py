@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 import pulumi
+from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.scheduling import v1 as scheduling
 
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.kubernetes.manifests import PRIORITIES
-from honeydue.kubernetes.objects import KubernetesObject
 
 _POD_SECURITY = {
     f"pod-security.kubernetes.io/{mode}{suffix}": value
@@ -15,13 +15,6 @@ _POD_SECURITY = {
     # The version is pinned, so that a Kubernetes upgrade does not tighten the rules by itself.
     for suffix, value in (("", "restricted"), ("-version", "v1.34"))
 }
-
-
-@dataclass(frozen=True, kw_only=True)
-class NamespaceArgs:
-    """`namespace` is the name in the cluster."""
-
-    namespace: str = "honeydue"
 
 
 class Namespace(pulumi.ComponentResource):
@@ -34,19 +27,16 @@ class Namespace(pulumi.ComponentResource):
     namespace: pulumi.Output[str]
     """Its name in the cluster, known once it exists: whatever uses it comes after it. What names a
     PriorityClass must besides depend on this component as a whole."""
-    resource: KubernetesObject
+    resource: core.Namespace
     """Objects name this in `deleted_with`: Kubernetes deletes them with the namespace."""
 
-    def __init__(
-        self, name: str, args: NamespaceArgs, opts: pulumi.ResourceOptions | None = None
-    ) -> None:
+    def __init__(self, name: str, opts: pulumi.ResourceOptions | None = None) -> None:
         super().__init__("honeydue:kubernetes:Namespace", name, None, opts)
         child = pulumi.ResourceOptions(parent=self)
-        self.resource = KubernetesObject(
-            "core/v1:Namespace",
+        self.resource = core.Namespace(
             name,
             metadata={
-                "name": args.namespace,
+                "name": NAMESPACE,
                 "labels": {"app.kubernetes.io/part-of": "honeydue", **_POD_SECURITY},
             },
             opts=child,
@@ -54,8 +44,7 @@ class Namespace(pulumi.ComponentResource):
         # A value never changes under its name: Kubernetes refuses that, and the plugin does not
         # replace for it, so the preview fails. Another value is another name (PRIORITIES).
         for priority, (value, why) in PRIORITIES.items():
-            KubernetesObject(
-                "scheduling.k8s.io/v1:PriorityClass",
+            scheduling.PriorityClass(
                 f"{name}-{priority.removeprefix('honeydue-')}",
                 metadata={"name": priority},
                 value=value,
@@ -65,5 +54,5 @@ class Namespace(pulumi.ComponentResource):
         # From the namespace alone: were a class replaced, and so deleted first, everything whose
         # *properties* came from it would be deleted with it. `metadata` is known at preview; an id
         # is not.
-        self.namespace = self.resource.metadata.apply(lambda made: str(made["name"]))
+        self.namespace = self.resource.metadata.apply(lambda metadata: str(metadata.name))
         self.register_outputs({"namespace": self.namespace})

@@ -8,12 +8,15 @@ from typing import Any, Final
 
 import pulumi
 import yaml
+from pulumi_kubernetes import apiextensions
+from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
+from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.clients.cluster import Cluster
 from honeydue.config.mode import is_rollback
 from honeydue.kubernetes import chart_job
 from honeydue.kubernetes.namespace import Namespace
-from honeydue.kubernetes.objects import KubernetesObject
 from honeydue.kubernetes.traefik_values import (
     DYNAMIC,
     VALUES,
@@ -22,12 +25,16 @@ from honeydue.kubernetes.traefik_values import (
 )
 
 SYSTEM: Final = "kube-system"
-READS: Final = {
-    "apiGroups": ["", "discovery.k8s.io", "networking.k8s.io"],
+READS: Final[rbac.PolicyRuleArgsDict] = {
+    "api_groups": ["", "discovery.k8s.io", "networking.k8s.io"],
     "resources": ["configmaps", "endpointslices", "ingresses", "secrets", "services"],
     "verbs": ["get", "list", "watch"],
 }
-READS_ITS_OWN: Final = {**READS, "apiGroups": ["traefik.io"], "resources": ["*"]}
+READS_ITS_OWN: Final[rbac.PolicyRuleArgsDict] = {
+    **READS,
+    "api_groups": ["traefik.io"],
+    "resources": ["*"],
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,8 +62,7 @@ class Traefik(pulumi.ComponentResource):
         values = pulumi.Output.all(
             namespace=args.namespace.namespace, trusted_ips=args.cidrs, k3s=args.k3s
         ).apply(lambda inputs: traefik_values(**inputs))
-        dynamic = KubernetesObject(
-            "core/v1:ConfigMap",
+        dynamic = core.ConfigMap(
             name,
             metadata={
                 "name": DYNAMIC,
@@ -69,10 +75,11 @@ class Traefik(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(parent=self),
         )
         # Traefik reads nothing for up to a minute when it starts without its rights.
-        before = [dynamic, *self._let_it_read(name, args)]
-        config = KubernetesObject(
-            "helm.cattle.io/v1:HelmChartConfig",
+        before = [dynamic, *self._grant_read_access(name, args)]
+        config = apiextensions.CustomResource(
             name,
+            api_version="helm.cattle.io/v1",
+            kind="HelmChartConfig",
             # Both names are K3s's own: any other would configure nothing.
             metadata={"name": "traefik", "namespace": SYSTEM},
             spec={
@@ -90,19 +97,17 @@ class Traefik(pulumi.ComponentResource):
             self.applied = applied.apply(lambda _: config)
         self.register_outputs({})
 
-    def _let_it_read(self, name: str, args: TraefikArgs) -> list[pulumi.Resource]:
+    def _grant_read_access(self, name: str, args: TraefikArgs) -> list[pulumi.Resource]:
         """Services, middlewares, and the Ingresses with their certificates. Kubernetes cannot
         allow a watch of some Secrets only, so Traefik can read all of this namespace."""
-        group = "rbac.authorization.k8s.io"
-        inside: dict[str, Any] = {
-            "metadata": {"name": "traefik", "namespace": args.namespace.namespace},
-            "opts": pulumi.ResourceOptions(parent=self, deleted_with=args.namespace.resource),
-        }
-        account = {"kind": "ServiceAccount", "name": "traefik", "namespace": SYSTEM}
-        role = {"apiGroup": group, "kind": "Role", "name": "traefik"}
-        return [
-            KubernetesObject(f"{group}/v1:Role", name, rules=[READS, READS_ITS_OWN], **inside),
-            KubernetesObject(
-                f"{group}/v1:RoleBinding", name, roleRef=role, subjects=[account], **inside
-            ),
-        ]
+        metadata: ObjectMetaArgsDict = {"name": "traefik", "namespace": args.namespace.namespace}
+        options = pulumi.ResourceOptions(parent=self, deleted_with=args.namespace.resource)
+        role = rbac.Role(name, metadata=metadata, rules=[READS, READS_ITS_OWN], opts=options)
+        binding = rbac.RoleBinding(
+            name,
+            metadata=metadata,
+            role_ref={"api_group": "rbac.authorization.k8s.io", "kind": "Role", "name": "traefik"},
+            subjects=[{"kind": "ServiceAccount", "name": "traefik", "namespace": SYSTEM}],
+            opts=options,
+        )
+        return [role, binding]

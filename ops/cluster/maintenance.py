@@ -10,8 +10,8 @@ from datetime import datetime
 from typing import Final
 
 from honeydue.clients.cluster import Cluster
+from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError
-from honeydue.k3s.releases import VERSION
 from ops.pulumi.stack import Stack
 from ops.terminal import ago
 
@@ -53,7 +53,7 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     command, _, node = verb.partition(" ")
     is_valid = (
         re.fullmatch(rf"upgrade|restart|(restart|replace) {_NODE}", verb)
-        and re.fullmatch(rf"({VERSION}@sha256:[0-9a-f]{{64}})?", k3s)
+        and re.fullmatch(rf"({K3S_PATTERN}@sha256:[0-9a-f]{{64}})?", k3s)
         and all(re.fullmatch(re.escape(node) or _NODE, name) for name in steps)
         and all(step.partition(" ")[0] in _WORK[command] for step in steps.values())
     )

@@ -16,6 +16,7 @@ from honeydue.application.network_rules import external_ports
 from honeydue.application.pods import PodConfiguration, pod_spec
 from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.clients.log_lines import harmless
+from honeydue.clients.registry import read_only_credentials
 from honeydue.config import middlewares, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
@@ -148,7 +149,7 @@ class Subtraction:
             data = workloads.data_of(
                 self._old.objects["Secret"].get(entry.get("name")), is_secret=True
             )
-            if (reader := self._settings.reader) and any(
+            if (reader := read_only_credentials(self._settings)) and any(
                 reader.server in value.text for value in data.values()
             ):
                 yield entry["name"]

@@ -9,7 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.registry import Login, RegistryError
+from honeydue.clients.registry import Credentials, RegistryError
 from honeydue.config.services import built
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
@@ -27,7 +27,7 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
     if not (places := stack.config(secrets=True).get("docker:registryAuth")):
         return []
     address, username, token = (places[0].get(key) for key in ("address", "username", "password"))
-    login = Login(address, username, token, timeout=OPTIONAL_SECONDS)
+    login = Credentials(address, username, token, timeout=OPTIONAL_SECONDS)
     workloads = json.dumps(cluster.get("Deployment", "CronJob"))
     ours = {image for image in _IMAGE.findall(workloads) if image.startswith(f"{login.server}/")}
     try:
@@ -46,7 +46,7 @@ def prune(stack: Stack, cluster: Cluster) -> None:
     if not (rows := built(table_of(config))) or "honeydue:move" in config:  # Its images are here.
         return
     place, section = config["docker:registryAuth"][0], config["honeydue:registry"]
-    login = Login(place["address"], place["username"], section["token"])
+    login = Credentials(place["address"], place["username"], section["token"])
     names = {row.name: f"{section['namespace']}/{stack.cluster}-{row.name}" for row in rows}
     try:
         tags = {row: _releases(login, name) for row, name in names.items()}
@@ -85,7 +85,7 @@ def _commits(config: Config, today: Iterable[str]) -> dict[str, str]:
     return commits or dict.fromkeys(today, release)
 
 
-def _releases(login: Login, name: str) -> set[str]:
+def _releases(login: Credentials, name: str) -> set[str]:
     """Tags that somebody made by hand are not among them, and stay."""
     answer = login.ask("GET", f"/v2/{name}/tags/list")
     tags = answer.json()["tags"] if answer.is_success else []

@@ -10,9 +10,9 @@ from urllib.parse import quote, unquote
 import httpx
 
 from honeydue.clients.https import HEADERS
-from honeydue.config.versions import K3S_NEWEST_ON, SUPPORTED_UNTIL
+from honeydue.config.versions import K3S_NEWEST_ON, K3S_PATTERN, SUPPORTED_UNTIL
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.k3s.releases import CARRIED, VERSION, K3s, minor, numbers
+from honeydue.k3s.releases import CARRIED, K3s, minor, numbers
 from ops.terminal import say
 
 
@@ -61,7 +61,7 @@ def published(version: str) -> K3s:
 def _version_of(channel: str) -> str:
     page = _get("update.k3s.io", f"/v1-release/channels/{channel}").headers.get("location", "")
     version = unquote(page).rpartition("/")[2]
-    if not re.fullmatch(VERSION, version):
+    if not re.fullmatch(K3S_PATTERN, version):
         what = f"K3s has no release {channel}"
         raise OpsError(what, "take one of https://github.com/k3s-io/k3s/releases")
     return version

@@ -124,7 +124,7 @@ def test_cloudflares_own_refusal_is_not_the_applications_or_the_registrys(
     (api,) = urls.check({"api": url})
     assert (api.wrong, "Cloudflare" in api.blocked) == ("", True)
     monkeypatch.setenv("HONEYDUE_REGISTRY", url)
-    assert registry.may(registry.Login("gitea", "me", "token"), "admin", "write") is None
+    assert registry.may(registry.Credentials("gitea", "me", "token"), "admin", "write") is None
 
 
 def test_a_login_of_cloudflares_is_not_taken_for_the_admin_panel() -> None:

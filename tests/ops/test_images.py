@@ -10,13 +10,13 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.errors import OpsError
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
 
-LOGIN: Final = Login("gitea.honeydue.test", "admin", "token")
+LOGIN: Final = Credentials("gitea.honeydue.test", "admin", "token")
 
 
 @pytest.fixture

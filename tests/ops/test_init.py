@@ -12,7 +12,7 @@ from unittest import mock
 
 import pytest
 
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.errors import OpsError
 from ops import init
 from ops.pulumi import passphrase
@@ -66,7 +66,7 @@ def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CloudflareSta
 def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
     """Knows these tokens. tests/registry asks the real one."""
 
-    def may(login: Login, _: str, right: str) -> bool:
+    def may(login: Credentials, _: str, right: str) -> bool:
         return right in TOKENS.get(login.token, ())
 
     monkeypatch.setattr("honeydue.clients.registry.may", may)

@@ -6,7 +6,7 @@ from dataclasses import replace
 from ipaddress import IPv4Address
 from typing import Final
 
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.k3s.cloud_init import NodeBoot
 from honeydue.k3s.pki import AUTHORITIES
 from honeydue.k3s.releases import K3s
@@ -33,7 +33,7 @@ def boot(number: int) -> NodeBoot:
         tls_files={name: f"PEM of {name}\n" for name in names},
         token=TOKEN,
         node_password="canary-node-password",
-        registry=Login("gitea.treytartt.com", "admin", "canary-registry-token"),
+        registry=Credentials("gitea.treytartt.com", "admin", "canary-registry-token"),
     )
 
 

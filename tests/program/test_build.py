@@ -21,14 +21,14 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.images import build, dockerfile
 from honeydue.images.build import BuildRequest, Image
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
 
 ROOT: Final = Path(__file__).resolve().parents[2]
-READER: Final = Login("gitea.treytartt.com", "a", "reads")
+READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
 READ: Final = "YTpyZWFkcw=="  # a:reads
 PREFIX: Final = "gitea.treytartt.com/admin/honeydue"
 STAGES: Final = "FROM scratch AS api\nFROM scratch AS worker\nFROM scratch AS admin\n"
@@ -228,7 +228,7 @@ def test_a_login_is_in_the_one_form_that_docker_takes_from_the_environment() -> 
     """`parseEnvConfig` of github.com/docker/cli refuses any field beside `auth`."""
     (login,) = json.loads(READER.docker_config)["auths"].values()
     assert login == {"auth": READ}
-    assert Login.read(READER.docker_config) == READER
+    assert Credentials.read(READER.docker_config) == READER
 
 
 def test_what_is_not_committed_is_not_in_the_image(world: World) -> None:

@@ -2,21 +2,22 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Any
 
 import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
-from honeydue.cloudflare import protection
+from honeydue.cloudflare import check_zone
 from honeydue.cloudflare.check_conflicts import Claim
 from honeydue.errors import OpsError, RefusedError
 from tests.settings import sample
 
 DNS, HOSTS = sample.settings().dns, sample.settings().hosts
 PANEL = "admin.myhoneydue.com"
-GUARD = protection.GuardArgs(
-    dns=DNS, token="t", stack="prod", cluster="honeydue", operator_cidrs=()
-)
+ZONE = check_zone.ZoneAccess("token", "zone")
+rate_limit_problem = partial(check_zone.rate_limit_problem, ZONE, "prod", "honeydue")
+access_problem = partial(check_zone.access_problem, ZONE, "prod")
 
 
 def record(name: str, content: str, comment: str = "", type_: str = "A") -> dict[str, Any]:
@@ -59,19 +60,19 @@ def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, [])
-    assert protection.rate_rules(GUARD) == protection.hidden_hosts(GUARD, PANEL) == ""
+    assert rate_limit_problem() == access_problem(PANEL) == ""
     zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
-    assert "give the token more" in protection.rate_rules(GUARD)
-    assert "give the token more" in protection.hidden_hosts(GUARD, PANEL)
+    assert "give the token more" in rate_limit_problem()
+    assert "give the token more" in access_problem(PANEL)
     for theirs in ("default", "honeydue-staging"):
         zone_has(monkeypatch, {"name": theirs, "rules": ["theirs"]})
-        assert "the zone's own rate limiting rules" in protection.rate_rules(GUARD)
+        assert "the zone's own rate limiting rules" in rate_limit_problem()
 
 
 def test_what_a_broken_run_has_left_in_the_zone_does_not_keep_ops_repair_from_it(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, {"name": "honeydue", "rules": ["ours"]})
-    assert protection.rate_rules(GUARD) == protection.LEFT
+    assert rate_limit_problem() == check_zone.LEFT
     zone_has(monkeypatch, [{"domain": PANEL}])
-    assert protection.hidden_hosts(GUARD, PANEL) == protection.LEFT
+    assert access_problem(PANEL) == check_zone.LEFT

@@ -16,7 +16,6 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import Leaving
-from honeydue.hetzner.nodes import _preflight, _prepare_cluster
 from tests.clouds.hetzner_cloud import BASE, Running
 from tests.program.fake_cluster import SILENT, World
 from tests.settings import sample
@@ -101,11 +100,9 @@ def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -
 
 def check(*, keys_known: bool) -> None:
     password = SimpleNamespace(is_known=lambda: asyncio.sleep(0, keys_known))
-    args = mock.Mock(
-        cluster=sample.settings().cluster, k3s=sample.settings().k3s, labels={"stack": "prod"}
-    )
-    args.pki.password = password
-    asyncio.run(_preflight(args, client(), project()))
+    settings, pki = sample.settings(), mock.Mock(password=password)
+    with mock.patch.object(pulumi, "get_stack", return_value="prod"):
+        asyncio.run(check_plan.check(project(), settings.cluster, settings.k3s, pki, client()))
 
 
 def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
@@ -122,10 +119,8 @@ def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
 
 def begin(world: World, *changes: sample.Change) -> None:
     settings = sample.settings(*changes)
-    args: Any = SimpleNamespace(
-        cluster=settings.cluster, k3s=settings.k3s, api=known(world), running=known(world.nodes())
-    )
-    asyncio.run(_prepare_cluster(args, known(project())))
+    outputs = known(world.nodes()), known(world), known(project())
+    asyncio.run(join_cluster.prepare(settings.cluster, settings.k3s, *outputs))
 
 
 @pytest.mark.usefixtures("world")

@@ -13,7 +13,7 @@ from typing import Any
 import pulumi
 import pytest
 
-from honeydue.cloudflare import protection
+from honeydue.cloudflare import check_zone
 from honeydue.config import settings as honeydue_settings
 from honeydue.config.hashing import content_hash
 from tests.golden import agrees
@@ -219,8 +219,8 @@ def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
         new = {"id": ""} if resource.type.endswith(":Ruleset") else {}
         return {**vendor(resource), **new}
 
-    monkeypatch.setattr(protection, "rate_rules", lambda _: "cannot be had")
+    monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: "cannot be had")
     with pytest.raises(pulumi.RunError, match="clientLimit cannot be had"):
         run_anew(monkeypatch, preview=True, outputs=planned)
-    monkeypatch.setattr(protection, "rate_rules", lambda _: protection.LEFT)
+    monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: check_zone.LEFT)
     run_anew(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from honeydue.clients.kubernetes import PULL_SECRET
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.kubernetes.manifests import PRIORITIES, encoded
 from ops.cluster.diagnosis import diagnose
 from rehearsal.cluster.clients import Api
@@ -74,7 +74,7 @@ def start(forge: Forge, api: Api, namespace: str, token: str) -> None:
     config, secrets = (next(iter(source.values())) for source in container["envFrom"])
     api.create(f"{at}/configmaps", {"metadata": config, "data": {"DEBUG": "false"}})
     api.create(f"{at}/secrets", {"metadata": secrets, "data": {"KEY": encoded("x")}})
-    login = {".dockerconfigjson": encoded(Login(forge.server, USER, token).docker_config)}
+    login = {".dockerconfigjson": encoded(Credentials(forge.server, USER, token).docker_config)}
     kind = "kubernetes.io/dockerconfigjson"
     api.create(f"{at}/secrets", {"metadata": {"name": PULL_SECRET}, "type": kind, "data": login})
     container["image"] = f"{image}@{forge.builder.digest(f'{image}:real')}"

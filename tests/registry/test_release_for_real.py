@@ -13,7 +13,7 @@ from typing import Any, Final
 import pytest
 
 from honeydue.clients import registry
-from honeydue.clients.registry import Login
+from honeydue.clients.registry import Credentials
 from honeydue.images.build import READER, SECRET, BuildRequest, Image
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
@@ -70,8 +70,8 @@ def operator(forge: Forge, forge_home: Home) -> Operator:
     images.write_docker(forge_home, forge.build_args)
     environment = os.environ | {
         "PATH": f"{forge_home.programs}:{os.environ['PATH']}",
-        "DOCKER_AUTH_CONFIG": Login(forge.server, USER, PASSWORD).docker_config,
-        READER: Login(forge.server, USER, PULL_TOKEN).docker_config,
+        "DOCKER_AUTH_CONFIG": Credentials(forge.server, USER, PASSWORD).docker_config,
+        READER: Credentials(forge.server, USER, PULL_TOKEN).docker_config,
         "HONEYDUE_REGISTRY": f"http://{forge.server}",
     }
     return Operator(images.app_folder(forge_home), f"{forge.server}/{USER}/honeydue", environment)
@@ -118,7 +118,7 @@ def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
 ) -> None:
     release = operator.edit("api/main.go")
     before = operator.release(release)
-    login = Login(forge.server, USER, PASSWORD)
+    login = Credentials(forge.server, USER, PASSWORD)
     assert login.has(before["api"])
     assert login.answers("DELETE", f"/v2/{USER}/honeydue-api/manifests/{release}")
     assert not login.has(before["api"])
@@ -128,7 +128,7 @@ def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
 
 def test_gitea_says_what_a_token_may_do(forge: Forge) -> None:
     def rights(token: str) -> list[Any]:
-        login = Login(forge.server, USER, token)
+        login = Credentials(forge.server, USER, token)
         return [registry.may(login, USER, "read"), registry.may(login, USER, "write")]
 
     assert rights(PASSWORD) == [True, True]
@@ -138,7 +138,7 @@ def test_gitea_says_what_a_token_may_do(forge: Forge) -> None:
 
 def test_a_wrong_token_is_named(operator: Operator) -> None:
     server = operator.prefix.partition("/")[0]
-    wrong = Login(server, USER, "wrong-token").docker_config
+    wrong = Credentials(server, USER, "wrong-token").docker_config
     stranger = Operator(
         operator.app, operator.prefix, operator.environment | {"DOCKER_AUTH_CONFIG": wrong}
     )

@@ -1,4 +1,7 @@
-"""What the parts may use: of each other, of installed packages, and of the shell's variables."""
+"""What the parts may use of installed packages, and of the shell's variables.
+
+pyproject.toml says what they may import of each other, and `make lint` checks that.
+"""
 
 from __future__ import annotations
 
@@ -45,27 +48,9 @@ def imports(part: str) -> set[tuple[str, str]]:
     ],
 )
 def test_a_part_uses_only_what_is_installed_for_it(part: str, may: set[str]) -> None:
-    """And nothing above or beside it: the program knows neither ops nor the rehearsal."""
     packages = {name for _, name in imports("honeydue") if name.startswith("pulumi_")}
     allowed = may | sys.stdlib_module_names | (packages if "pulumi" in may else set())
     assert [each for each in imports(part) if each[1] not in allowed] == []
-
-
-def test_the_rehearsal_learns_nothing_from_what_it_is_to_check() -> None:
-    assert [each for each in imports("rehearsal") if each[1] in ("honeydue", "ops")] == []
-
-
-@pytest.mark.parametrize("folder", ["pulumi", "cluster", "release", "vendors"])
-def test_what_the_verbs_share_needs_no_verb(folder: str) -> None:
-    verbs = {f"ops.{file.stem}" for file in ROOT.glob("ops/*.py")}
-    verbs -= {"ops.terminal", "ops.processes"}
-    upward = [
-        f"{file}: {node.module}"
-        for file, node in nodes(f"ops/{folder}")
-        if isinstance(node, ast.ImportFrom)
-        and verbs & {node.module, *(f"{node.module}.{each.name}" for each in node.names)}
-    ]
-    assert upward == []
 
 
 @pytest.mark.parametrize("part", ["honeydue", "ops"])
