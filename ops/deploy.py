@@ -21,6 +21,7 @@ from ops.command import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
 from ops.pulumi.changes import SERVICES, Change, Config, is_login, is_variable, table_of, value
 from ops.pulumi.history import edits_outside, updates
 from ops.pulumi.scope import EVERYTHING, Scope
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import JOB
 from ops.release.apply import Order, Outcome, apply, begin
@@ -117,7 +118,7 @@ def _primary(scope: Scope, config: Config) -> str:
 
 def save_database(plan: Plan, *, title: str, yes: bool) -> None:
     """Takes a backup before a release that may migrate the database: no rollback undoes that."""
-    if not (plan.config.get("honeydue:database") or {}).get("backups") or not _may_migrate(plan):
+    if not PartialSettings(plan.draft).has_backups or not _may_migrate(plan):
         return
     try:
         database.run(plan.draft, "backup", PURPOSE=f"before {title}")

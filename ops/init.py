@@ -52,6 +52,7 @@ from ops.pulumi.changes import (
     value,
 )
 from ops.pulumi.failures import PassphraseError
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 from ops.release.commits import Checkout
 from ops.terminal import ask, choose, paint
@@ -100,7 +101,7 @@ def init(
     print("Each answer is kept at once: you can stop, and run this again.")
     _fill(stack, _about_the_vendors(stack))
     if running and not stack.outputs():
-        _keep_encryption(stack, stack.config()["honeydue:dns"]["zoneId"])
+        _keep_encryption(stack, PartialSettings(stack).zone_id)
         moving.take_over(stack, running)
     _fill(stack, _about_the_rest(stack))
 
@@ -109,7 +110,7 @@ def init(
     if running:
         print(f"\n{moving.report(stack.settings(), running)}")
     if not stack.outputs():
-        print(f"\n{_location(stack.config())}")
+        print(f"\n{_location(PartialSettings(stack))}")
     print(f"\nKeep the settings (git add {stack.file.name}), then:")
     if passphrase.VALUE not in os.environ and passphrase.FILE in os.environ:
         print(f"    export {passphrase.FILE}={os.environ[passphrase.FILE]}")
@@ -193,10 +194,9 @@ def _open(stack: Stack) -> None:
             os.environ[passphrase.VALUE] = getpass.getpass("Passphrase (nothing is shown): ")
 
 
-def _location(config: Mapping[str, Any]) -> str:
+def _location(known: PartialSettings) -> str:
     """Each query of the application travels from the servers to the database and back."""
-    location = value(config, "honeydue:cluster.location") or "nbg1"
-    database = value(config, "honeydue:environment.DB_HOST") or ""
+    location, database = known.location, known.database_host
     lines = [
         f"The servers will stand in {PLACES[location]} ({location}). They belong near the database"
         + (f", {database}:" if database else ":"),
@@ -215,7 +215,7 @@ def _location(config: Mapping[str, Any]) -> str:
 
 def _keep_encryption(stack: Stack, zone_id: str) -> None:
     """The zone keeps its mode when other servers are behind it."""
-    cloudflare = Cloudflare(stack.config(secrets=True)["honeydue:cloudflareToken"], zone_id)
+    cloudflare = Cloudflare(PartialSettings(stack).cloudflare_token, zone_id)
     if any(record["proxied"] and not is_ours(record) for record in cloudflare.records()):
         stack.set("honeydue:dns.ssl", cloudflare.setting("ssl").replace("off", "flexible"))
 
@@ -288,9 +288,9 @@ def cloudflare_token() -> str:
 
 
 def zone_id(stack: Stack) -> str:
-    config = stack.config(secrets=True)
-    zones = Cloudflare(config["honeydue:cloudflareToken"]).zones()
-    domain = choose("Which domain is yours?", zones, config["honeydue:dns"]["zone"])
+    known = PartialSettings(stack)
+    zones = Cloudflare(known.cloudflare_token).zones()
+    domain = choose("Which domain is yours?", zones, known.zone)
     stack.set("honeydue:dns.zone", domain)
     print(f"  honeydue:dns.zone  {domain}")
     _keep_encryption(stack, zones[domain])
@@ -366,7 +366,7 @@ def own_address() -> str:
 
 def ssh_key(stack: Stack) -> str:
     """Yours, unless the Hetzner project has it already: it takes no key twice. Then a new one."""
-    keys = Hetzner(stack.config(secrets=True)["honeydue:hcloudToken"]).all("ssh_keys")
+    keys = PartialSettings(stack).hetzner().all("ssh_keys")
     own = f"{stack.cluster}-operator"
     taken = {key["public_key"].split()[1] for key in keys if key["name"] != own}
     check, found = _content(validators.ssh_public_key), ""

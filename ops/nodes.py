@@ -21,24 +21,24 @@ from typing import Annotated, Any, Final
 import typer
 
 from honeydue.clients.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node
-from honeydue.clients.hetzner import Hetzner, Thing
+from honeydue.clients.hetzner import Thing
 from honeydue.clients.kubernetes import HANDS_OVER, dig
 from honeydue.clients.waiting import Patience
 from honeydue.config.services import REDIS
 from honeydue.config.versions import K3S_PATTERN, NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
-from honeydue.k3s.releases import CARRIED, K3s, check_step, minor, numbers
+from honeydue.k3s.releases import K3s, check_step, minor, numbers
 from ops import rebuild
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
 from ops.command import BreakLock, Commands, Here, Yes
 from ops.lock import alone, break_cluster_lock
 from ops.pulumi.changes import K3S
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 from ops.terminal import ago, confirmed, paint, phase, table
 from ops.vendors import images, k3s
-from ops.vendors.inventory import Vendors
 
 WORK: Final = {
     "rebuild": ("rebuilt: the same server, a new system", "5 min"),
@@ -226,9 +226,9 @@ class Maintenance:
     def __init__(self, stack: Stack) -> None:
         self.cluster = stack.connect()
         self.began = datetime.now(UTC)
-        self._stack, self._settings = stack, stack.config(secrets=True)
-        self.k3s = K3s.read(self._settings.get(K3S) or str(CARRIED))
-        self._hetzner = Hetzner(self._settings["honeydue:hcloudToken"])
+        self._stack, self._settings = stack, PartialSettings(stack)
+        self.k3s = self._settings.k3s
+        self._hetzner = self._settings.hetzner()
 
     def do(self, work: str, name: str, boot: str) -> None:
         {"rebuild": self.rebuild, "reboot": self.reboot, "traefik": self.renew}[work](name, boot)
@@ -302,8 +302,7 @@ class Maintenance:
         with phase("it is healthy again"):
             if left := Patience(BOOT_SECONDS).until(problems):
                 raise OpsError("; ".join(left), f"{WHERE_TO_LOOK}, then {AGAIN}")
-            on = str(self._settings.get("honeydue:protect", "true")).lower() == "true"
-            self._hetzner.protect("servers", self._server(name), on=on)
+            self._hetzner.protect("servers", self._server(name), on=self._settings.protect)
             self.cluster.patch("Node", name, spec={"unschedulable": None})
         with phase("Cloudflare sends users to it again"):
             self._send_users(name, there=True)
@@ -312,7 +311,7 @@ class Maintenance:
         """Renames the node's DNS records, `api.…` to `honeydue-2.api.…` and back. They keep their
         ids, so the state stays right, and `pulumi refresh` and `up` repair what is left half done.
         """
-        prefix, cloudflare = f"{name}.", Vendors(self._settings).cloudflare
+        prefix, cloudflare = f"{name}.", self._settings.cloudflare()
         own = {entry["id"] for entry in records(self._stack.export(), name)}
         cloudflare.rename(
             (record, prefix * (not there) + record["name"].removeprefix(prefix))

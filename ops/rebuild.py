@@ -86,7 +86,7 @@ def run(
         _check_stock(settings, hetzner)
         with before_a_deletion():
             k3s.verify(K3s.read(settings.k3s))
-            require_vendors(stack.config(secrets=True), [CLOUDFLARE])
+            require_vendors(stack, [CLOUDFLARE])
     elif not (losses.lost or losses.off):
         refuse_during_maintenance(stack)
     _show(stack, settings, losses, doomed)

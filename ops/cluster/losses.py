@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from honeydue.clients.hetzner import Hetzner
 from honeydue.errors import OpsError
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 KEYS: Final = ("tls:", "random:")
@@ -28,7 +28,7 @@ class Losses:
     @staticmethod
     def of(stack: Stack) -> Losses:
         """Raises OpsError when Hetzner does not tell."""
-        hetzner = Hetzner(stack.config(secrets=True).get("honeydue:hcloudToken", ""), optional=True)
+        hetzner = PartialSettings(stack).hetzner(optional=True)
         project = {each["name"]: each for each in hetzner.all("servers")}
         labels = {"cluster": stack.cluster, "stack": stack.name}.items()
         servers = sorted(name for name in project if labels <= project[name]["labels"].items())

@@ -5,14 +5,13 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
-from pydantic import ValidationError
-
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import APPLY, Object, name_of, path
 from honeydue.config.settings import Move
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.pulumi.changes import table_of
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 MOVE: Final = "honeydue:move"
@@ -20,9 +19,7 @@ MOVE: Final = "honeydue:move"
 
 def of(stack: Stack) -> Move | None:
     """None without an old cluster. A wrong setting has its error in every preview."""
-    with suppress(ValidationError):
-        return Move.model_validate(stack.config().get(MOVE))
-    return None
+    return PartialSettings(stack).move
 
 
 def unfinished(stack: Stack) -> str:

@@ -7,7 +7,6 @@ import shlex
 from itertools import count
 from typing import Any
 
-from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from honeydue.config.services import gates
 from honeydue.config.settings import RedisSettings, Settings
@@ -28,8 +27,8 @@ from ops.pulumi.changes import (
     SECRETS,
     SERVICES,
     WRITING_TOKEN,
-    value,
 )
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 from ops.terminal import aligned, choose
 
@@ -39,8 +38,8 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     config = stack.config(secrets=True)
     if MOVE in config:
         return
-    cluster, dns = old_cluster(kubeconfig), config["honeydue:dns"]
-    zone = dns["zone"]
+    cluster, known = old_cluster(kubeconfig), PartialSettings(stack)
+    zone = known.zone
     served = {
         rule.host for rule in routes.rules_of(cluster) if f".{rule.host}".endswith(f".{zone}")
     }
@@ -49,9 +48,9 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
         raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
     host = choose("Which host leads to your main service?", served, f"api.{zone}")
     print(f"\nReading {kubeconfig}. Its users notice nothing of this.", flush=True)
-    old = OldApplication(cluster, [host], tls=dns.get("ssl") != "flexible")
-    records = Cloudflare(config["honeydue:cloudflareToken"], dns["zoneId"]).records()
-    sources = ImageSources(old, stack.folder, value(config, "honeydue:app.path") or "")
+    old = OldApplication(cluster, [host], tls=known.origin_has_tls)
+    records = known.cloudflare().records()
+    sources = ImageSources(old, stack.folder, known.app_path)
     if next(iter(old.rows)) not in sources.rows:
         what = f"no pod shows the digest of {old.primary.image}, so no registry may have that image"
         raise OpsError(
@@ -60,7 +59,7 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     taken = TakeOver(
         old, sources, routes.hosts_of(cluster, host, records, zone), config, stack.name
     )
-    plain: dict[str, Any] = _names(old, config) | {
+    plain: dict[str, Any] = _names(old, config, known.hetzner()) | {
         SERVICES: taken.table,
         ENVIRONMENT: taken.environment,
     }
@@ -126,10 +125,10 @@ def report(settings: Settings, kubeconfig: str) -> str:
     return "\n\n".join(filter(None, (running, as_text(Subtraction(old, settings).lines()))))
 
 
-def _names(old: OldApplication, config: dict[str, Any]) -> dict[str, Any]:
+def _names(old: OldApplication, config: dict[str, Any], hetzner: Hetzner) -> dict[str, Any]:
     """Images are named after the cluster. Servers too, and the old ones may have such names."""
     name = old.prefix.rpartition("/")[2] or config["honeydue:cluster"]["name"]
-    servers = [server["name"] for server in Hetzner(config["honeydue:hcloudToken"]).all("servers")]
+    servers = [server["name"] for server in hetzner.all("servers")]
     free = (node for number in count(1) if (node := f"{name}-{number}") not in servers)
     nodes = [{**node, "name": next(free)} for node in config["honeydue:cluster"]["nodes"]]
     return {"honeydue:cluster.name": name, "honeydue:cluster.nodes": nodes}

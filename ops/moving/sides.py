@@ -18,6 +18,7 @@ from honeydue.moving import records, standby
 from ops.moving.application import OldApplication
 from ops.moving.pods import old_cluster, pods_of
 from ops.moving.redis import RedisServer
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 
@@ -127,7 +128,7 @@ class OldSide(ClusterSide):
         super().__init__(move, table, move.workers)
         self.kubeconfig = kubeconfig or str(stack.folder / Path(move.kubeconfig).expanduser())
         self.application: OldApplication | None = None
-        tls = dig(stack.config(), "honeydue:dns", "ssl") != "flexible"
+        tls = PartialSettings(stack).origin_has_tls
         with self._looking():
             self.cluster = old_cluster(self.kubeconfig)
             self.application = OldApplication(self.cluster, services.hosts(table.values()), tls=tls)

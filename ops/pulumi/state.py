@@ -35,7 +35,7 @@ def complete_state(stack: Stack) -> None:
     """Makes the state what the vendors have, and changes nothing there. It can be killed at any
     moment and run again. A vendor is needed only for what is created or was interrupted there."""
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
-    vendors = Vendors(stack.config(secrets=True))
+    vendors = Vendors(stack)
     state = stack.export()
     interrupted = _interrupted(state)
     unavailable = vendors.unavailable()

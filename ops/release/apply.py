@@ -106,7 +106,7 @@ def apply(stack: Stack, order: Order, recorded: Sequence[PastRelease]) -> Outcom
         if order.target and (hosts := notes[RETAINED_HOSTS]):
             say(f"  {'records':<8} of {', '.join(hosts)} stay, by {RETAINED_HOSTS}")
         if not order.dry_run:
-            require_vendors(plan.config, [step.type for step in plan.steps or ()])
+            require_vendors(draft, [step.type for step in plan.steps or ()])
         if order.dry_run or not plan.agreed(f"{order.title}?", yes=order.yes):
             say("Nothing was changed.")
             return Outcome.DONE if order.dry_run else Outcome.UNCHANGED

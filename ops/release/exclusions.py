@@ -56,7 +56,7 @@ def missing_records(draft: Stack) -> dict[str, str]:
 
 def create_records(draft: Stack, names: list[str]) -> None:
     """After the rollback. Raises OpsError."""
-    require_vendors(draft.config(secrets=True), [CLOUDFLARE])
+    require_vendors(draft, [CLOUDFLARE])
     with variables(**{ROLLBACK: "1"}):
         draft.up(message="create DNS records", urns=[*map(_pattern, names)], quiet=True)
 

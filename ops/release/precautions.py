@@ -9,14 +9,15 @@ from __future__ import annotations
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import is_true
 from honeydue.config import services
-from ops.pulumi.changes import RETAINED_HOSTS, SKIP_PRE_DEPLOY, Change, table_of, value
+from ops.pulumi.changes import RETAINED_HOSTS, SKIP_PRE_DEPLOY, Change, table_of
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 
 def of_a_rollback(draft: Stack, cluster: Cluster) -> Change:
     """`draft`: with the settings that come back."""
-    zone = value(draft.config(), "honeydue:dns.zone")
-    with_records = [host for host in _hosts_with_records(draft) if host.endswith(str(zone))]
+    zone = PartialSettings(draft).zone
+    with_records = [host for host in _hosts_with_records(draft) if host.endswith(zone)]
     done = draft.outputs().get("preDeploy") or {}
     skipped = [
         fingerprint
@@ -31,7 +32,7 @@ def of_a_deploy(draft: Stack) -> Change:
     config = draft.config()
     skipped = draft.config(secrets=True)[SKIP_PRE_DEPLOY] if config.get(SKIP_PRE_DEPLOY) else ""
     still = [found for found in _fingerprints(draft) if found in skipped] if skipped else []
-    return _notes(draft, value(config, RETAINED_HOSTS) or [], still)
+    return _notes(draft, PartialSettings(draft).retained_hosts, still)
 
 
 def _notes(draft: Stack, hosts: list[str], skipped: list[str]) -> Change:

@@ -10,7 +10,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAME, NAMESPACE, dig, name_of
 from honeydue.clients.log_lines import last_words, masking
@@ -34,6 +33,7 @@ from ops.moving import checks as moving
 from ops.moving import progress
 from ops.pulumi.history import good_before, last_good, timeline
 from ops.pulumi.scope import EVERYTHING, Scope, source_of
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.state import pending_types
 from ops.release.unfinished import Command
 from ops.status import certificates, schedules, usage
@@ -294,10 +294,7 @@ def _records(world: World, _: Cluster) -> Iterator[Line]:
     planned = [each for each in dig(world.state, "resources") if each["type"].endswith("DnsRecord")]
     if not planned or world.maintenance or progress.unfinished(world.stack):
         return
-    config = world.stack.config(secrets=True)
-    zone = Cloudflare(
-        config["honeydue:cloudflareToken"], config["honeydue:dns"]["zoneId"], optional=True
-    )
+    zone = PartialSettings(world.stack).cloudflare(optional=True)
     try:
         names = {each["id"]: each["name"] for each in zone.records()}
     except OpsError as error:
@@ -309,7 +306,7 @@ def _records(world: World, _: Cluster) -> Iterator[Line]:
 
 
 def _usage(world: World, cluster: Cluster) -> Iterator[Line]:
-    policy = str(dig(world.stack.config(), "honeydue:redis", "evictionPolicy"))
+    policy = PartialSettings(world.stack).redis.eviction_policy
     return usage.check(cluster, world.nodes, redis_evicts=policy.startswith("allkeys"))
 
 

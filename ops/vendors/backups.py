@@ -16,10 +16,10 @@ import httpx
 from honeydue.clients.kubernetes import Object, dig
 from honeydue.clients.log_lines import harmless
 from honeydue.clients.tools import environment, install
-from honeydue.config.settings import DatabaseBackups
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.diagnosis import Finding
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 from ops.terminal import ago
 
@@ -44,10 +44,10 @@ class Snapshot:
 
 def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
     """BACKUP and TEST → their snapshots in the bucket, newest first."""
-    settings = (stack.config(secrets=True).get("honeydue:database") or {}).get("backups")
+    settings = PartialSettings(stack).backups
     if not settings:
         raise OpsError("no backups are set up", f"set honeydue:database.backups ({BOOK})")
-    login = DatabaseBackups.model_validate(settings).restic(f"{stack.cluster}-{stack.name}")
+    login = settings.restic(f"{stack.cluster}-{stack.name}")
     if s3 := os.environ.get("HONEYDUE_S3"):  # another address of the vendor
         login["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, login["RESTIC_REPOSITORY"])
     fix = "check honeydue:database.backups"

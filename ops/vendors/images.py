@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
@@ -15,6 +16,7 @@ from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi.changes import RELEASE, Config, table_of
 from ops.pulumi.history import PastRelease, updates
+from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 KEPT: Final = 30  # good releases
@@ -24,10 +26,9 @@ _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
 
 def missing(stack: Stack, cluster: Cluster) -> list[str]:
     """Images of the running release that a new node could not pull. Asks with the nodes' token."""
-    if not (places := stack.config(secrets=True).get("docker:registryAuth")):
+    if not (login := PartialSettings(stack).registry()):
         return []
-    address, username, token = (places[0].get(key) for key in ("address", "username", "password"))
-    login = Credentials(address, username, token, timeout=OPTIONAL_SECONDS)
+    login = replace(login, timeout=OPTIONAL_SECONDS)
     workloads = json.dumps(cluster.get("Deployment", "CronJob"))
     ours = {image for image in _IMAGE.findall(workloads) if image.startswith(f"{login.server}/")}
     try:
@@ -42,12 +43,11 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
 def prune(stack: Stack, cluster: Cluster) -> None:
     """After a good deploy: deletes old images that the cluster does not use. Gitea frees the space
     within a day."""
-    config = stack.config(secrets=True)
-    if not (rows := built(table_of(config))) or "honeydue:move" in config:  # Its images are here.
+    settings, rows = PartialSettings(stack), built(table_of(stack.config()))
+    login = settings.registry(write=True)
+    if not rows or not login or settings.move:  # The old cluster's images are there, too.
         return
-    place, section = config["docker:registryAuth"][0], config["honeydue:registry"]
-    login = Credentials(place["address"], place["username"], section["token"])
-    names = {row.name: f"{section['namespace']}/{stack.cluster}-{row.name}" for row in rows}
+    names = {row.name: f"{settings.registry_namespace}/{stack.cluster}-{row.name}" for row in rows}
     try:
         tags = {row: _releases(login, name) for row, name in names.items()}
         if max(map(len, tags.values())) < KEPT + 10:  # a bucket's history is slow to read

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 from cryptography import x509
 
-from honeydue.clients.cloudflare import Cloudflare
-from honeydue.clients.hetzner import Hetzner
 from honeydue.errors import OpsError, RefusedError
+from ops.pulumi.settings import PartialSettings
+from ops.pulumi.stack import Stack
 
 HETZNER, CLOUDFLARE = VENDORS = ("hcloud:", "cloudflare:")
 """The prefixes of the vendors' resource types."""
@@ -43,22 +43,17 @@ class Found:
 class Vendors:
     """Asks with the stack's own tokens, at the addresses that Pulumi's plugins use too."""
 
-    def __init__(self, settings: Mapping[str, Any]) -> None:
-        self._zone = settings["honeydue:dns"]["zoneId"]
-        self._tokens = settings["honeydue:hcloudToken"], settings["honeydue:cloudflareToken"]
-        self._hetzner = Hetzner(self._tokens[0])
-        self.cloudflare = Cloudflare(self._tokens[1], self._zone)
+    def __init__(self, stack: Stack) -> None:
+        self._settings = PartialSettings(stack)
+        self._hetzner, self._cloudflare = self._settings.hetzner(), self._settings.cloudflare()
 
     def unavailable(self, types: Iterable[str] = VENDORS) -> dict[str, OpsError]:
         """Asks the vendors of these resource types, briefly. Returns the prefix of each one that
         is silent or refuses the token, and its error."""
+        settings = self._settings
         questions: dict[str, Callable[[], object]] = {
-            HETZNER: lambda: Hetzner(self._tokens[0], optional=True).call(
-                "GET", "/servers?per_page=1"
-            ),
-            CLOUDFLARE: lambda: Cloudflare(self._tokens[1], self._zone, optional=True).setting(
-                "ssl"
-            ),
+            HETZNER: lambda: settings.hetzner(optional=True).call("GET", "/servers?per_page=1"),
+            CLOUDFLARE: lambda: settings.cloudflare(optional=True).setting("ssl"),
         }
         errors = {}
         for prefix in sorted({f"{type_.partition(':')[0]}:" for type_ in types} & questions.keys()):
@@ -100,7 +95,7 @@ class Vendors:
     def _record(self, inputs: Inputs) -> Found | None:
         """Found by name and address: several records may have the same name."""
         query = {"name.exact": inputs["name"], "type": inputs["type"]}
-        for found in self.cloudflare.all("zones/{zone}/dns_records", **query):
+        for found in self._cloudflare.all("zones/{zone}/dns_records", **query):
             if found["content"] == inputs["content"]:
                 ours = found.get("comment") == inputs["comment"]
                 return Found(id=found["id"], lacks="" if ours else f"comment {inputs['comment']}")
@@ -108,14 +103,14 @@ class Vendors:
 
     def _panel(self, inputs: Inputs) -> Found | None:
         """The login in front of the admin panel. Each host has at most one."""
-        there = self.cloudflare.all("zones/{zone}/access/apps")
+        there = self._cloudflare.all("zones/{zone}/access/apps")
         return next((Found(id=e["id"]) for e in there if e.get("domain") == inputs["domain"]), None)
 
     def _ruleset(self, inputs: Inputs) -> Found | None:
         """A zone has one ruleset for each phase. An empty one belongs to nobody."""
         path = f"zones/{{zone}}/rulesets/phases/{inputs['phase']}/entrypoint"
         try:
-            found = self.cloudflare.call("GET", path)
+            found = self._cloudflare.call("GET", path)
         except RefusedError as error:
             if error.code == "not_found":
                 return None
@@ -126,15 +121,15 @@ class Vendors:
     def _certificate(self, inputs: Inputs) -> Found | None:
         """Found by its public key: Cloudflare does not give the signing request back."""
         ours = x509.load_pem_x509_csr(inputs["csr"].encode()).public_key()
-        for each in self.cloudflare.all("certificates", zone_id=self._zone):
+        for each in self._cloudflare.all("certificates", zone_id=self._settings.zone_id):
             key = x509.load_pem_x509_certificate(each["certificate"].encode()).public_key()
             if key == ours and not each.get("revoked_at"):
                 return Found(id=each["id"])
         return None
 
 
-def require_vendors(settings: Mapping[str, Any], types: Iterable[str]) -> None:
+def require_vendors(stack: Stack, types: Iterable[str]) -> None:
     """Before the first change: raises the error of a vendor that these resource types need."""
     if needed := [type_ for type_ in types if type_.startswith(VENDORS)]:
-        for error in Vendors(settings).unavailable(needed).values():
+        for error in Vendors(stack).unavailable(needed).values():
             raise error
