@@ -43,10 +43,10 @@ def update_packages() -> None:
     lock("-", "--upgrade", output=LOCKS[-1], given=wanted)
     after = pinned(LOCKS[-1])
     for file, text in zip(REQUIREMENTS, texts, strict=True):
-        file.write_text(PINNED.sub(lambda found: f"{found[1]}=={after[name(found[1])]}", text))
+        file.write_text(PINNED.sub(lambda pin: f"{pin[1]}=={after[name(pin[1])]}", text))
     lock(str(REQUIREMENTS[1]), f"--constraints={LOCKS[-1]}", output=LOCKS[0])
-    for each in sorted(before.keys() | after.keys()):
-        show(each, before.get(each, "none"), after.get(each, "none"))
+    for package in sorted(before.keys() | after.keys()):
+        show(package, before.get(package, "none"), after.get(package, "none"))
 
 
 def lock(source: str, *options: str, output: Path, given: str | None = None) -> None:
@@ -59,8 +59,8 @@ def lock(source: str, *options: str, output: Path, given: str | None = None) -> 
 
 
 def pinned(file: Path) -> dict[str, str]:
-    found = PINNED.findall(file.read_text()) if file.exists() else []
-    return {name(each): version for each, version in found}
+    pins = PINNED.findall(file.read_text()) if file.exists() else []
+    return {name(package): version for package, version in pins}
 
 
 def name(package: str) -> str:
@@ -107,7 +107,7 @@ def update_images() -> None:
 def newest_tag(tags: Iterable[str], old: str, kind: str) -> str:
     numbers = re.sub(r"\.\d+", r"\\.\\d+", old)  # 8.2.6 → 8\.\d+\.\d+
     same = re.compile(rf"({numbers}){re.escape(kind)}")
-    versions = [found[1] for found in map(same.fullmatch, tags) if found]
+    versions = [match[1] for match in map(same.fullmatch, tags) if match]
     return max(versions, key=lambda version: [int(part) for part in version.split(".")])
 
 

@@ -52,13 +52,13 @@ class _LazyGroup(TyperGroup):
         name, listed, rest = super().resolve_command(ctx, args)
         if not name or not listed:
             return name, listed, rest
-        found = command(name)
+        loaded = command(name)
         if not ctx.resilient_parsing:  # That is the shell's completion.
             import_module("ops.command").prepare_this_process()
             has_only_options = not rest or rest[0].startswith("-")
-            if isinstance(found, TyperGroup) and has_only_options:
-                rest = rest if {*rest} & {*found.commands, *HELP} else ["list", *rest]
-        return name, found, rest
+            if isinstance(loaded, TyperGroup) and has_only_options:
+                rest = rest if {*rest} & {*loaded.commands, *HELP} else ["list", *rest]
+        return name, loaded, rest
 
 
 app = typer.Typer(

@@ -63,8 +63,10 @@ app = Commands()
 @app.add
 def list_(stack: Here) -> None:
     """List the backups, newest first."""
-    found = snapshots(stack)[BACKUP]
-    rows = [(b.id, f"{b.at.astimezone():%d %b %H:%M}", ago(b.at), b.note, b.purpose) for b in found]
+    backups = snapshots(stack)[BACKUP]
+    rows = [
+        (b.id, f"{b.at.astimezone():%d %b %H:%M}", ago(b.at), b.note, b.purpose) for b in backups
+    ]
     print(
         table(("Backup", "Taken", "Age", "Size", "Purpose"), rows)
         if rows
@@ -106,9 +108,9 @@ def _psql_variables(settings: Settings) -> dict[str, str]:
     for row in settings.services.values():
         values = settings.values_of(row)
         for text in values.values():
-            if found := re.fullmatch(r"postgres(?:ql)?[\w+]*(://.+)", filled(text, values)):
+            if url := re.fullmatch(r"postgres(?:ql)?[\w+]*(://.+)", filled(text, values)):
                 authority = {"PGSSLROOTCERT": "ca.pem", "CA": settings.database.ca or ""}
-                return {"URL": f"postgresql{found[1]}", **(authority if authority["CA"] else {})}
+                return {"URL": f"postgresql{url[1]}", **(authority if authority["CA"] else {})}
     raise OpsError(
         "the settings name no database: no DB_HOST with its login, and no postgres:// URL",
         "pulumi config set --secret --path honeydue:secrets.DATABASE_URL, and give it to a row",
@@ -147,7 +149,7 @@ def restore(
 ) -> bool:
     """Restore a backup as a new database. The present database stays as it is, and in use."""
     known = snapshots(stack)[BACKUP]
-    chosen = next((each for each in known if backup in ("latest", each.id)), None)
+    chosen = next((snapshot for snapshot in known if backup in ("latest", snapshot.id)), None)
     if not chosen:
         raise OpsError(f"there is no backup {backup}", "ops database")
     print(
@@ -191,7 +193,7 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
     spec = cron_job["spec"]["jobTemplate"]["spec"]
     pod = spec["template"]["spec"]
     for container in (*pod["initContainers"], *pod["containers"]):
-        container["env"] += [{"name": key, "value": each} for key, each in variables.items()]
+        container["env"] += [{"name": key, "value": value} for key, value in variables.items()]
         for source in container.get("envFrom", ()):
             source["secretRef"]["name"] += f"-{verb}"
     spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
@@ -213,11 +215,11 @@ def _follow(cluster: Cluster, started: Object) -> str:
         pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
         for pod in pods:
             for kind in ("initContainerStatuses", "containerStatuses"):
-                for each in pod["status"].get(kind, ()):
-                    if "waiting" not in each["state"] and each["name"] not in steps:
-                        steps.append(each["name"])
+                for status in pod["status"].get(kind, ()):
+                    if "waiting" not in status["state"] and status["name"] not in steps:
+                        steps.append(status["name"])
                         clock.say_once(f"database: {steps[-1]}")
-        if not pods and any(each["status"].get("active") for each in cluster.all("Job")):
+        if not pods and any(other["status"].get("active") for other in cluster.all("Job")):
             began = time.monotonic()
             clock.say_once("waiting until another backup or test has ended")
         if is_true(job, "Complete"):

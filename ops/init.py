@@ -358,8 +358,8 @@ def own_address() -> str:
         try:
             url = httpx.URL(os.environ.get("CLOUDFLARE_BASE_URL") or "https://cloudflare.com")
             url = url.copy_with(path="/cdn-cgi/trace")
-            found = re.search(r"^ip=(.*)$", client.get(url).text, re.MULTILINE)
-            return check(found[1] if found else "")
+            echoed = re.search(r"^ip=(.*)$", client.get(url).text, re.MULTILINE)
+            return check(echoed[1] if echoed else "")
         except (httpx.HTTPError, ValueError):
             return ask("Your public IPv4 address, as https://ifconfig.me/ip shows it", check)
 
@@ -369,13 +369,13 @@ def ssh_key(stack: Stack) -> str:
     keys = PartialSettings(stack).hetzner().all("ssh_keys")
     own = f"{stack.cluster}-operator"
     taken = {key["public_key"].split()[1] for key in keys if key["name"] != own}
-    check, found = _content(validators.ssh_public_key), ""
+    check, public_key = _content(validators.ssh_public_key), ""
     for name in ("id_ed25519", "id_ecdsa", "id_rsa", stack.cluster):
         with suppress(ValueError):
-            found = check(f"~/.ssh/{name}.pub")
-            if found.split()[1] not in taken:
-                return found
-    if found:
+            public_key = check(f"~/.ssh/{name}.pub")
+            if public_key.split()[1] not in taken:
+                return public_key
+    if public_key:
         new = Path.home() / ".ssh" / stack.cluster
         make = ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", stack.cluster, "-f", str(new)]
         subprocess.run(make, env=tools.environment("ssh-keygen"), check=True)

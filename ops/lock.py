@@ -72,8 +72,8 @@ class Operation:
 
 
 def current(cluster: Cluster) -> Operation | None:
-    found = cluster.find("ConfigMap", NAME)
-    return _read(found) if found else None
+    config_map = cluster.find("ConfigMap", NAME)
+    return _read(config_map) if config_map else None
 
 
 def _read(config_map: Object) -> Operation:
@@ -221,8 +221,8 @@ def _was_killed(held: OpsError) -> bool:
 
 def _process_here(holder: str) -> str:
     """The process id in `anna@laptop (pid 123)`. Empty on any other machine."""
-    found = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
-    return found[2] if found and found[1] == socket.gethostname() else ""
+    match = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
+    return match[2] if match and match[1] == socket.gethostname() else ""
 
 
 def _is_alive(process: str) -> bool:

@@ -90,7 +90,7 @@ def logs(
         options["tailLines"] = TAIL
     with ThreadPoolExecutor(8) as pool:
         read = pool.map(lambda container: reader.read(container, options), containers)
-        entries = sorted((entry for found in read for entry in found), key=_at)
+        entries = sorted((entry for own in read for entry in own), key=_at)
     is_cut = "tailLines" in options and len(entries) >= TAIL
     try:
         shown = reader.show(entries[-TAIL:] if is_cut else entries)
@@ -143,7 +143,7 @@ class Reader:
             for pod in self._cluster.all("Pod", namespace)
             if self._service in ("", *_names(pod))
         }
-        found = []
+        containers = []
         for name, pod in self._pods.items():
             for status in statuses(pod):
                 has_log = status.get("lastState") or not (previous or "waiting" in status["state"])
@@ -151,9 +151,9 @@ class Reader:
                     self._known.add((name, status["name"]))
                     label = f"{name}/{status['name']}" if len(statuses(pod)) > 1 else name
                     log = ContainerLog(self._cluster, pod, status["name"], self._since)
-                    found.append(Container(name, status["name"], label, log))
+                    containers.append(Container(name, status["name"], label, log))
                     self._width = max(self._width, len(label))
-        return found
+        return containers
 
     def read(self, container: Container, options: dict[str, object]) -> list[Entry]:
         entries: list[Entry] = []

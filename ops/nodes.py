@@ -20,10 +20,10 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from honeydue.clients.cluster import EMPTY_SECONDS, JOIN_SECONDS, WHERE_TO_LOOK, Node
+from honeydue.clients.cluster import WHERE_TO_LOOK, Node
 from honeydue.clients.hetzner import Thing
 from honeydue.clients.kubernetes import HANDS_OVER, dig
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import wait_until
 from honeydue.config.services import REDIS
 from honeydue.config.versions import K3S_PATTERN, NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
@@ -257,7 +257,7 @@ class Maintenance:
             with phase("it leaves etcd, and Hetzner rebuilds it"):
                 server = self._server(name)
                 self._hetzner.protect("servers", server, on=False)
-                self.cluster.remove(name, Patience(JOIN_SECONDS))
+                self.cluster.remove(name)
                 self._hetzner.act("servers", server, "rebuild", image=NODE_IMAGE, user_data=new)
         self._come_back(name, boot)
 
@@ -268,17 +268,17 @@ class Maintenance:
 
     def _leave(self, name: str, *, for_good: bool) -> None:
         """Takes users and pods off the node. If that fails, the node gets them back."""
-        node, patience = self.cluster.nodes().get(name), Patience(JOIN_SECONDS)
+        node = self.cluster.nodes().get(name)
         try:
             with phase("can the others do without it?"):
-                self.cluster.must_do_without(name, patience, leaves=for_good)
+                self.cluster.must_do_without(name, leaves=for_good)
             with phase("Cloudflare sends users to the others"):
                 self._send_users(name, there=False)
                 self._stack.changes.append(name)
             if node and node.ready:
                 with phase("its pods start elsewhere"):
-                    self.cluster.empty(name, Patience(EMPTY_SECONDS))
-                    self.cluster.must_do_without(name, patience, leaves=for_good)  # still?
+                    self.cluster.empty(name)
+                    self.cluster.must_do_without(name, leaves=for_good)  # still?
         except OpsError:
             with suppress(OpsError):
                 self.cluster.delete(*PLAN)
@@ -300,7 +300,7 @@ class Maintenance:
             return [node.problem] if node.problem else self.cluster.unready_pods(name)
 
         with phase("it is healthy again"):
-            if left := Patience(BOOT_SECONDS).until(problems):
+            if left := wait_until(problems, BOOT_SECONDS):
                 raise OpsError("; ".join(left), f"{WHERE_TO_LOOK}, then {AGAIN}")
             self._hetzner.protect("servers", self._server(name), on=self._settings.protect)
             self.cluster.patch("Node", name, spec={"unschedulable": None})
@@ -345,19 +345,19 @@ class Maintenance:
         """Node → what brings it up to date, and why."""
         servers = {server["name"]: server for server in self._hetzner.all("servers")}
         old_traefik = self._old_traefik()
-        found = {}
+        work = {}
         for name, node in nodes.items():
             image = (servers.get(name, {}).get("image") or {}).get("name", NODE_IMAGE)
             newest = newest_kernel(self._log(name)) or node.kernel
             if numbers(node.k3s) < numbers(self.k3s.version):
-                found[name] = "rebuild", f"K3s {self.k3s.version}"
+                work[name] = "rebuild", f"K3s {self.k3s.version}"
             elif image != NODE_IMAGE:
-                found[name] = "rebuild", NODE_IMAGE
+                work[name] = "rebuild", NODE_IMAGE
             elif newest != node.kernel:
-                found[name] = "reboot", f"kernel {newest.removesuffix('-generic')}"
+                work[name] = "reboot", f"kernel {newest.removesuffix('-generic')}"
             elif name in old_traefik:
-                found[name] = "traefik", "Traefik"
-        return found
+                work[name] = "traefik", "Traefik"
+        return work
 
     def _log(self, name: str) -> str:
         """/var/log/dpkg.log, which names each installed kernel. It begins anew each month."""
@@ -381,7 +381,7 @@ def newest_kernel(log: str) -> str:
 
 def records(state: Mapping[str, Any], node: str) -> Iterator[dict[str, Any]]:
     """The node's DNS records, as Pulumi's state has them."""
-    for each in state["resources"]:
-        mine = str((each.get("inputs") or {}).get("comment")).startswith(f"{node}, ")
-        if mine and each["type"] == "cloudflare:index/dnsRecord:DnsRecord":
-            yield each
+    for entry in state["resources"]:
+        mine = str((entry.get("inputs") or {}).get("comment")).startswith(f"{node}, ")
+        if mine and entry["type"] == "cloudflare:index/dnsRecord:DnsRecord":
+            yield entry

@@ -48,8 +48,8 @@ def started_kubectl(
     require("kubectl")
     (user,), version = cluster.config["users"], {"apiVersion": "client.authentication.k8s.io/v1"}
     pair = {
-        f"client{each.title()}Data": b64decode(user["user"][f"client-{each}-data"]).decode()
-        for each in ("certificate", "key")
+        f"client{part.title()}Data": b64decode(user["user"][f"client-{part}-data"]).decode()
+        for part in ("certificate", "key")
     }
     login = json.dumps({**version, "kind": "ExecCredential", "status": pair})
     plugin = {**version, "interactiveMode": "Never", "command": "printenv", "args": ["LOGIN"]}

@@ -17,7 +17,7 @@ from pulumi.automation.events import EngineEvent
 
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import RegistryError
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import wait_until
 from honeydue.config import digests, services
 from honeydue.config.middlewares import expected_statuses
 from honeydue.config.settings import Settings
@@ -170,7 +170,7 @@ def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
             hetzner.act("servers", server, "poweron")
     if names:
         print(f"Waiting for {', '.join(names)} to start …", flush=True)
-        Patience(_PATIENCE).until(lambda: stack.connect().missing(names))
+        wait_until(lambda: stack.connect().missing(names), _PATIENCE)
 
 
 def _give_up_cluster(
@@ -184,9 +184,9 @@ def _give_up_cluster(
     # First the state: whatever ends this run, nothing uses the old keys again.
     state = stack.export()
     forget(state, SERVER, OBJECTS, *(KEYS if new_keys else ()))
-    for each in state["resources"]:
-        if new_keys and each["type"] == "pulumi:pulumi:Stack":
-            each["outputs"] = {}
+    for entry in state["resources"]:
+        if new_keys and entry["type"] == "pulumi:pulumi:Stack":
+            entry["outputs"] = {}
     stack.replace_state(state)
     stack.changes.append("the cluster")
     for server in hetzner.all("servers"):
@@ -198,11 +198,11 @@ def _give_up_cluster(
 def forget(state: Exported, *types: str) -> None:
     """Removes resources of these types from the state, and those that are deleted with them."""
     left, lost = [], set()
-    for each in state["resources"]:
-        if each["type"].startswith(types) or each.get("deletedWith") in lost:
-            lost.add(each["urn"])
+    for entry in state["resources"]:
+        if entry["type"].startswith(types) or entry.get("deletedWith") in lost:
+            lost.add(entry["urn"])
         else:
-            left.append(each)
+            left.append(entry)
     state["resources"] = left
     drop_dead_links(state)
 
@@ -246,6 +246,6 @@ def _bring_back(stack: Stack) -> None:
     answers = urls.check_outputs(stack.outputs(), patience=_PATIENCE)
     print(urls.as_table(answers))
     ill = stack.connect().missing(stack.outputs()["nodes"])
-    if left := ill + [f"{each.url}: {each.wrong}" for each in answers if each.wrong]:
+    if left := ill + [f"{answer.url}: {answer.wrong}" for answer in answers if answer.wrong]:
         raise OpsError("; ".join(left), "ops status")
     clock.say_once("production serves again", "green")

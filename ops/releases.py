@@ -15,11 +15,11 @@ def show(stack: Here) -> None:
     """List the last 30 releases, and how each ended."""
     rows = [
         (
-            each.commit or "-",
-            f"{each.at:%Y-%m-%d %H:%M} UTC, {ago(each.at)}",
-            paint(each.result, _COLORS.get(each.result, "red")),
-            each.message,
+            release.commit or "-",
+            f"{release.at:%Y-%m-%d %H:%M} UTC, {ago(release.at)}",
+            paint(release.result, _COLORS.get(release.result, "red")),
+            release.message,
         )
-        for each in releases(stack, secrets=True)
+        for release in releases(stack, secrets=True)
     ]
     print(table(("Release", "When", "Result", "Message of this `pulumi up`"), rows))

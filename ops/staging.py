@@ -60,7 +60,7 @@ def begin(stack: Stack) -> Mapping[str, str]:
         print(f"Not copied from {SECRETS} of production: {', '.join(unknown)}")
     paths = ["honeydue:cloudflareToken", "honeydue:inherited", WRITING_TOKEN, READING_TOKEN]
     paths += [f"{SECRETS}.{name}" for name in sorted(known) if name not in _NOT_COPIED]
-    return {path: str(found) for path in paths if (found := value(config, path))}
+    return {path: str(shared) for path in paths if (shared := value(config, path))}
 
 
 def _settings(stack: str, production: Config) -> dict[str, Any]:

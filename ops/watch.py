@@ -85,7 +85,7 @@ def _look(stack: Stack) -> tuple[str, str]:
     except OpsError as error:
         return "unknown", f"error: {error}"
     # Log lines can name users, and leave production nowhere else.
-    findings = [replace(each, log=()) for each in status.findings]
+    findings = [replace(finding, log=()) for finding in status.findings]
     return status.verdict, plain(screen(replace(status, findings=findings)))
 
 

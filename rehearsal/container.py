@@ -93,23 +93,23 @@ def env() -> int:
     if said.returncode:
         return said.returncode
     lines = said.stdout.splitlines()
-    found = dict(line.removeprefix("export ").split("=", 1) for line in lines)
-    variables = " ".join(f"--env={name}" for name in ("TERM", *found) if name != "PATH")
+    exported = dict(line.removeprefix("export ").split("=", 1) for line in lines)
+    variables = " ".join(f"--env={name}" for name in ("TERM", *exported) if name != "PATH")
     for name in ("pulumi", "kubectl", "ops", "python", "python3"):
         python = name.startswith("python")
         text = SCRIPT.format(
             # Whatever else the operator's Python is asked for, it does itself.
             first=f'[ "$1 $2" = "-m ops" ] || exec {shlex.quote(sys.executable)} "$@"\n' * python,
             repository=shlex.quote(str(REPOSITORY)),
-            variables=f"{variables} --env=PATH={found['PATH']}",
+            variables=f"{variables} --env=PATH={exported['PATH']}",
             name=NAME,
             program=shlex.quote(PYTHON) if python else name,
         )
         replace_file(SCRIPTS / name, text, 0o755)
     rest = [part for part in os.get_exec_path() if Path(part) != SCRIPTS]
     # With all other variables: a program that is not ours must not find production by mistake.
-    found |= {"PATH": shlex.quote(os.pathsep.join([str(SCRIPTS), *rest])), "CONTAINER": "1"}
-    print("\n".join(f"export {name}={value}" for name, value in found.items()))
+    exported |= {"PATH": shlex.quote(os.pathsep.join([str(SCRIPTS), *rest])), "CONTAINER": "1"}
+    print("\n".join(f"export {name}={value}" for name, value in exported.items()))
     return 0
 
 
@@ -131,16 +131,16 @@ def reset() -> int:
 
 def start(images: bool = False) -> None:
     """Makes the container, or starts it again. Ends this program when Docker cannot."""
-    found = state()
-    if found and images and not privileged():
+    status = state()
+    if status and images and not privileged():
         sys.exit(
             "error: this rehearsal's container may not build images\n"
             "  fix: make reset\n  then run this again"
         )
-    if found == "running":
+    if status == "running":
         return
     print(f"this runs in a Linux container of your Docker, {NAME}", file=sys.stderr, flush=True)
-    if found:
+    if status:
         code = docker("start", NAME)
     else:
         SCRIPTS.mkdir(parents=True, exist_ok=True)  # Docker would make it as root

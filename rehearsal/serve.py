@@ -90,11 +90,11 @@ def place(home: Home) -> Place:
     # Two homes that are both off rarely begin at the same number.
     first = int.from_bytes(hashlib.sha256(str(home.root).encode()).digest()[:4], "big")
     for number in range(first, first + PLACES):
-        found = Place(FIRST_PORT + number % PLACES * PORTS, FIRST_BLOCK + number % PLACES)
-        ports = range(found.hcloud, found.hcloud + PORTS)
-        if not any(block == found.block or port in ports for block, port in listening):
-            write(home, {"format": FORMAT, "place": asdict(found)})
-            return found
+        assigned = Place(FIRST_PORT + number % PLACES * PORTS, FIRST_BLOCK + number % PLACES)
+        ports = range(assigned.hcloud, assigned.hcloud + PORTS)
+        if not any(block == assigned.block or port in ports for block, port in listening):
+            write(home, {"format": FORMAT, "place": asdict(assigned)})
+            return assigned
     raise RehearsalError(
         "rehearsals listen on every address that there is for them\n"
         "  fix: end one that is not needed: python -m rehearsal down"
@@ -123,7 +123,7 @@ def refuse_older(home: Home) -> None:
 def addresses(home: Home) -> dict[str, str]:
     """Where the vendors, the site and our plugins answer."""
     at = place(home)
-    found = {
+    variables = {
         "HCLOUD_ENDPOINT": f"http://127.0.0.1:{at.hcloud}/v1",
         "CLOUDFLARE_BASE_URL": f"http://127.0.0.1:{at.cloudflare}/client/v4",
         "HONEYDUE_EDGE": f"127.0.0.1:{at.edge},{home.edge_ca}",
@@ -135,10 +135,10 @@ def addresses(home: Home) -> dict[str, str]:
     }
     if plugins := read(home).get("plugins"):
         ports = ",".join(f"{package}:{port}" for package, port in plugins.items())
-        found["PULUMI_DEBUG_PROVIDERS"] = ports
+        variables["PULUMI_DEBUG_PROVIDERS"] = ports
         # Without a network each command would try for a minute to download what is not needed.
-        found["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
-    return found
+        variables["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
+    return variables
 
 
 def read(home: Home) -> dict[str, Any]:
@@ -193,8 +193,8 @@ def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
 
 def ensure_serving(home: Home) -> int:
     """Starts the serving process unless it is there, and waits until it answers. Its id."""
-    if found := serving(home):
-        return found
+    if running := serving(home):
+        return running
     home.logs.mkdir(parents=True, exist_ok=True)
     log = home.logs / "serve.log"
     with log.open("ab") as out:
@@ -209,10 +209,10 @@ def ensure_serving(home: Home) -> int:
         )
     limit = time.monotonic() + START_SECONDS
     while time.monotonic() < limit:
-        if found := serving(home):
+        if running := serving(home):
             # Detached on purpose: Popen must not warn that it still runs.
             child.returncode = 0
-            return found
+            return running
         if child.poll() is not None and not serving(home, RUNS):  # nor does somebody else start it
             why = log.read_text(errors="replace").rpartition("error: ")[2]
             raise RehearsalError(f"{why.strip()[-1000:]}\n  see {log}")

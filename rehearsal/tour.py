@@ -150,13 +150,13 @@ def preview(home: Home, clock: "Progress") -> Mapping[str, Change]:
 
 def summary(changes: Sequence[Change]) -> str:
     """`honeydue-1, honeydue-2, 3 Service, update SshKey nodes-operator`"""
-    new = [each for each in changes if each.operation == "create"]
-    names = sorted({each.name for each in new if each.name})
-    kinds = Counter(each.kind for each in new if not each.name)
+    new = [change for change in changes if change.operation == "create"]
+    names = sorted({change.name for change in new if change.name})
+    kinds = Counter(change.kind for change in new if not change.name)
     return ", ".join(
         names
         + [kind if count == 1 else f"{count}\xa0{kind}" for kind, count in kinds.most_common()]
-        + [str(each) for each in changes if each not in new]
+        + [str(change) for change in changes if change not in new]
     )
 
 

@@ -31,13 +31,13 @@ def nodes(part: str) -> Iterator[tuple[str, ast.AST]]:
 
 def imports(part: str) -> set[tuple[str, str]]:
     """File, and the package that it imports."""
-    found = set()
+    packages = set()
     for file, node in nodes(part):
         if isinstance(node, ast.Import):
-            found |= {(file, alias.name.split(".")[0]) for alias in node.names}
+            packages |= {(file, alias.name.split(".")[0]) for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.module:
-            found.add((file, node.module.split(".")[0]))
-    return found
+            packages.add((file, node.module.split(".")[0]))
+    return packages
 
 
 @pytest.mark.parametrize(
@@ -50,7 +50,7 @@ def imports(part: str) -> set[tuple[str, str]]:
 def test_a_part_uses_only_what_is_installed_for_it(part: str, may: set[str]) -> None:
     packages = {name for _, name in imports("honeydue") if name.startswith("pulumi_")}
     allowed = may | sys.stdlib_module_names | (packages if "pulumi" in may else set())
-    assert [each for each in imports(part) if each[1] not in allowed] == []
+    assert [use for use in imports(part) if use[1] not in allowed] == []
 
 
 @pytest.mark.parametrize("part", ["honeydue", "ops"])
@@ -85,4 +85,4 @@ def test_no_private_key_is_committed_outside_of_the_tests() -> None:
     key = re.compile(rb"PRIVATE KEY-----\s+[A-Za-z0-9+/]{64}|key-data: *LS0t")
     names = subprocess.check_output(["git", "ls-files", ":!tests"], cwd=ROOT, text=True)
     files = [ROOT / name for name in names.splitlines()]
-    assert [each for each in files if each.is_file() and key.search(each.read_bytes())] == []
+    assert [file for file in files if file.is_file() and key.search(file.read_bytes())] == []

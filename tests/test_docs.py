@@ -45,8 +45,8 @@ def code(page: Path) -> Iterator[str]:
 
 def arguments(page: Path, program: str) -> Iterator[list[str]]:
     for line in code(page):
-        for found in re.findall(rf"{program}(?: |$)((?:'[^']*'|[^)|;&…<])*)", line):
-            yield shlex.split(found)
+        for match in re.findall(rf"{program}(?: |$)((?:'[^']*'|[^)|;&…<])*)", line):
+            yield shlex.split(match)
 
 
 @EACH
@@ -81,11 +81,11 @@ def messages(source: Path) -> Iterator[str]:
 @pytest.mark.parametrize("folder", ["ops", "honeydue", "rehearsal"])
 def test_every_command_that_a_message_names_exists(folder: str) -> None:
     wrong = [
-        f"{source.name}: {found[0]}"
+        f"{source.name}: {match[0]}"
         for source in (ROOT / folder).rglob("*.py")
         for message in messages(source)
-        for found in re.finditer(r"(python -m )?\bops ([a-z0-9]+)", message)
-        if found[1] or found[2] not in cli.COMMANDS
+        for match in re.finditer(r"(python -m )?\bops ([a-z0-9]+)", message)
+        if match[1] or match[2] not in cli.COMMANDS
     ]
     assert wrong == []
 
@@ -112,7 +112,7 @@ def test_every_link_leads_to_a_page_and_a_heading(page: Path) -> None:
         assert there.exists(), target
         if anchor:
             titles = re.findall(r"^#+ (.*)$", there.read_text(), re.MULTILINE)
-            anchors = [re.sub(r"[^\w\- ]", "", each.lower()).replace(" ", "-") for each in titles]
+            anchors = [re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in titles]
             assert anchor in anchors, f"{target}#{anchor}"
 
 
@@ -138,7 +138,7 @@ def test_every_setting_exists(page: Path) -> None:
             kind = fields[key].annotation
             if get_origin(kind) is dict:
                 break
-            model = next((each for each in get_args(kind) if hasattr(each, "model_fields")), kind)
+            model = next((part for part in get_args(kind) if hasattr(part, "model_fields")), kind)
 
 
 def test_the_page_for_a_theft_lists_every_secret_of_the_settings() -> None:

@@ -24,7 +24,9 @@ from tests.test_docs import PAGES, ROOT, messages
 BLOCK: Final = re.compile(r"(?ms)^```sh\n(.*?)^```|^```.*?^```|^ {4}(\S[^\n]*\n)")
 """A code block for the shell: fenced, or a line that is indented."""
 TYPED: Final = {
-    str(page.relative_to(ROOT)): "".join("".join(each) for each in BLOCK.findall(page.read_text()))
+    str(page.relative_to(ROOT)): "".join(
+        "".join(block) for block in BLOCK.findall(page.read_text())
+    )
     for page in PAGES
     if page.suffix == ".md"
 }
@@ -47,12 +49,12 @@ NOT_ON_A_MAC: Final = r"""(?x)
 
 
 def test_the_makefile_asks_nothing_that_make_3_81_does_not_know() -> None:
-    assert [each[0] for each in re.finditer(NEWER_MAKE, RUN["Makefile"])] == []
+    assert [match[0] for match in re.finditer(NEWER_MAKE, RUN["Makefile"])] == []
 
 
 @pytest.mark.parametrize("name", [*RUN, *TYPED])
 def test_a_command_line_needs_neither_gnu_s_tools_nor_bash_4(name: str) -> None:
-    assert [each[0] for each in re.finditer(NOT_ON_A_MAC, (RUN | TYPED)[name])] == []
+    assert [match[0] for match in re.finditer(NOT_ON_A_MAC, (RUN | TYPED)[name])] == []
 
 
 @pytest.mark.parametrize("page", TYPED)
@@ -67,12 +69,12 @@ def test_a_command_that_a_message_names_can_be_pasted() -> None:
     """A comma after it would belong to its last word, and zsh refuses words in parentheses."""
     command = r"(?m)(?:^ *|: )((?:ops|pulumi|export|sudo)(?: [^ ;:\n]+)+)"
     wrong = [
-        f"{source.name}: {found[1]}"
+        f"{source.name}: {match[1]}"
         for folder in ("ops", "honeydue", "rehearsal")
         for source in (ROOT / folder).rglob("*.py")
         for message in messages(source)
-        for found in re.finditer(command, message)
-        if re.search(r",( |$)| \(", found[1])
+        for match in re.finditer(command, message)
+        if re.search(r",( |$)| \(", match[1])
     ]
     assert wrong == []
 

@@ -137,7 +137,7 @@ def test_make_update_takes_the_newest_release_of_the_same_major_version(
 
     monkeypatch.setenv("GIT_CONFIG_VALUE_0", "https://github.com/pulumi/pulumi")
     archives = [f"pulumi-v4.10.0-{machine}.tar.gz" for machine in ("linux-arm64", "linux-x64")]
-    lines = [f"{'ab' * 32}  {each}\n" for each in archives]
+    lines = [f"{'ab' * 32}  {archive}\n" for archive in archives]
     published = "".join([*lines, f"{'cd' * 32}  pulumi-v4.10.0-darwin-arm64.tar.gz\n"])
     monkeypatch.setattr(
         "httpx.get",

@@ -15,7 +15,6 @@ from pulumi_kubernetes.core import v1 as core
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import dig
-from honeydue.clients.waiting import Patience
 from honeydue.config import middlewares
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Middleware, Route
@@ -102,8 +101,7 @@ class Middlewares:
         ingresses = await asyncio.to_thread(cluster.all, "Ingress")
         in_use = " ".join(str(dig(one, "metadata", "annotations", ANNOTATION)) for one in ingresses)
         if new := {name: place for name, place in self._settings.items() if name not in in_use}:
-            patience = Patience(middleware_trial.SECONDS, _say)
-            await asyncio.to_thread(middleware_trial.try_out, cluster, new, patience)
+            await asyncio.to_thread(middleware_trial.try_out, cluster, new, _say)
 
 
 def _say(line: str) -> None:

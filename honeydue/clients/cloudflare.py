@@ -59,8 +59,8 @@ class Cloudflare:
 
     def records(self) -> list[Record]:
         """The zone's records that lead to a server."""
-        found = self.all("zones/{zone}/dns_records")
-        return [each for each in found if each["type"] in ("A", "AAAA", "CNAME")]
+        records = self.all("zones/{zone}/dns_records")
+        return [record for record in records if record["type"] in ("A", "AAAA", "CNAME")]
 
     def rename(self, names: Iterable[tuple[Record, str]]) -> None:
         """Gives each record its new name, in this order and in one transaction."""
@@ -73,13 +73,13 @@ class Cloudflare:
 
     def all(self, path: str, **query: str) -> list[Any]:
         """The entries of all pages of a list."""
-        found = []
+        entries = []
         for page in count(1):
             answer = self._request("GET", path, options={"params": {**query, "page": page}})
-            found += answer["result"]
-            if len(found) >= answer["result_info"]["total_count"] or not answer["result"]:
+            entries += answer["result"]
+            if len(entries) >= answer["result_info"]["total_count"] or not answer["result"]:
                 break
-        return found
+        return entries
 
     def call(self, method: str, path: str, body: object = None) -> Any:
         """The `result` of one request."""
@@ -101,8 +101,8 @@ def _explain(error: Any, method: str, path: str) -> OpsError:
     if not status:
         return NoAnswerError("Cloudflare does not answer", "check your network, then try again")
     reasons = (error.body.get("errors") if isinstance(error.body, dict) else None) or []
-    details = [detail for each in reasons for detail in each.get("error_chain") or ()]
-    said = "; ".join(each["message"] for each in (*reasons, *details)) or f"HTTP {status}"
+    details = [detail for reason in reasons for detail in reason.get("error_chain") or ()]
+    said = "; ".join(reason["message"] for reason in (*reasons, *details)) or f"HTTP {status}"
     what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {said}"
     if status == 429:
         return NoAnswerError(what, "try again in five minutes")

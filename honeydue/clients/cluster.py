@@ -1,9 +1,9 @@
 """The cluster as its own API servers show it, and how a node leaves it.
 
 cluster = Cluster(kubeconfig)
-cluster.nodes()                         who is there, and what each one lacks
-cluster.empty("honeydue-2", patience)   its pods run elsewhere
-cluster.remove("honeydue-2", patience)  it is no member of etcd any more
+cluster.nodes()                its nodes, each with its problem
+cluster.drain("honeydue-2")    its pods run elsewhere
+cluster.remove("honeydue-2")   it is no member of etcd any more
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from typing import Any, Final
 from urllib.parse import urlsplit
 
 from honeydue.clients.kubernetes import HANDS_OVER, NAME, Answer, Kubernetes, dig, is_true, name_of
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import Report, no_report, wait_until
 from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NoAnswerError, NodeError
 
@@ -55,10 +55,10 @@ def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str
     """
     if name not in nodes or not nodes[name].manager:
         return ""
-    others = [each for each in nodes.values() if each.manager and each.name != name]
+    others = [node for node in nodes.values() if node.manager and node.name != name]
     if not others:
         return "it is the only manager, and has all of the cluster's data" if leaves else ""
-    ill = [f"{each.name}: {each.problem}" for each in others if each.problem]
+    ill = [f"{node.name}: {node.problem}" for node in others if node.problem]
     members = len(others) + (not leaves)
     if 2 * (len(others) - len(ill)) > members:
         return ""
@@ -82,7 +82,7 @@ class Cluster(Kubernetes):
     def nodes(self) -> dict[str, Node]:
         """Every node that the cluster knows, and members of etcd without one. Raises
         NoAnswerError."""
-        listed = {name_of(each): each for each in self.all("Node")}
+        listed = {name_of(node): node for node in self.all("Node")}
         # All at once: one that is gone is waited for until the time-out.
         with ThreadPoolExecutor(len(listed) or 1) as pool:
             health = {
@@ -146,7 +146,7 @@ class Cluster(Kubernetes):
 
     # How a node leaves
 
-    def must_do_without(self, name: str, patience: Patience, *, leaves: bool) -> None:
+    def must_do_without(self, name: str, report: Report = no_report, *, leaves: bool) -> None:
         """Waits for the others, which may be starting. Raises NodeError."""
 
         def why_not() -> list[str]:
@@ -155,25 +155,26 @@ class Cluster(Kubernetes):
                 why = "etcd does not say who its members are"
             return [why] if why else []
 
-        _wait(patience, f"{name} is needed", why_not)
+        _wait(f"{name} is needed", why_not, JOIN_SECONDS, report)
 
-    def empty(self, name: str, patience: Patience) -> None:
+    def empty(self, name: str, report: Report = no_report) -> None:
         """As `kubectl drain`: its pods end, one of a service at a time, and others start elsewhere.
         Then its Traefik ends, when it has answered what it was asked."""
         self.patch("Node", name, spec={"unschedulable": True})
-        self._hand_over(name, patience)
-        _wait(patience, f"{name} cannot be emptied", lambda: self._evict(name))
+        self._hand_over(name, report)
+        _wait(f"{name} cannot be drained", lambda: self._evict(name), EMPTY_SECONDS, report)
         traefik = self._pods(name, labelSelector="app.kubernetes.io/name=traefik")
         for pod in traefik:
             self.ask("DELETE", _path(pod))
         old = {pod["metadata"]["uid"] for pod in traefik}
         _wait(
-            patience,
             f"{name} still answers users",
             lambda: [name_of(pod) for pod in self._pods(name) if pod["metadata"]["uid"] in old],
+            EMPTY_SECONDS,
+            report,
         )
 
-    def _hand_over(self, name: str, patience: Patience) -> None:
+    def _hand_over(self, name: str, report: Report) -> None:
         """In a drain, a new pod starts when the old one is gone. In a rollout it starts before.
         Without another node, the pod stays, and so has its disk again after a reboot."""
         if len(self.all("Node")) == 1:
@@ -192,7 +193,12 @@ class Cluster(Kubernetes):
                 spec = {"template": {"metadata": {"annotations": now}}}
                 about = pod["metadata"]
                 self.patch("Deployment", about["labels"][NAME], about["namespace"], spec=spec)
-        _wait(patience, f"no other node takes over from {name}", lambda: [*map(name_of, left())])
+        _wait(
+            f"no other node takes over from {name}",
+            lambda: [*map(name_of, left())],
+            EMPTY_SECONDS,
+            report,
+        )
 
     def _evict(self, name: str) -> list[str]:
         """The pods that are left. Kubernetes refuses to end one that its service cannot miss."""
@@ -210,7 +216,7 @@ class Cluster(Kubernetes):
                 self.ask("POST", f"{_path(pod)}/eviction", eviction)
         return [name_of(pod) for pod in left]
 
-    def remove(self, name: str, patience: Patience) -> None:
+    def remove(self, name: str, report: Report = no_report) -> None:
         """Deletes the Node. K3s then removes its member from etcd, and keeps the Node until that is
         done (k3s-io/k3s, pkg/etcd/member_controller.go)."""
         path = f"/api/v1/nodes/{name}"
@@ -218,9 +224,10 @@ class Cluster(Kubernetes):
             self.ask("POST", "/api/v1/nodes", _node_of(name, members[name]))
         self.ask("DELETE", path)
         _wait(
-            patience,
             f"{name} is still a member of etcd",
             lambda: [] if self.ask("GET", path).status == 404 else ["its Node is still there"],
+            JOIN_SECONDS,
+            report,
         )
 
     def _members(self) -> dict[str, Any]:
@@ -235,9 +242,9 @@ class Cluster(Kubernetes):
 
     def _readiness(self, node: Any) -> Answer:
         """Asks the manager's own API server."""
-        for each in node["status"].get("addresses") or ():
-            if each["type"] == "ExternalIP":
-                return self.ask_one(f"https://{each['address']}:6443", "GET", "/readyz?verbose")
+        for address in node["status"].get("addresses") or ():
+            if address["type"] == "ExternalIP":
+                return self.ask_one(f"https://{address['address']}:6443", "GET", "/readyz?verbose")
         return Answer(0, "it has no address yet")
 
 
@@ -246,8 +253,8 @@ def _if_like(pattern: str, text: str) -> str:
     return text if re.fullmatch(pattern, text) else ""
 
 
-def _wait(patience: Patience, what: str, left: Callable[[], Sequence[str]]) -> None:
-    if problems := patience.until(left):
+def _wait(what: str, left: Callable[[], Sequence[str]], timeout: float, report: Report) -> None:
+    if problems := wait_until(left, timeout, report):
         raise NodeError(f"{what}: {', '.join(problems)}", "ops status")
 
 

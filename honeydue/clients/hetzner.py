@@ -53,14 +53,14 @@ class Hetzner:
 
     def all(self, kind: str, **query: str) -> Sequence[Thing]:
         """Lists the project's resources of a kind (`servers`), filtered by the query."""
-        found: list[Thing] = []
+        resources: list[Thing] = []
         page = 1
         while page:
             asked = urlencode({**query, "per_page": 50, "page": page})
             answer = self.call("GET", f"/{kind}?{asked}")
-            found += answer[kind]
+            resources += answer[kind]
             page = answer["meta"]["pagination"]["next_page"] or 0
-        return found
+        return resources
 
     def named(self, kind: str, name: str) -> Thing | None:
         """Names are unique in a project."""

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Collection, Sequence
 
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, is_true, name_of
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import wait_until
 from honeydue.config.services import PRE_DEPLOY
 
 
@@ -62,7 +62,7 @@ def wait_for_gates(
                     )
         return names
 
-    Patience(math.inf, say).until(running)
+    wait_until(running, math.inf, say)
 
 
 def make_way(cluster: Kubernetes, gate: str, name: str, say: Callable[[str], None]) -> None:

@@ -155,7 +155,7 @@ class Kubernetes:
     def ask(self, method: str, where: str, body: Any = None) -> Answer:
         """Asks one manager after the other. Raises nothing."""
         silent = []
-        for name in sorted(self.servers, key=lambda each: each != self.answering):
+        for name in sorted(self.servers, key=lambda manager: manager != self.answering):
             answer = self.ask_one(self.servers[name], method, where, body)
             # A manager without etcd answers 429. To an eviction, 429 is the budget's "not now".
             unable = answer.status == 429 and not where.endswith("/eviction")
@@ -244,5 +244,5 @@ def is_true(thing: Object, kind: str) -> bool:
 
 def condition(thing: Object, kind: str) -> Any:
     """The entry of `status.conditions` of that type; {} when there is none."""
-    found = dig(thing, "status", "conditions") or ()
-    return next((each for each in found if each.get("type") == kind), {})
+    conditions = dig(thing, "status", "conditions") or ()
+    return next((entry for entry in conditions if entry.get("type") == kind), {})

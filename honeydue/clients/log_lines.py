@@ -49,7 +49,9 @@ def masking(cluster: Kubernetes) -> Mask:
         for line in base64.b64decode(value).decode(errors="replace").splitlines()
         if len(line.strip()) >= _SHORTEST and not line.startswith("-----")
     }
-    known = re.compile("|".join(re.escape(each) for each in sorted(values, key=len, reverse=True)))
+    known = re.compile(
+        "|".join(re.escape(value) for value in sorted(values, key=len, reverse=True))
+    )
 
     def mask(text: str) -> str:
         text = known.sub("[secret]", text) if values else text

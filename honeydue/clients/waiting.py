@@ -1,32 +1,36 @@
-"""Waiting, with a line for the operator whenever something changes."""
+"""Polls until a condition holds, and reports what it waits for."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from time import monotonic, sleep
 from typing import Final
 
-POLL: Final = 3.0  # seconds between two looks
-PROGRESS: Final = 10.0  # seconds between two lines when nothing changes
+POLL_SECONDS: Final = 3.0
+REPORT_SECONDS: Final = 10.0  # between two lines when nothing changes
+
+Report = Callable[[str], None]
+"""Shows one line of progress to the operator."""
 
 
-@dataclass
-class Patience:
-    seconds: float
-    say: Callable[[str], None] = lambda _: None
-    sleep: Callable[[float], None] = time.sleep
-    now: Callable[[], float] = time.monotonic
+def no_report(_line: str) -> None:
+    """For a caller that shows its own progress."""
 
-    def until(self, problems: Callable[[], Sequence[str]]) -> Sequence[str]:
-        """Asks again until there is no problem; returns those that are left when time is over."""
-        started, spoken, last = self.now(), float("-inf"), None
-        while True:
-            found = problems()
-            waited = self.now() - started
-            if not found or waited >= self.seconds:
-                return found
-            if found != last or self.now() - spoken >= PROGRESS:
-                self.say(f"{waited:.0f} s, waiting: {'; '.join(found)}")
-                spoken, last = self.now(), found
-            self.sleep(min(POLL, max(self.seconds - waited, 0.0)))
+
+def wait_until(
+    check: Callable[[], Sequence[str]], timeout: float, report: Report = no_report
+) -> Sequence[str]:
+    """Calls `check` until it returns no problem, for at most `timeout` seconds.
+
+    Returns the problems that are left at the timeout. So an empty result means success.
+    """
+    started, reported_at, reported = monotonic(), float("-inf"), None
+    while True:
+        problems = check()
+        waited = monotonic() - started
+        if not problems or waited >= timeout:
+            return problems
+        if problems != reported or monotonic() - reported_at >= REPORT_SECONDS:
+            report(f"{waited:.0f} s, waiting: {'; '.join(problems)}")
+            reported_at, reported = monotonic(), problems
+        sleep(min(POLL_SECONDS, max(timeout - waited, 0.0)))

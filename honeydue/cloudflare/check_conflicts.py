@@ -38,26 +38,28 @@ class Claim:
                 return
             try:
                 cloudflare = Cloudflare(token, self.dns.zone_id, optional=True)
-                found = await _not_in_the_state(await asyncio.to_thread(cloudflare.records))
+                others = await _not_in_the_state(await asyncio.to_thread(cloudflare.records))
             except Exception as error:  # the SDK raises no other
                 pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")
                 return
-            for warning in self.warnings(found):
+            for warning in self.warnings(others):
                 pulumi.log.warn(warning)
 
         ids.apply(ask, run_with_unknowns=True)
 
-    def warnings(self, found: Sequence[Record]) -> list[str]:
+    def warnings(self, others: Sequence[Record]) -> list[str]:
         """Returns one warning for each host and each maker of these records. Raises OpsError when
         a stack other than production wants the host of another stack."""
         warnings = []
         for host in self.hosts:
             by_maker = defaultdict(list)
-            for record in found:
+            for record in others:
                 if record["name"] == host:
                     by_maker[_maker(record)].append(record)
             for maker, records in by_maker.items():
-                problem = f"{host} also leads to {', '.join(each['content'] for each in records)}"
+                problem = (
+                    f"{host} also leads to {', '.join(record['content'] for record in records)}"
+                )
                 if maker is None:
                     warnings.append(_made_by_hand(problem, records[0]["type"]))
                 elif maker == (self.cluster, self.stack):
@@ -89,13 +91,13 @@ def _made_by_hand(problem: str, type_: str) -> str:
     return f"{problem}, {effect}\n  fix: {fix}"
 
 
-async def _not_in_the_state(found: Sequence[Record]) -> list[Record]:
+async def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
     def key(record: Record) -> tuple[str, str]:
         return record["name"], record["content"]
 
     resources = await state.resources()
     ours = {key(outputs) for type_, outputs in resources if type_.endswith(":DnsRecord")}
-    return [each for each in found if key(each) not in ours]
+    return [record for record in records if key(record) not in ours]
 
 
 def _maker(record: Record) -> tuple[str, str] | None:

@@ -66,5 +66,5 @@ def _refuse_other_credentials(_: pulumi.ResourceHookArgs) -> None:
 def _camel(value: Any) -> Any:
     """Names as they go over the wire: `zone_id` becomes `zoneId`."""
     if isinstance(value, Mapping):
-        return {to_camel(name): _camel(each) for name, each in value.items()}
-    return [_camel(each) for each in value] if isinstance(value, list) else value
+        return {to_camel(name): _camel(item) for name, item in value.items()}
+    return [_camel(item) for item in value] if isinstance(value, list) else value

@@ -59,13 +59,13 @@ def _numbered(setting: str) -> str:
 
 def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> dict[Place, FieldInfo]:
     """Every setting by its place, without the numbers of lists."""
-    found: dict[Place, FieldInfo] = {}
+    by_place: dict[Place, FieldInfo] = {}
     for field in section.model_fields.values():
         here = (*place, str(field.alias))
-        found[here] = field
+        by_place[here] = field
         for inner in _sections_in(field.annotation):
-            found |= fields(inner, here)
-    return found
+            by_place |= fields(inner, here)
+    return by_place
 
 
 def _sections_in(kind: object) -> list[type[BaseModel]]:
@@ -147,7 +147,7 @@ def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack
 
 def _set_variable(place: Place, right: str, stack: str) -> str:
     """Each variable of the application knows its own example."""
-    variable = next((each for each in _VARIABLES[str(place[0])] if each.name == place[1]), None)
+    variable = next((known for known in _VARIABLES[str(place[0])] if known.name == place[1]), None)
     if place[0] == "secrets":
         return _set(place, variable.source if variable else "", stack, secret=True)
     return _set(place, right or (variable and variable.example) or "VALUE", stack)

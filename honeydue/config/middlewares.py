@@ -43,14 +43,14 @@ def chains(table: Table) -> dict[Route, list[Middleware]]:
     routes = services.routes(table.values())
     for service in table.values():
         routes += [route for entry in service.middlewares for route in _own(entry, service, table)]
-    found = {
+    applied = {
         route: [entry for entry in table[route.row].middlewares if _applies(entry, route)]
         for route in routes
     }
-    guarded = {(route.host, route.row) for route in found if found[route]}
+    guarded = {(route.host, route.row) for route in applied if applied[route]}
     return {
         route: chain or ([NO_OP] if (route.host, route.row) in guarded else [])
-        for route, chain in found.items()
+        for route, chain in applied.items()
     }
 
 
@@ -92,15 +92,15 @@ def spec(middleware: Middleware) -> dict[str, Any]:
 
 def expected_statuses(table: Table) -> dict[str, list[int]]:
     """URL of a health check → the statuses that its middlewares are meant to cause."""
-    found = {}
+    by_url = {}
     for row, urls in services.urls(table).items():
         for url in urls:
             route = Route(str(urlsplit(url).hostname), table[row].healthcheck, row)
             own = [entry for entry in table[row].middlewares if _applies(entry, route)]
             statuses = [status for entry in own for status in _STATUSES.get(entry.kind, ())]
             statuses += [entry.options.get("rejectStatusCode", "") for entry in own]
-            found[url] = sorted({status for status in statuses if isinstance(status, int)})
-    return {url: statuses for url, statuses in found.items() if statuses}
+            by_url[url] = sorted({status for status in statuses if isinstance(status, int)})
+    return {url: statuses for url, statuses in by_url.items() if statuses}
 
 
 def errors(service: Service, table: Table) -> Iterator[Error]:

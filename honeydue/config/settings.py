@@ -724,8 +724,8 @@ def _misread(spelled: Mapping[str, object], given: Mapping[str, object]) -> Iter
 def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
     """Each single value with its place. An encrypted one is `{"secure": "v1:…"}`."""
     if isinstance(given, list) or (isinstance(given, dict) and "secure" not in given):
-        for key, each in given.items() if isinstance(given, dict) else enumerate(given):
-            yield from _values(each, (*place, key))
+        for key, value in given.items() if isinstance(given, dict) else enumerate(given):
+            yield from _values(value, (*place, key))
     else:
         yield place, given
 

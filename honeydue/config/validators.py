@@ -159,12 +159,12 @@ _NOT_PUBLIC: Final = (
 
 def operator_network(value: object) -> IPv4Network | IPv6Network:
     """The firewall sees public addresses only. /16 and /32 are a provider's whole pool."""
-    found = network(value)
-    if found.prefixlen < (16 if found.version == 4 else 32):
+    parsed = network(value)
+    if parsed.prefixlen < (16 if parsed.version == 4 else 32):
         raise ValueError("opens the port to (nearly) the whole internet; name your own address")
-    if any(found.version == other.version and found.overlaps(other) for other in _NOT_PUBLIC):
+    if any(parsed.version == other.version and parsed.overlaps(other) for other in _NOT_PUBLIC):
         raise ValueError("is not a public network; the firewall sees only public addresses")
-    return found
+    return parsed
 
 
 # Secrets and keys
@@ -212,12 +212,12 @@ def authorities(value: str) -> str:
         context.load_verify_locations(cadata=_certificates(value))
     except ssl.SSLError:
         raise ValueError("is damaged: download the file again") from None
-    found = [(str(ca["notBefore"]), str(ca["notAfter"])) for ca in context.get_ca_certs()]
-    if not found:
+    periods = [(str(ca["notBefore"]), str(ca["notAfter"])) for ca in context.get_ca_certs()]
+    if not periods:
         raise ValueError("is a server's certificate, and not that of its CA")
     seconds = ssl.cert_time_to_seconds
-    if not any(seconds(begin) <= time.time() < seconds(end) for begin, end in found):
-        begin, end = found[-1]
+    if not any(seconds(begin) <= time.time() < seconds(end) for begin, end in periods):
+        begin, end = periods[-1]
         raise ValueError(f"is valid from {begin} to {end}: download your provider's present CA")
     return value
 

@@ -61,12 +61,12 @@ class Addresses(pulumi.ComponentResource):
                 ),
             )
 
-        found = []
+        addresses = []
         for node in args.cluster.nodes:
             location = args.cluster.location_of(node)
             v4 = primary(node.name, "ipv4", location)
             v6 = primary(node.name, "ipv6", location)
-            found.append(
+            addresses.append(
                 NodeAddress(
                     name=node.name,
                     ipv4=v4.ip_address,
@@ -75,7 +75,7 @@ class Addresses(pulumi.ComponentResource):
                     ipv6_id=v6.id.apply(int),
                 )
             )
-        self.nodes = tuple(found)
+        self.nodes = tuple(addresses)
         self.register_outputs(
             {"nodes": {n.name: {"ipv4": n.ipv4, "ipv6": n.ipv6} for n in self.nodes}}
         )

@@ -34,8 +34,12 @@ class Project:
     @staticmethod
     def read(hetzner: Hetzner, labels: Mapping[str, str]) -> Project:
         servers = hetzner.all("servers")
-        ours = {each["name"]: each for each in servers if labels.items() <= each["labels"].items()}
-        return Project(frozenset(each["name"] for each in servers), ours)
+        ours = {
+            server["name"]: server
+            for server in servers
+            if labels.items() <= server["labels"].items()
+        }
+        return Project(frozenset(server["name"] for server in servers), ours)
 
     @property
     def managers(self) -> Mapping[str, Thing]:
@@ -140,8 +144,8 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> I
         there = _available(types, location)
         if server_type not in there:
             fit = [
-                f"{each} ({kind['cores']} vCPU, {kind['memory']:g} GB)"
-                for each, kind in there.items()
+                f"{type_name} ({kind['cores']} vCPU, {kind['memory']:g} GB)"
+                for type_name, kind in there.items()
                 if kind["architecture"] == "x86"
                 and kind["cores"] >= CORES
                 and kind["memory"] >= MEMORY
@@ -156,10 +160,10 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> I
 def cost(wanted: Mapping[str, tuple[str, str]], pricing: Thing) -> float:
     """The price of a month for these servers and their IPv4 addresses."""
     return sum(
-        _price(each, location)
+        _price(product, location)
         for server_type, location in wanted.values()
-        for each in (*pricing["server_types"], *pricing["primary_ips"])
-        if each.get("name") == server_type or each.get("type") == "ipv4"
+        for product in (*pricing["server_types"], *pricing["primary_ips"])
+        if product.get("name") == server_type or product.get("type") == "ipv4"
     )
 
 
@@ -168,8 +172,8 @@ def _offer(kind: Thing, location: str) -> Any:
 
 
 def _price(kind: Thing, location: str) -> float:
-    found = [each for each in kind["prices"] if each["location"] == location]
-    return float(found[0]["price_monthly"]["net"]) if found else float("inf")
+    prices = [price for price in kind["prices"] if price["location"] == location]
+    return float(prices[0]["price_monthly"]["net"]) if prices else float("inf")
 
 
 def _available(types: Sequence[Thing], location: str) -> dict[str, Any]:

@@ -31,7 +31,7 @@ def rules(*, operator: Operator, cloudflare: Sequence[str]) -> list[Rule]:
 
     Hetzner counts effective rules (one per source, 500 in all); this makes about fifty.
     """
-    found = [
+    inbound = [
         Rule(description="ping", protocol="icmp", port=None, sources=ANYWHERE),
         Rule(
             description="http from Cloudflare",
@@ -53,7 +53,7 @@ def rules(*, operator: Operator, cloudflare: Sequence[str]) -> list[Rule]:
         ),
     ]
     if operator.ssh_cidrs:  # none given: 22 stays closed
-        found.append(
+        inbound.append(
             Rule(
                 description="ssh from the operator",
                 protocol="tcp",
@@ -61,7 +61,7 @@ def rules(*, operator: Operator, cloudflare: Sequence[str]) -> list[Rule]:
                 sources=tuple(str(cidr) for cidr in operator.ssh_cidrs),
             )
         )
-    return found
+    return inbound
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -89,7 +89,7 @@ class Firewall(pulumi.ComponentResource):
             name=args.name,
             labels=args.labels,
             rules=cidrs.apply(
-                lambda found: _inputs(rules(operator=args.operator, cloudflare=found))
+                lambda ranges: _inputs(rules(operator=args.operator, cloudflare=ranges))
             ),
             opts=pulumi.ResourceOptions(parent=self),
         )
@@ -97,7 +97,7 @@ class Firewall(pulumi.ComponentResource):
         self.register_outputs({"id": self.id})
 
 
-def _inputs(found: list[Rule]) -> list[hcloud.FirewallRuleArgs]:
+def _inputs(inbound: list[Rule]) -> list[hcloud.FirewallRuleArgs]:
     return [
         hcloud.FirewallRuleArgs(
             direction="in",
@@ -106,5 +106,5 @@ def _inputs(found: list[Rule]) -> list[hcloud.FirewallRuleArgs]:
             port=rule.port,
             source_ips=list(rule.sources),
         )
-        for rule in found
+        for rule in inbound
     ]

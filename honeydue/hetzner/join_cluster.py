@@ -11,9 +11,9 @@ from typing import Final
 import pulumi
 
 from honeydue.clients import state
-from honeydue.clients.cluster import JOIN_SECONDS, WHERE_TO_LOOK, Cluster, Node
+from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import Hetzner, Thing
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import wait_until
 from honeydue.config.mode import is_rollback
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
@@ -83,10 +83,10 @@ def remove_lost_node(api: Cluster, name: str) -> None:
         node = api.nodes().get(name)
         return [f"{name} has no server, and is Ready"] if node and node.ready else []
 
-    if Patience(NOTICE_SECONDS, _say).until(still_well):
+    if wait_until(still_well, NOTICE_SECONDS, _say):
         return  # its server lives, and has another name at Hetzner
     pulumi.log.info(f"{name} has no server any more, and is removed from the cluster")
-    api.remove(name, Patience(JOIN_SECONDS, _say))
+    api.remove(name, _say)
 
 
 def _say(line: str) -> None:
@@ -151,10 +151,10 @@ def _wait(api: Cluster, new: Sequence[str], seconds: float, workers_key: str) ->
     def pods() -> list[str]:
         return [pod for name in new for pod in api.unready_pods(name)]
 
-    if left := Patience(seconds, _say).until(problems):
+    if left := wait_until(problems, seconds, _say):
         raise NodeError(
             f"the cluster is not up. {'; '.join(left)}\n  fix: {WHERE_TO_LOOK}. `up` again goes on "
             "from here. If this cluster has never been up, delete all its servers at Hetzner, "
             "then: ops rebuild"
         )
-    Patience(TRAEFIK_SECONDS, _say).until(pods)
+    wait_until(pods, TRAEFIK_SECONDS, _say)

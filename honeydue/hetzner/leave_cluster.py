@@ -13,9 +13,8 @@ from collections.abc import Mapping
 
 import pulumi
 
-from honeydue.clients.cluster import EMPTY_SECONDS, JOIN_SECONDS, Cluster, Node, quorum_problem
+from honeydue.clients.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.hetzner import Hetzner
-from honeydue.clients.waiting import Patience
 from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
 
@@ -62,7 +61,7 @@ class Leaving:
             node.name: Node(node.name, manager=True, ready=True, problem="")
             for node in self._cluster.managers
         }
-        then = {each: node for each, node in {**new, **nodes}.items() if each not in self._gone}
+        then = {other: node for other, node in {**new, **nodes}.items() if other not in self._gone}
         if why := quorum_problem(then, name, leaves=True):
             raise NodeError(f"{name} cannot leave: {why}\n  fix: ops status")
 
@@ -70,11 +69,11 @@ class Leaving:
         def say(line: str) -> None:
             pulumi.log.info(f"{name} leaves: {line}", ephemeral=True)
 
-        cluster.must_do_without(name, Patience(JOIN_SECONDS, say), leaves=True)
+        cluster.must_do_without(name, say, leaves=True)
         if name in (nodes := cluster.nodes()):
             if nodes[name].ready:
-                cluster.empty(name, Patience(EMPTY_SECONDS, say))
-            cluster.remove(name, Patience(JOIN_SECONDS, say))
+                cluster.empty(name, say)
+            cluster.remove(name, say)
         if server := self._hetzner.named("servers", name):
             # At once: K3s starts again after five seconds, and would join as a new member.
             self._hetzner.act("servers", server, "poweroff")

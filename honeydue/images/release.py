@@ -187,4 +187,6 @@ def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
 
 def docker_is_here() -> bool:
     """True when Pulumi's plugin finds Docker. Colima and a remote builder work without that."""
-    return "DOCKER_HOST" in os.environ or any(Path(each).expanduser().exists() for each in SOCKETS)
+    return "DOCKER_HOST" in os.environ or any(
+        Path(socket).expanduser().exists() for socket in SOCKETS
+    )

@@ -33,7 +33,7 @@ CARRIED: Final = K3s.read(versions.K3S)
 
 def numbers(version: str) -> list[int]:
     """The numbers in a version, by which versions are compared."""
-    return [int(each) for each in re.findall(r"\d+", version)]
+    return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def minor(version: str) -> int:
@@ -64,7 +64,7 @@ def check_step(running: Collection[str], wanted: str) -> None:
 def ended(version: str, today: date | None = None) -> str:
     """Says since when this version gets no fixes; "" while it does. Beyond our table, a minor
     version ends every four months."""
-    nearest = min(versions.SUPPORTED_UNTIL, key=lambda each: abs(minor(each) - minor(version)))
+    nearest = min(versions.SUPPORTED_UNTIL, key=lambda known: abs(minor(known) - minor(version)))
     distance = minor(version) - minor(nearest)
     end = versions.SUPPORTED_UNTIL[nearest] + distance * timedelta(days=122)
     if (today or date.today()) <= end:

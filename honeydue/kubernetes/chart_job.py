@@ -9,7 +9,7 @@ import pulumi
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import dig
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import Report, wait_until
 from honeydue.kubernetes.traefik_values import VALUES
 
 SYSTEM: Final = "/api/v1/namespaces/kube-system"
@@ -31,11 +31,11 @@ async def wait(cluster: Cluster, values: str) -> None:
     answer = await asyncio.to_thread(cluster.ask, "GET", TRAEFIK)
     if answer.ok and dig(answer.json, "metadata", "annotations", VALUES) == values:
         return  # This run does not change Traefik, so it does not depend on its health.
-    patience = Patience(SECONDS if answer.ok else FIRST_SECONDS, say)
-    await asyncio.to_thread(wait_with, patience, cluster, values)
+    timeout = SECONDS if answer.ok else FIRST_SECONDS
+    await asyncio.to_thread(wait_for_values, cluster, values, timeout, say)
 
 
-def wait_with(patience: Patience, cluster: Cluster, values: str) -> None:
+def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Report) -> None:
     def problems() -> list[str]:
         answer = cluster.ask("GET", TRAEFIK)
         traefik = answer.json if answer.ok else {"metadata": {}}
@@ -45,7 +45,7 @@ def wait_with(patience: Patience, cluster: Cluster, values: str) -> None:
         runs = status.get("observedGeneration") == changed and status["numberReady"]
         return [] if runs else ["Traefik is not ready on any node"]
 
-    if left := patience.until(problems):
+    if left := wait_until(problems, timeout, report):
         raise pulumi.RunError(
             f"Traefik goes on with its old settings, because {left[0]}\n"
             "  fix: correct honeydue/kubernetes/traefik_values.py, then: pulumi up"

@@ -54,8 +54,8 @@ class Kubeconfigs(pulumi.ComponentResource):
                 "name": "cluster-admin",
             },
             subjects=[
-                {"api_group": "rbac.authorization.k8s.io", "kind": "Group", "name": each}
-                for each in groups
+                {"api_group": "rbac.authorization.k8s.io", "kind": "Group", "name": subject}
+                for subject in groups
             ],
             opts=self._child,
         )

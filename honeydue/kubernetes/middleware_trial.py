@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, dig, is_true, name_of
 from honeydue.clients.log_lines import harmless
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import Report, wait_until
 from honeydue.errors import OpsError
 
 VERSION: Final = "traefik.io/v1alpha1"
@@ -34,10 +34,10 @@ def check_schema(cluster: Kubernetes, setting: str, name: str, spec: Mapping[str
         raise _wrong(setting, said.replace('"spec.', '"').replace("spec.", ""))
 
 
-def try_out(cluster: Kubernetes, settings: Mapping[str, str], patience: Patience) -> None:
+def try_out(cluster: Kubernetes, settings: Mapping[str, str], report: Report) -> None:
     """`settings`: name of a Middleware → its place in the settings. Raises OpsError."""
     for _ in range(2):  # At the first time, a Traefik may have seen a route before its middleware.
-        if not (errors := _trial(cluster, [*settings], patience)):
+        if not (errors := _trial(cluster, [*settings], report)):
             return
     name, said = errors[0]
     raise _wrong(settings[name], said)
@@ -48,7 +48,7 @@ def _wrong(setting: str, said: str) -> OpsError:
     return OpsError(what, f"correct it in the settings ({BOOK})")
 
 
-def _trial(cluster: Kubernetes, names: list[str], patience: Patience) -> list[tuple[str, str]]:
+def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[str, str]]:
     """The names of those that a Traefik refuses, each with its words."""
     trial, began, logs = f"trial-{secrets.token_hex(4)}", time.monotonic(), dict[str, str]()
 
@@ -63,9 +63,9 @@ def _trial(cluster: Kubernetes, names: list[str], patience: Patience) -> list[tu
     try:
         for number, name in enumerate([*names, "none"]):
             cluster.must("POST", f"{_PATH}/ingressroutes", _route(f"{trial}-{number}", name))
-        if left := patience.until(problems):
+        if left := wait_until(problems, SECONDS, report):
             raise OpsError(f"the middlewares are not in use, because {left[0]}", "ops status")
-        patience.sleep(0.5)  # It logs the errors of one configuration in any order.
+        time.sleep(0.5)  # It logs the errors of one configuration in any order.
         problems()
     finally:
         cluster.ask("DELETE", _TRIALS)
@@ -107,5 +107,5 @@ def _route(name: str, middleware: str) -> dict[str, Any]:
 
 
 def _reason(line: str) -> str:
-    found = re.search(r'error="((?:[^"\\]|\\.)*)"', line)
-    return found[1].replace('\\"', '"') if found else line
+    reason = re.search(r'error="((?:[^"\\]|\\.)*)"', line)
+    return reason[1].replace('\\"', '"') if reason else line

@@ -50,4 +50,4 @@ class ContainerLog:
 def statuses(pod: Object) -> list[Object]:
     """Those of its containers, in the order in which they start."""
     lists = (dig(pod, "status", key) for key in ("initContainerStatuses", "containerStatuses"))
-    return [status for found in lists for status in found or ()]
+    return [status for entries in lists for status in entries or ()]

@@ -127,13 +127,13 @@ def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = Non
     now = now or datetime.now(UTC)
     events = sorted(objects.get("Event", ()), key=lambda event: event.get("lastTimestamp") or "")
     lost = {name_of(node) for node in objects.get("Node", ()) if not is_true(node, "Ready")}
-    found = [
+    findings = [
         *(_Pod(pod, events, now).diagnose() for pod in objects.get("Pod", ()) if _lives(pod, lost)),
         *map(_replicaset, objects.get("ReplicaSet", ())),
         *map(_deployment, objects.get("Deployment", ())),
     ]
-    merged = _merged(finding for finding in found if finding)
-    return sorted(merged, key=lambda each: (not each.grave, each.about, each.symptom))
+    merged = _merged(finding for finding in findings if finding)
+    return sorted(merged, key=lambda finding: (not finding.grave, finding.about, finding.symptom))
 
 
 def diagnose_pod(pod: Object, events: Sequence[Object]) -> Finding | None:
@@ -152,14 +152,14 @@ def _lives(pod: Object, lost: set[str]) -> bool:
     return not (ended or ending or is_one_off(pod) or dig(pod, "spec", "nodeName") in lost)
 
 
-def _merged(found: Iterable[Finding]) -> list[Finding]:
+def _merged(findings: Iterable[Finding]) -> list[Finding]:
     """One finding for all pods of a service that have the same problem."""
     merged: dict[tuple[str, str, str], Finding] = {}
-    for each in found:
-        key = (each.about, each.symptom, each.cause)
-        before = merged.get(key, replace(each, pods=()))
-        permanent = before.permanent or each.permanent
-        merged[key] = replace(each, permanent=permanent, pods=(*before.pods, *each.pods))
+    for finding in findings:
+        key = (finding.about, finding.symptom, finding.cause)
+        before = merged.get(key, replace(finding, pods=()))
+        permanent = before.permanent or finding.permanent
+        merged[key] = replace(finding, permanent=permanent, pods=(*before.pods, *finding.pods))
     return list(merged.values())
 
 

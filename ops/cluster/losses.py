@@ -29,11 +29,11 @@ class Losses:
     def of(stack: Stack) -> Losses:
         """Raises OpsError when Hetzner does not tell."""
         hetzner = PartialSettings(stack).hetzner(optional=True)
-        project = {each["name"]: each for each in hetzner.all("servers")}
+        project = {server["name"]: server for server in hetzner.all("servers")}
         labels = {"cluster": stack.cluster, "stack": stack.name}.items()
         servers = sorted(name for name in project if labels <= project[name]["labels"].items())
         if not stack.outputs():
-            keys = any(each["type"].startswith(KEYS) for each in stack.export()["resources"])
+            keys = any(entry["type"].startswith(KEYS) for entry in stack.export()["resources"])
             return Losses(servers, keys_missing=not keys)
         cluster = stack.connect()
         managers, nodes = cluster.servers.keys(), stack.outputs()["nodes"]

@@ -45,10 +45,10 @@ class ForgedPlanError(OpsError):
 
 def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     """Raises ForgedPlanError: its words become a line to paste, settings and orders to Hetzner."""
-    found = cluster.find(*PLAN)
-    if found is None:
+    config_map = cluster.find(*PLAN)
+    if config_map is None:
         return None
-    steps = dict(found.get("data") or {})
+    steps = dict(config_map.get("data") or {})
     verb, k3s = steps.pop("verb", ""), steps.pop("k3s", "")
     command, _, node = verb.partition(" ")
     is_valid = (
@@ -59,7 +59,7 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     )
     if not is_valid:
         raise ForgedPlanError
-    began = datetime.fromisoformat(found["metadata"]["creationTimestamp"])
+    began = datetime.fromisoformat(config_map["metadata"]["creationTimestamp"])
     return MaintenancePlan(verb, began, steps, k3s)
 
 

@@ -32,12 +32,12 @@ class Request:
 def requests(cluster: Cluster, since: datetime) -> list[Request]:
     """Of each node that answers."""
     seconds = round((datetime.now(UTC) - since).total_seconds()) + 1
-    found: list[Request] = []
+    logged: list[Request] = []
     for pod in cluster.all("Pod", "kube-system", labelSelector=f"{NAME}=traefik"):
         if is_true(pod, "Ready"):
             log = cluster.log(name_of(pod), "kube-system", tailLines=MOST, sinceSeconds=seconds)
-            found += read(log)
-    return [each for each in found if each.at >= since]
+            logged += read(log)
+    return [request for request in logged if request.at >= since]
 
 
 def read(log: str) -> Iterator[Request]:
@@ -69,27 +69,27 @@ def _is_caused_by_the_client(entry: Mapping[str, Any]) -> bool:
     return entry["DownstreamStatus"] in (502, 504) and is_incomplete
 
 
-def answered_by(pods: Iterable[Object], found: Iterable[Request]) -> list[Request]:
+def answered_by(pods: Iterable[Object], logged: Iterable[Request]) -> list[Request]:
     """Leaves out what an earlier pod has answered at the same address."""
     born = {dig(pod, "status", "podIP"): dig(pod, "metadata", "creationTimestamp") for pod in pods}
     return [
-        each
-        for each in found
-        if each.address in born and each.at >= datetime.fromisoformat(born[each.address])
+        request
+        for request in logged
+        if request.address in born and request.at >= datetime.fromisoformat(born[request.address])
     ]
 
 
-def by_row(found: Iterable[Request], table: Table) -> dict[str, list[Request]]:
+def by_row(logged: Iterable[Request], table: Table) -> dict[str, list[Request]]:
     """Each row with a host → its requests, also those that Traefik has answered in its place."""
     rows: dict[str, list[Request]] = {name: [] for name in table if table[name].hosts}
     backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in rows}
-    for request in found:
+    for request in logged:
         if row := backends.get(request.backend) or row_of(table, request.host, request.path):
             rows[row].append(request)
     return rows
 
 
-def percentile(found: Sequence[Request], part: float) -> str:
+def percentile(logged: Sequence[Request], part: float) -> str:
     """The time within which this part of the requests was answered: `87 ms`."""
-    seconds = sorted(request.seconds for request in found)
-    return f"{seconds[math.ceil(len(seconds) * part) - 1] * 1000:,.0f} ms" if found else "-"
+    seconds = sorted(request.seconds for request in logged)
+    return f"{seconds[math.ceil(len(seconds) * part) - 1] * 1000:,.0f} ms" if logged else "-"

@@ -18,7 +18,7 @@ import httpx
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.clients.kubernetes import APPLY, NAMESPACE, Object
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import wait_until
 from honeydue.config import middlewares, services
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings
@@ -103,7 +103,7 @@ def compare(old: Replies, ask: Ask, accepted: Sequence[str], *, seconds: float) 
                 del differences[url]
         return [*differences]
 
-    Patience(seconds).until(remaining)
+    wait_until(remaining, seconds)
     return [difference for difference in differences.values() if difference]
 
 
@@ -145,7 +145,7 @@ def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
             )
             return [] if is_final else [str(_reply(response).status or "nothing")]
 
-        if wrong := Patience(urls.PATIENCE).until(is_unmarked):
+        if wrong := wait_until(is_unmarked, urls.PATIENCE):
             what = f"the new cluster is not reached: https://{standby} answers {wrong[0]}"
             raise OpsError(what, "pulumi up; then: ops status")
         return _reply(responses[-1])

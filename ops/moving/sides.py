@@ -9,7 +9,7 @@ from pathlib import Path
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE, dig, is_true, name_of, path
-from honeydue.clients.waiting import Patience
+from honeydue.clients.waiting import wait_until
 from honeydue.config import services
 from honeydue.config.services import REDIS, Service, Table
 from honeydue.config.settings import Move
@@ -116,7 +116,7 @@ class ClusterSide:
         seconds = max(
             [300, *(max(row.start_seconds, row.stop_seconds) + 60 for row in self.workers.values())]
         )
-        if left := Patience(seconds).until(wrong):
+        if left := wait_until(wrong, seconds):
             what = f"the {self.name} worker does not {'start' if running else 'stop'}: {left[0]}"
             raise OpsError(what, "correct that, then run this again")
 

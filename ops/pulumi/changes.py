@@ -98,9 +98,9 @@ def with_dependencies(change: Change, now: Config, other: Config) -> Change:
         needed = {f"{SERVICES}.{name}" for row in rows for name in row.calls if name != REDIS}
         needed |= {f"{SECRETS}.{name}" for row in rows for name in row.named_secrets}
         missing = {
-            path: found
+            path: kept
             for path in sorted(needed)
-            if value(after, path) is None and (found := value(now, path) or value(other, path))
+            if value(after, path) is None and (kept := value(now, path) or value(other, path))
         }
         if not missing:
             return change
@@ -136,7 +136,7 @@ def take_back(stack: Stack, tried: Config, back: Change) -> None:
 
 def value(config: Config, path: str) -> Any:
     """`docker:registryAuth[0].password`; None where there is no such setting."""
-    found: Any = config
+    section: Any = config
     for part in re.findall(r"[^.\[\]]+", path):
-        found = dig(found, int(part) if isinstance(found, list) else part)
-    return found
+        section = dig(section, int(part) if isinstance(section, list) else part)
+    return section

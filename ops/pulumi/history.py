@@ -120,15 +120,15 @@ def forget_errors(stack: Stack, release: PastRelease) -> None:
 
 def timeline(recorded: Sequence[PastRelease], scope: Scope = EVERYTHING) -> list[PastRelease]:
     """The `updates` as releases of this scope, with their commits and what was rolled back."""
-    found: list[PastRelease] = []
+    history: list[PastRelease] = []
     for update in reversed(recorded):
         release = replace(update, commit=scope.commit(update.config), scope=scope)
-        if release.message.startswith(UNDO) and found:
-            found[0] = replace(found[0], result="rolled back", left=release.at)
+        if release.message.startswith(UNDO) and history:
+            history[0] = replace(history[0], result="rolled back", left=release.at)
         elif release.message.startswith(ROLL_BACK) and release.result in ("succeeded", ERRORS):
-            _mark_left(found, release)
-        found.insert(0, release)
-    return found
+            _mark_left(history, release)
+        history.insert(0, release)
+    return history
 
 
 def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[PastRelease]:
@@ -138,7 +138,7 @@ def releases(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Pa
 
 def _mark_left(earlier: list[PastRelease], rollback: PastRelease) -> None:
     """Marks the releases between a rollback and its target. No later rollback returns to them."""
-    same_commit = [n for n, each in enumerate(earlier) if each.commit == rollback.commit]
+    same_commit = [n for n, release in enumerate(earlier) if release.commit == rollback.commit]
     same = [n for n in same_commit if earlier[n].is_like(rollback.config)]
     for number in range((same or same_commit or [0])[0]):
         earlier[number] = replace(earlier[number], result="rolled back", left=rollback.at)
@@ -151,25 +151,27 @@ def _value(text: str) -> Any:
     return json.loads(text) if text.startswith("{") else text
 
 
-def last_good(found: Iterable[PastRelease]) -> PastRelease | None:
+def last_good(history: Iterable[PastRelease]) -> PastRelease | None:
     """The newest that succeeded."""
-    return next((each for each in found if each.result == "succeeded"), None)
+    return next((past for past in history if past.result == "succeeded"), None)
 
 
-def good_before(found: Sequence[PastRelease], config: Config) -> PastRelease | None:
+def good_before(history: Sequence[PastRelease], config: Config) -> PastRelease | None:
     """The last good release that has another commit, or other settings."""
-    return next((each for each in found if each.is_good(config) and not each.is_like(config)), None)
+    return next(
+        (past for past in history if past.is_good(config) and not past.is_like(config)), None
+    )
 
 
-def find(found: Sequence[PastRelease], wanted: str) -> PastRelease:
+def find(history: Sequence[PastRelease], wanted: str) -> PastRelease:
     """Finds a release by its commit, short or whole."""
-    for each in sorted(found, key=lambda each: each.result != "succeeded"):
-        if len(wanted) >= 7 and each.commit.startswith(wanted[:7]):
-            return each
+    for release in sorted(history, key=lambda past: past.result != "succeeded"):
+        if len(wanted) >= 7 and release.commit.startswith(wanted[:7]):
+            return release
     raise OpsError(f"no release {wanted} ever ran", "ops releases lists them")
 
 
-def way_back(found: Sequence[PastRelease], target: PastRelease, now: Config) -> Change:
+def way_back(history: Sequence[PastRelease], target: PastRelease, now: Config) -> Change:
     """The change of the settings `now` that brings a release back, in that release's scope."""
     change = target.scope.difference(now, target.config)
     after = applied(now, change)
@@ -177,7 +179,7 @@ def way_back(found: Sequence[PastRelease], target: PastRelease, now: Config) -> 
     commits.add(str(after.get(RELEASE)))
     # The digests of a release are in the settings of the update after it.
     known: digests.Digests = {}
-    for config in (*(release.config for release in reversed(found)), now):
+    for config in (*(release.config for release in reversed(history)), now):
         known |= digests.of_setting(config.get(IMAGES))
     needed = {key: digest for key, digest in known.items() if digests.commit_of(key) in commits}
     return {**change, IMAGES: needed} if needed else change

@@ -128,7 +128,7 @@ class Stack:
         if Path.cwd() == self.folder:
             return fix
         commands = r"(?<![`/\w-])(pulumi|make)(?= (?:up|config|refresh|stack|update|rehearse)\b)"
-        return re.sub(commands, lambda found: f"{found[1]} -C {shlex.quote(str(self.folder))}", fix)
+        return re.sub(commands, lambda match: f"{match[1]} -C {shlex.quote(str(self.folder))}", fix)
 
     def backend(self) -> str:
         """Where Pulumi keeps the state."""
@@ -313,8 +313,8 @@ class Stack:
         """The program's exports, secrets in clear. Empty before the first `up`."""
         if not self._outputs:
             roots = [entry for entry in self.state()["resources"] if entry["type"] == _ROOT]
-            found = roots[0].get("outputs") or {} if roots else {}
-            self._outputs = self._outputs or found  # an `up` may have written them meanwhile
+            exported = roots[0].get("outputs") or {} if roots else {}
+            self._outputs = self._outputs or exported  # an `up` may have written them meanwhile
         return self._outputs
 
     def state(self) -> dict[str, Any]:
@@ -368,8 +368,8 @@ class Stack:
         """Refuses while a run of Pulumi holds its lock. A killed run can leave it locked."""
         self.create()  # in a folder or a bucket, this takes the lock before it looks
         # Pulumi Cloud says it here.
-        if found := re.search(r"Started: (.+)\n\s*Requested By: (.+)", self._cli("stack")):
-            raise LockedError(self.name, [(found[2], found[1])])
+        if update := re.search(r"Started: (.+)\n\s*Requested By: (.+)", self._cli("stack")):
+            raise LockedError(self.name, [(update[2], update[1])])
 
     def locked(self) -> LockedError | None:
         try:
@@ -391,9 +391,9 @@ class Stack:
         if not secrets:
             return self._written()
         if self._config is None:
-            found = json.loads(self._settings("--json", "--show-secrets"))
+            entries = json.loads(self._settings("--json", "--show-secrets"))
             self._config = {
-                key: each.get("objectValue", each["value"]) for key, each in found.items()
+                key: entry.get("objectValue", entry["value"]) for key, entry in entries.items()
             }
             cluster = self._config.get("honeydue:cluster") or {}
             self._config["honeydue:cluster"] = {"name": stacks.cluster(self.name), **cluster}

@@ -47,7 +47,7 @@ def complete_state(stack: Stack) -> None:
     _refresh(stack, state, asked)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
-        planned, state = {each["urn"]: each for each in stack.planned()}, stack.export()
+        planned, state = {entry["urn"]: entry for entry in stack.planned()}, stack.export()
         lost = list(_lost(planned, interrupted, vendors, state))
         if not lost:
             return
@@ -72,22 +72,26 @@ def refresh_jobs(stack: Stack) -> None:
 
 def _interrupted(state: Exported) -> Resources:
     """The creations that a killed run had begun, with the settings of that run."""
-    begun = [each for each in state.get("pending_operations") or () if each["type"] == "creating"]
-    return {each["resource"]["urn"]: each["resource"] for each in begun}
+    begun = [
+        pending
+        for pending in state.get("pending_operations") or ()
+        if pending["type"] == "creating"
+    ]
+    return {pending["resource"]["urn"]: pending["resource"] for pending in begun}
 
 
 def _lost(
     planned: Resources, interrupted: Resources, vendors: Vendors, state: Exported
 ) -> Iterator[Resource]:
     """Resources that the vendor has and the state lacks, each with the vendor's id."""
-    known = {(each["type"], each.get("id")) for each in state["resources"]}
-    complete = {urn: each for urn, each in planned.items() if _has_all_inputs(each, planned)}
+    known = {(entry["type"], entry.get("id")) for entry in state["resources"]}
+    complete = {urn: entry for urn, entry in planned.items() if _has_all_inputs(entry, planned)}
     for resource in (complete | interrupted).values():
-        found = vendors.find(resource)
-        if found and (resource["type"], found.id) not in known:
-            if found.lacks:
-                raise _somebody_elses(resource, found)
-            yield {**resource, "id": found.id}
+        existing = vendors.find(resource)
+        if existing and (resource["type"], existing.id) not in known:
+            if existing.lacks:
+                raise _somebody_elses(resource, existing)
+            yield {**resource, "id": existing.id}
 
 
 def _has_all_inputs(resource: Resource, planned: Collection[str]) -> bool:
@@ -107,11 +111,11 @@ def _parents(planned: Resources) -> Iterator[Resource]:
             yield {**resource, "id": str(uuid.uuid4())}
 
 
-def _somebody_elses(resource: Resource, found: Found) -> OpsError:
+def _somebody_elses(resource: Resource, existing: Found) -> OpsError:
     kind = resource["type"].rpartition(":")[2]
     return OpsError(
-        f"{kind} {_name(resource)} cannot be created: {found.id} has that name already, and "
-        f"without the {found.lacks} it is not this stack's",
+        f"{kind} {_name(resource)} cannot be created: {existing.id} has that name already, and "
+        f"without the {existing.lacks} it is not this stack's",
         "rename or delete it at its vendor; if it is this stack's after all, add what it lacks. "
         "Then run this again",
     )
@@ -126,9 +130,9 @@ def put(state: Exported, resource: Resource) -> None:
     entry = {**resource, "outputs": {**resource["inputs"], "id": resource.get("id")}}
     resources = state["resources"]
     provider = str(resource.get("provider")).rpartition("::")[0]  # a planned one has no id yet
-    for each in resources:
-        if each["urn"] == provider:
-            entry["provider"] = f"{provider}::{each['id']}"
+    for candidate in resources:
+        if candidate["urn"] == provider:
+            entry["provider"] = f"{provider}::{candidate['id']}"
     for place, old in enumerate(resources):
         if old["urn"] == entry["urn"] and not old.get("delete"):
             # It was being replaced: the old one is deleted already, or `up` deletes it.
@@ -145,13 +149,13 @@ def drop_dead_links(state: Exported) -> None:
     """Pulumi refuses a resource that depends on one that is not before it. The next `up` writes
     down the dependencies again."""
     before: set[str] = set()
-    for each in state["resources"]:
-        each["dependencies"] = [urn for urn in each.get("dependencies") or [] if urn in before]
-        each["propertyDependencies"] = {
+    for entry in state["resources"]:
+        entry["dependencies"] = [urn for urn in entry.get("dependencies") or [] if urn in before]
+        entry["propertyDependencies"] = {
             name: [urn for urn in urns if urn in before]
-            for name, urns in (each.get("propertyDependencies") or {}).items()
+            for name, urns in (entry.get("propertyDependencies") or {}).items()
         }
-        before.add(each["urn"])
+        before.add(entry["urn"])
 
 
 def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
@@ -169,7 +173,7 @@ def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
                 values[name] = _secret(settings[setting])
     if state["resources"]:
         stack.replace_state(state)
-    at_vendors = [each["urn"] for each in state["resources"] if each["type"].startswith(vendors)]
+    at_vendors = [entry["urn"] for entry in state["resources"] if entry["type"].startswith(vendors)]
     if at_vendors:
         stack.refresh(urns=at_vendors, quiet=True)
 

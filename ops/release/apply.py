@@ -291,15 +291,17 @@ class Attempt:
         answers = urls.check_outputs(
             {**self._draft.outputs(), "urls": reachable}, patience=urls.PATIENCE
         )
-        for each in answers:
-            if each.blocked:
-                self._clock.say_once(f"{each.url} was not checked: {each.blocked}", "yellow")
+        for reply in answers:
+            if reply.blocked:
+                self._clock.say_once(f"{reply.url} was not checked: {reply.blocked}", "yellow")
         self._failing_rows = {answer.row for answer in answers if answer.wrong}
         self._known_errors &= {answer.url for answer in answers if answer.wrong}
-        new = [each for each in answers if each.wrong and each.url not in self._known_errors]
+        new = [
+            answer for answer in answers if answer.wrong and answer.url not in self._known_errors
+        ]
         if not new:
             return None
-        by_release = any(each.by_application for each in new)
+        by_release = any(answer.by_application for answer in new)
         return Trouble(f"{new[0].url}: {new[0].wrong}", by_release=by_release)
 
     def _keep(self) -> Outcome:
@@ -364,9 +366,9 @@ class Attempt:
     def _end(self, outcome: Outcome, line: str) -> Outcome:
         """The last line says what runs now, and what users have noticed."""
         with suppress(OpsError):
-            if found := traffic.requests(self._cluster, self._clock.began):
-                failed = sum(each.failed for each in found)
-                line += f" Meanwhile {failed} of {len(found)} requests failed."
+            if requests := traffic.requests(self._cluster, self._clock.began):
+                failed = sum(request.failed for request in requests)
+                line += f" Meanwhile {failed} of {len(requests)} requests failed."
         if self._stopped:
             line += f" For a while, no pod of {self._stopped} ran."
         if hosts := ", ".join(sorted(self._without_records)):

@@ -65,19 +65,19 @@ def _new_pods(cluster: Cluster, name: str, old: Collection[str]) -> list[object]
 
 def compare(cluster: Cluster, name: str, old: Collection[str]) -> str:
     """The requests of the old and the new pods, as Traefik has logged them."""
-    found = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=10))
+    requests = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=10))
     pods = _new_pods(cluster, name, ())
     sides = {
         "old": [pod for pod in pods if dig(pod, *_HASH) in old],
         "new": [pod for pod in pods if dig(pod, *_HASH) not in old],
     }
-    rows = [_row(side, traffic.answered_by(sides[side], found)) for side in sides]
+    rows = [_row(side, traffic.answered_by(sides[side], requests)) for side in sides]
     return table(("Pods", "Requests", "Errors", "Half within", "95 % within"), rows)
 
 
 def _row(side: str, requests: Sequence[traffic.Request]) -> tuple[str, ...]:
     if not requests:
         return side, "0", "-", "-", "-"
-    errors = sum(each.failed for each in requests) / len(requests)
+    errors = sum(request.failed for request in requests) / len(requests)
     times = [traffic.percentile(requests, part) for part in (0.5, 0.95)]
     return side, str(len(requests)), f"{errors:.1%}", *times

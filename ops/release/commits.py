@@ -27,8 +27,8 @@ class Checkout:
         """The commit's short name, as images are tagged with it."""
         if commit == INHERITED:
             return commit
-        if found := self._git("rev-parse", "--verify", "--short=7", f"{commit}^{{commit}}"):
-            return found
+        if name := self._git("rev-parse", "--verify", "--short=7", f"{commit}^{{commit}}"):
+            return name
         if (self.folder / ".git").exists():
             raise OpsError(f"{self.folder} has no commit {commit}", f"git -C {self.folder} fetch")
         if commit == "HEAD":

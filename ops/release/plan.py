@@ -97,7 +97,7 @@ class Plan:
         for drift in self.drifts:
             yield "restore" if drift.manifest else "delete", f"{drift.name}: {drift}"
         others = [
-            step for step in self.steps or () if not any(each in step.urn for each in _OF_A_RELEASE)
+            step for step in self.steps or () if not any(part in step.urn for part in _OF_A_RELEASE)
         ]
         for operation in sorted({step.op.value for step in others}):
             kinds = Counter(_kind(step) for step in others if step.op.value == operation)

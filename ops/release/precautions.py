@@ -31,7 +31,11 @@ def of_a_rollback(draft: Stack, cluster: Cluster) -> Change:
 def of_a_deploy(draft: Stack) -> Change:
     config = draft.config()
     skipped = draft.config(secrets=True)[SKIP_PRE_DEPLOY] if config.get(SKIP_PRE_DEPLOY) else ""
-    still = [found for found in _fingerprints(draft) if found in skipped] if skipped else []
+    still = (
+        [fingerprint for fingerprint in _fingerprints(draft) if fingerprint in skipped]
+        if skipped
+        else []
+    )
     return _notes(draft, PartialSettings(draft).retained_hosts, still)
 
 

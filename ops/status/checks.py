@@ -125,8 +125,10 @@ def _unfinished(command: Command, operation: Operation, world: World) -> Finding
 
 def _secrets(world: World) -> Iterator[Line]:
     for error in settings.wrongly_encrypted(world.stack.config()):
-        found = messages.explain(error, messages.fields(settings.Settings), world.stack.name)
-        yield Finding(found.setting, "do not commit", "", f"it {found.cause}", found.fix, False)
+        problem = messages.explain(error, messages.fields(settings.Settings), world.stack.name)
+        yield Finding(
+            problem.setting, "do not commit", "", f"it {problem.cause}", problem.fix, False
+        )
 
 
 def _database(world: World) -> Iterator[Line]:
@@ -143,16 +145,16 @@ def _database(world: World) -> Iterator[Line]:
 
 
 def broken_urls(world: World) -> Iterator[Finding]:
-    for each in world.answers:
-        if each.blocked:
-            yield Finding(each.url, "not checked", "", each.blocked, "", grave=False)
-        elif each.wrong and not each.status:
+    for answer in world.answers:
+        if answer.blocked:
+            yield Finding(answer.url, "not checked", "", answer.blocked, "", grave=False)
+        elif answer.wrong and not answer.status:
             cause = "Cloudflare is down, or this machine has no network"
-            yield Finding(each.url, "no answer", each.wrong, cause, "open it on your phone")
-        elif each.wrong:
-            by_pod = each.by_application and each.status != 404
-            fix = _for_a_broken(each.row, world) if by_pod else REFRESH
-            yield Finding(each.url, "fails", "", each.wrong, fix)
+            yield Finding(answer.url, "no answer", answer.wrong, cause, "open it on your phone")
+        elif answer.wrong:
+            by_pod = answer.by_application and answer.status != 404
+            fix = _for_a_broken(answer.row, world) if by_pod else REFRESH
+            yield Finding(answer.url, "fails", "", answer.wrong, fix)
 
 
 def _for_a_broken(service: str, world: World) -> str:
@@ -176,7 +178,7 @@ def _is_the_release_new(world: World, scope: Scope) -> bool:
         return True
     before = good_before(history, history[0].config)
     since = history[: history.index(before)] if before else []
-    if not since or any(each.left for each in since):
+    if not since or any(release.left for release in since):
         return False
     return datetime.now(UTC) - since[-1].at < timedelta(days=1)
 
@@ -225,28 +227,30 @@ def _pods(world: World, cluster: Cluster) -> Iterator[Line]:
                 yield Finding(name_of(pod), "still runs", "", cause, fix, grave=False)
     findings = diagnose(world.objects)
     mask = masking(cluster) if findings else str
-    for each in findings:
+    for finding in findings:
         yield replace(
-            each,
-            said=mask(each.said),
-            log=last_words(cluster, each.pods[0], mask) if each.grave and each.pods else (),
-            fix=_for_a_broken(each.about, world) if each.fix == ROLL_BACK else each.fix,
-            grave=each.grave and not at_work(world),
+            finding,
+            said=mask(finding.said),
+            log=last_words(cluster, finding.pods[0], mask)
+            if finding.grave and finding.pods
+            else (),
+            fix=_for_a_broken(finding.about, world) if finding.fix == ROLL_BACK else finding.fix,
+            grave=finding.grave and not at_work(world),
         )
 
 
 def _requests(world: World, cluster: Cluster) -> Iterator[Line]:
     """An application can be broken behind its health check."""
-    found = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
-    at_least = "+" * (len(found) >= traffic.MOST)
-    for row, own in traffic.by_row(found, world.table).items():
+    logged = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
+    at_least = "+" * (len(logged) >= traffic.MOST)
+    for row, own in traffic.by_row(logged, world.table).items():
         errors = sum(request.failed for request in own)
         yield Traffic(row, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
     living = [pod for pod in world.objects["Pod"] if "deletionTimestamp" not in pod["metadata"]]
     for service in (name for name, row in world.table.items() if row.hosts):
         pods = [pod for pod in living if dig(pod, "metadata", "labels", NAME) == service]
-        requests = traffic.answered_by(pods, found)
-        failed = sum(each.failed for each in requests)
+        requests = traffic.answered_by(pods, logged)
+        failed = sum(request.failed for request in requests)
         if failed >= max(5, len(requests) / 20):
             cause = f"{failed} of {len(requests)} requests failed in the last five minutes"
             yield Finding(service, "users get errors", "", cause, _for_a_broken(service, world))
@@ -291,16 +295,18 @@ def _symptom(drift: Drift) -> str:
 
 def _records(world: World, _: Cluster) -> Iterator[Line]:
     """`nodes` and `move` rename records. An error may have left some with their waiting names."""
-    planned = [each for each in dig(world.state, "resources") if each["type"].endswith("DnsRecord")]
+    planned = [
+        entry for entry in dig(world.state, "resources") if entry["type"].endswith("DnsRecord")
+    ]
     if not planned or world.maintenance or progress.unfinished(world.stack):
         return
     zone = PartialSettings(world.stack).cloudflare(optional=True)
     try:
-        names = {each["id"]: each["name"] for each in zone.records()}
+        names = {record["id"]: record["name"] for record in zone.records()}
     except OpsError as error:
         yield no_answer("Cloudflare's API", error, grave=False)
         return
-    if wrong := [each for each in planned if names.get(each["id"]) != each["inputs"]["name"]]:
+    if wrong := [entry for entry in planned if names.get(entry["id"]) != entry["inputs"]["name"]]:
         cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
         yield Finding("DNS", "changed", "", cause, REFRESH)
 
@@ -331,10 +337,10 @@ def _old_k3s(world: World, _: Cluster) -> Iterator[Line]:
 
 def _old_traefik(world: World, _: Cluster) -> Iterator[Line]:
     """Its DaemonSet replaces no pod by itself (honeydue/kubernetes/traefik_values.py)."""
-    for each in world.objects["DaemonSet"]:
-        status = each.get("status") or {}
+    for daemon_set in world.objects["DaemonSet"]:
+        status = daemon_set.get("status") or {}
         old = status.get("desiredNumberScheduled", 0) - status.get("updatedNumberScheduled", 0)
-        if name_of(each) == "traefik" and old > 0:
+        if name_of(daemon_set) == "traefik" and old > 0:
             cause = f"{old} nodes get the new ones while Cloudflare sends users to the others"
             fix = "ops nodes upgrade"
             yield Finding("Traefik", "old settings", "", cause, fix, grave=False)

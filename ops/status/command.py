@@ -11,6 +11,6 @@ app = Commands(first=check_this_machine)
 @app.add
 def status(stack: Here) -> bool:
     """Is production well? If not: the cause, and the line that fixes it. Exit code 1: not well."""
-    found = read(stack)
-    print(screen(found))
-    return found.verdict == "well"
+    result = read(stack)
+    print(screen(result))
+    return result.verdict == "well"

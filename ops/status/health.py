@@ -34,8 +34,8 @@ class Status:
     @property
     def verdict(self) -> Literal["well", "not well", "unknown"]:
         """unknown: users get answers, but the cluster or a vendor gives none."""
-        grave = [each for each in self.findings if each.grave]
-        if not all(each.unknown for each in grave):
+        grave = [finding for finding in self.findings if finding.grave]
+        if not all(finding.unknown for finding in grave):
             return "not well"
         return "unknown" if grave else "well"
 
@@ -43,10 +43,12 @@ class Status:
 def read(stack: Stack) -> Status:
     world = look(stack)
     lines = [*_run_checks(world), *checks.broken_urls(world)]
-    findings = sorted((each for each in lines if isinstance(each, Finding)), key=_urgency)
-    findings = [replace(each, fix=stack.addressed(each.fix)) for each in _one_fix(findings, world)]
-    facts = [each for each in lines if isinstance(each, Fact)]
-    traffic = [each for each in lines if isinstance(each, Traffic)]
+    findings = sorted((line for line in lines if isinstance(line, Finding)), key=_urgency)
+    findings = [
+        replace(finding, fix=stack.addressed(finding.fix)) for finding in _one_fix(findings, world)
+    ]
+    facts = [line for line in lines if isinstance(line, Fact)]
+    traffic = [line for line in lines if isinstance(line, Traffic)]
     return Status(stack.name, findings, [*facts, *_overview(world)], world.answers, traffic)
 
 
@@ -62,7 +64,7 @@ def _run_checks(world: World) -> list[Line]:
     ready = {name: partial(check, world) for name, check in checks.OF_THE_STACK.items()}
     if cluster := world.cluster:
         ready |= {
-            name: partial(each, world, cluster) for name, each in checks.OF_THE_CLUSTER.items()
+            name: partial(check, world, cluster) for name, check in checks.OF_THE_CLUSTER.items()
         }
     with ThreadPoolExecutor(len(ready)) as pool:
         return [line for lines in pool.map(run, ready, ready.values()) for line in lines]
@@ -81,12 +83,14 @@ def _one_fix(findings: Sequence[Finding], world: World) -> list[Finding]:
     causes |= {drift.name for drift in world.drifts}
     explained = not world.cluster or any(node.problem for node in world.nodes)
     result = []
-    for each in findings:
-        is_a_run = each.symptom == "unfinished" and not each.grave
+    for finding in findings:
+        is_a_run = finding.symptom == "unfinished" and not finding.grave
         result.append(
-            replace(each, fix="") if explained and (each.about in effects or is_a_run) else each
+            replace(finding, fix="")
+            if explained and (finding.about in effects or is_a_run)
+            else finding
         )
-        explained |= each.grave and each.about in causes
+        explained |= finding.grave and finding.about in causes
     return result
 
 

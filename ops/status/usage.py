@@ -29,7 +29,7 @@ def check(
     cluster: Cluster, nodes: Iterable[Node], *, redis_evicts: bool = False
 ) -> Iterator[Finding]:
     """`redis_evicts`: then it is meant to be full."""
-    for node in [each.name for each in nodes if not each.problem]:
+    for node in [node.name for node in nodes if not node.problem]:
         summary = cluster.text(f"/api/v1/nodes/{node}/proxy/stats/summary")
         findings = _node(node, json.loads(summary or "{}"))
         yield from (finding for finding in findings if finding.about != "Redis" or not redis_evicts)
@@ -40,7 +40,9 @@ def check(
 
 
 def _node(name: str, summary: Any) -> Iterator[Finding]:
-    free, size = (dig(summary, "node", "fs", f"{each}Bytes") for each in ("available", "capacity"))
+    free, size = (
+        dig(summary, "node", "fs", f"{field}Bytes") for field in ("available", "capacity")
+    )
     if size:
         cause = "when it is full, Kubernetes deletes images and ends pods there"
         fix = f"ops nodes replace {name}"
@@ -74,7 +76,7 @@ def damaged_redis(cluster: Cluster, pods: Iterable[Object]) -> Iterator[Finding]
 
 def _memory(of: Any) -> tuple[int, int]:
     """Used and free bytes."""
-    used, free = (dig(of, "memory", f"{each}Bytes") for each in ("workingSet", "available"))
+    used, free = (dig(of, "memory", f"{field}Bytes") for field in ("workingSet", "available"))
     return used or 0, free or 0
 
 

@@ -64,16 +64,18 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
         raise _silence() from None
     if done.returncode not in (0, 10):  # 10: nothing has been saved yet
         raise OpsError(f"restic: {done.stderr.strip()}", fix)
-    found: dict[str, list[Snapshot]] = {BACKUP: [], TEST: []}
-    for each in reversed(json.loads(done.stdout or "[]")):
-        tags = [harmless(tag) for tag in each.get("tags") or ()]
+    by_path: dict[str, list[Snapshot]] = {BACKUP: [], TEST: []}
+    for entry in reversed(json.loads(done.stdout or "[]")):
+        tags = [harmless(tag) for tag in entry.get("tags") or ()]
         note = ", ".join(tag for tag in tags if not tag.startswith(_PURPOSE))
         purpose = next(
             (t.removeprefix(_PURPOSE) for t in tags if t.startswith(_PURPOSE)), "unknown"
         )
-        at = datetime.fromisoformat(each["time"])
-        found.setdefault(each["paths"][0], []).append(Snapshot(each["short_id"], at, note, purpose))
-    return found
+        at = datetime.fromisoformat(entry["time"])
+        by_path.setdefault(entry["paths"][0], []).append(
+            Snapshot(entry["short_id"], at, note, purpose)
+        )
+    return by_path
 
 
 def _must_answer(url: str) -> None:
@@ -102,24 +104,24 @@ def is_recent(cron_job: Object) -> bool:
 def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
     """Returns the backups' line of `status`, and findings. It asks the bucket: whoever has
     taken over the cluster has its key, and may have deleted there."""
-    jobs = [each for each in resources if "::database-backup" in each["urn"]]
+    jobs = [entry for entry in resources if "::database-backup" in entry["urn"]]
     if not jobs:
         return "", []
     now, since = datetime.now(UTC), datetime.fromisoformat(jobs[0]["created"])
-    found = snapshots(stack)
+    by_path = snapshots(stack)
     findings, line = [], []
     for kind, verb, limit in ((BACKUP, "backup", BACKUP_LIMIT), (TEST, "verify", TEST_LIMIT)):
-        last = found[kind][0].at if found[kind] else None
+        last = by_path[kind][0].at if by_path[kind] else None
         line.append(f"{verb} {ago(last)}" if last else f"no {verb} yet")
         if now - (last or since) > limit:
             fix = f"ops database {verb}"
             findings.append(Finding(f"the database's {verb}", "late", "", line[-1], fix))
-    oldest = found[BACKUP][-1].at if found[BACKUP] else now
+    oldest = by_path[BACKUP][-1].at if by_path[BACKUP] else now
     if oldest - since > timedelta(days=2) and now - oldest < timedelta(days=12):
         cause = f"they are kept for 14 days, and the oldest is of {oldest:%d %b}: was one deleted?"
         fix = f"bring deleted files of the bucket back: {BOOK}#deleted-backups"
         findings.append(Finding("the database's backups", "missing", "", cause, fix))
-    if found[TEST] and (lost := found[TEST][0].note):
+    if by_path[TEST] and (lost := by_path[TEST][0].note):
         fix = f"restore a backup: {BOOK}; if you deleted the rows: ops database verify"
         findings.append(Finding("the database", "lost rows", lost, "the last test had them", fix))
     return ", ".join(line), findings

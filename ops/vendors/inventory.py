@@ -80,12 +80,12 @@ class Vendors:
         return find(inputs) if find else None
 
     def _named(self, kind: str, inputs: Inputs) -> Found | None:
-        found = self._hetzner.named(kind, inputs["name"])
-        if found is None:
+        resource = self._hetzner.named(kind, inputs["name"])
+        if resource is None:
             return None
         wanted = {key: inputs["labels"][key] for key in ("cluster", "stack")}
-        lacks = [f"{k}={v}" for k, v in wanted.items() if found["labels"].get(k) != v]
-        return Found(id=str(found["id"]), lacks=f"labels {', '.join(lacks)}" if lacks else "")
+        lacks = [f"{k}={v}" for k, v in wanted.items() if resource["labels"].get(k) != v]
+        return Found(id=str(resource["id"]), lacks=f"labels {', '.join(lacks)}" if lacks else "")
 
     def _subnet(self, inputs: Inputs) -> Found | None:
         id_, cidr = int(inputs["networkId"]), inputs["ipRange"]
@@ -95,10 +95,10 @@ class Vendors:
     def _record(self, inputs: Inputs) -> Found | None:
         """Found by name and address: several records may have the same name."""
         query = {"name.exact": inputs["name"], "type": inputs["type"]}
-        for found in self._cloudflare.all("zones/{zone}/dns_records", **query):
-            if found["content"] == inputs["content"]:
-                ours = found.get("comment") == inputs["comment"]
-                return Found(id=found["id"], lacks="" if ours else f"comment {inputs['comment']}")
+        for record in self._cloudflare.all("zones/{zone}/dns_records", **query):
+            if record["content"] == inputs["content"]:
+                ours = record.get("comment") == inputs["comment"]
+                return Found(id=record["id"], lacks="" if ours else f"comment {inputs['comment']}")
         return None
 
     def _panel(self, inputs: Inputs) -> Found | None:
@@ -110,21 +110,21 @@ class Vendors:
         """A zone has one ruleset for each phase. An empty one belongs to nobody."""
         path = f"zones/{{zone}}/rulesets/phases/{inputs['phase']}/entrypoint"
         try:
-            found = self._cloudflare.call("GET", path)
+            ruleset = self._cloudflare.call("GET", path)
         except RefusedError as error:
             if error.code == "not_found":
                 return None
             raise
-        ours = found["name"] == inputs["name"] or not found.get("rules")
-        return Found(id=found["id"]) if ours else None
+        ours = ruleset["name"] == inputs["name"] or not ruleset.get("rules")
+        return Found(id=ruleset["id"]) if ours else None
 
     def _certificate(self, inputs: Inputs) -> Found | None:
         """Found by its public key: Cloudflare does not give the signing request back."""
         ours = x509.load_pem_x509_csr(inputs["csr"].encode()).public_key()
-        for each in self._cloudflare.all("certificates", zone_id=self._settings.zone_id):
-            key = x509.load_pem_x509_certificate(each["certificate"].encode()).public_key()
-            if key == ours and not each.get("revoked_at"):
-                return Found(id=each["id"])
+        for certificate in self._cloudflare.all("certificates", zone_id=self._settings.zone_id):
+            key = x509.load_pem_x509_certificate(certificate["certificate"].encode()).public_key()
+            if key == ours and not certificate.get("revoked_at"):
+                return Found(id=certificate["id"])
         return None
 
 

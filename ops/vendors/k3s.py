@@ -20,9 +20,9 @@ def newest(channel: str, *known: K3s) -> K3s:
     """`channel`: "v1.36", or a whole version. The result is not older than the releases
     of that channel that are `known` or that this program carries."""
     fitting = [
-        each
-        for each in (CARRIED, *known)
-        if channel in (each.version, each.version.rpartition(".")[0])
+        release
+        for release in (CARRIED, *known)
+        if channel in (release.version, release.version.rpartition(".")[0])
     ]
     try:
         fitting.insert(0, published(channel if "+" in channel else _version_of(channel)))
@@ -31,10 +31,12 @@ def newest(channel: str, *known: K3s) -> K3s:
             raise
         days = (date.today() - K3S_NEWEST_ON).days
         say(f"{error.what}. This program carries {CARRIED.version}, of {days} days ago.", "yellow")
-    found = max(fitting, key=lambda each: numbers(each.version))
-    if f"v1.{minor(found.version)}" not in SUPPORTED_UNTIL:
-        say(f"K3s {found.version} was not tried with this program: begin with a staging.", "yellow")
-    return found
+    latest = max(fitting, key=lambda release: numbers(release.version))
+    if f"v1.{minor(latest.version)}" not in SUPPORTED_UNTIL:
+        say(
+            f"K3s {latest.version} was not tried with this program: begin with a staging.", "yellow"
+        )
+    return latest
 
 
 def newest_tried() -> K3s:
@@ -52,10 +54,10 @@ def verify(k3s: K3s) -> None:
 
 def published(version: str) -> K3s:
     path = f"/k3s-io/k3s/releases/download/{quote(version)}/sha256sum-amd64.txt"
-    found = re.search(r"(?m)^([0-9a-f]{64}) +k3s$", _get("github.com", path, follow=True).text)
-    if not found:
+    checksum = re.search(r"(?m)^([0-9a-f]{64}) +k3s$", _get("github.com", path, follow=True).text)
+    if not checksum:
         raise OpsError(f"K3s publishes no checksum for {version}", "take another release")
-    return K3s(version, found[1])
+    return K3s(version, checksum[1])
 
 
 def _version_of(channel: str) -> str:

@@ -18,11 +18,13 @@ def declare(app: RestApi) -> None:
     @app.operator("GET", "/v1-release/channels/<name>")
     def channel(call: Call) -> Reply:
         name = call.matched["name"]
-        found = [each for each in RELEASES if name in ("stable", each.rpartition(".")[0])]
-        if not found:
+        versions = [
+            version for version in RELEASES if name in ("stable", version.rpartition(".")[0])
+        ]
+        if not versions:
             return Reply("not found", 404)
         reply = Reply("", 302)
-        reply.location = f"https://github.com/k3s-io/k3s/releases/tag/{quote(found[-1])}"
+        reply.location = f"https://github.com/k3s-io/k3s/releases/tag/{quote(versions[-1])}"
         return reply
 
     @app.operator("GET", "/k3s-io/k3s/releases/download/<version>/sha256sum-amd64.txt")

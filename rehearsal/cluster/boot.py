@@ -140,12 +140,12 @@ def k3s_config(kind: type[Config], disk: Disk, machine: Machine) -> Config:
     """What K3s reads at its start. Raises BootError for what would keep it down."""
     config = _read(kind, disk.path(CONFIG).read_text(), CONFIG)
     # It was written before the machine was: does it fit?
-    for name, wanted, found in (
+    for name, wanted, actual in (
         ("node-ip", config.node_ip, machine.private_ipv4),
         ("node-external-ip", config.node_external_ip, machine.public_ipv4),
     ):
-        if wanted != found:
-            raise BootError(f"{CONFIG}: {name} is {wanted}, this machine's address is {found}")
+        if wanted != actual:
+            raise BootError(f"{CONFIG}: {name} is {wanted}, this machine's address is {actual}")
         if isinstance(config, ServerConfig) and wanted not in config.tls_san:
             raise BootError(f"{CONFIG}: tls-san lacks {wanted}, by which clients will ask")
     authority = disk.path(f"{TLS}/server-ca.crt").read_bytes()
@@ -180,8 +180,8 @@ def _read(model: type[Model], text: str, where: str) -> Model:
         raise BootError(f"{where} is not YAML: line {line}: {error.problem}") from None
     except ValidationError as error:
         problems = [
-            f"{'.'.join(map(str, each['loc']))}: "
-            + ("unknown key" if each["type"] == "extra_forbidden" else each["msg"])
-            for each in error.errors(include_input=False, include_url=False)
+            f"{'.'.join(map(str, detail['loc']))}: "
+            + ("unknown key" if detail["type"] == "extra_forbidden" else detail["msg"])
+            for detail in error.errors(include_input=False, include_url=False)
         ]
         raise BootError(f"{where}: {'; '.join(problems)}") from None

@@ -142,7 +142,7 @@ class Kubelet:
         node = self.api.get(f"/api/v1/nodes/{self._node.name}") or {}
         if not (cidr := node.get("spec", {}).get("podCIDR")):
             raise NoAnswer("the node has no podCIDR yet")
-        hosts = [str(each) for each in ipaddress.IPv4Network(cidr).hosts()]
+        hosts = [str(host) for host in ipaddress.IPv4Network(cidr).hosts()]
         # One after the other, as CNI's host-local: an address comes again late. Real containers
         # have the first half.
         self._addresses = cycle(hosts[len(hosts) // 2 :])
@@ -156,8 +156,8 @@ class Kubelet:
         return f"/api/v1/pods?fieldSelector=spec.nodeName%3D{self._node.name}{others}"
 
     def _list(self) -> str:
-        found = self.api.get(self._path) or {}
-        there = {pod["metadata"]["uid"]: pod for pod in found["items"]}
+        node = self.api.get(self._path) or {}
+        there = {pod["metadata"]["uid"]: pod for pod in node["items"]}
         for uid in self._pods.keys() - there.keys():
             self._forget(uid)
         for folder in (self._node.folder / "pods").glob("*"):
@@ -166,7 +166,7 @@ class Kubelet:
         # What ran keeps its address, so nobody else may get it first.
         for pod in sorted(there.values(), key=lambda pod: "podIP" not in pod.get("status", {})):
             self._see(pod)
-        return str(found["metadata"]["resourceVersion"])
+        return str(node["metadata"]["resourceVersion"])
 
     def _watch(self, version: str) -> None:
         self._watching = Watch(self.api, self._path, version)
@@ -208,7 +208,7 @@ class Kubelet:
     def _address_of(self, pod: Json) -> str:
         if pod["spec"].get("hostNetwork"):
             return self._node.host_ip
-        taken = {each.address for each in self._pods.values()}
+        taken = {other.address for other in self._pods.values()}
         return next(address for address in self._addresses if address not in taken)
 
     def _find(self, namespace: str, name: str) -> Pod | None:

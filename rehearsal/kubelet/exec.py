@@ -95,14 +95,14 @@ def _connect(
     while outputs:
         held = isinstance(client, ssl.SSLSocket) and client.pending()
         ready: list[Any] = [client] if held else select.select([client, *outputs], [], [])[0]
-        for each in ready:
-            if each is client:
+        for stream in ready:
+            if stream is client:
                 hear()
             else:
-                data = os.read(each.fileno(), PIECE)
-                say(outputs[each], data, 0 if data else LAST)
+                data = os.read(stream.fileno(), PIECE)
+                say(outputs[stream], data, 0 if data else LAST)
                 if not data:
-                    del outputs[each]
+                    del outputs[stream]
     say("error", json.dumps(_status(exit_code())).encode(), LAST)
 
 

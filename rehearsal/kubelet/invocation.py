@@ -25,8 +25,8 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
         for name, content in _named(source, data)[1].items():
             known[source.get("prefix", "") + name] = content.decode()
     for variable in spec.get("env") or ():
-        wanted, found = _named(variable.get("valueFrom") or {}, data)
-        value = found[wanted["key"]].decode() if wanted else expanded(variable.get("value", ""))
+        wanted, entries = _named(variable.get("valueFrom") or {}, data)
+        value = entries[wanted["key"]].decode() if wanted else expanded(variable.get("value", ""))
         is_field = "fieldRef" in (variable.get("valueFrom") or {})
         known[variable["name"]] = address if is_field else value
     volumes = {volume["name"]: volume for volume in pod["spec"].get("volumes") or ()}
@@ -35,12 +35,12 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
         target = folder / "volumes" / mount["name"]
         mounts[mount["mountPath"]] = target / mount.get("subPath", "")
         target.mkdir(parents=True, exist_ok=True)
-        wanted, found = _named(volumes[mount["name"]], data)
-        for item in wanted.get("items") or [{"key": name, "path": name} for name in found]:
+        wanted, entries = _named(volumes[mount["name"]], data)
+        for item in wanted.get("items") or [{"key": name, "path": name} for name in entries]:
             file = target / item["path"]
             file.parent.mkdir(parents=True, exist_ok=True)
             file.touch(0o600)  # PostgreSQL's client refuses a key that others may read
-            file.write_bytes(found[item["key"]])
+            file.write_bytes(entries[item["key"]])
     environ = mounts["/proc/1/environ"] = mounts["/proc/self/environ"] = folder / "environ"
     environ.write_text("".join(f"{name}={value}\0" for name, value in known.items()))
     paths = {inside: str(outside) for inside, outside in mounts.items()}
@@ -57,7 +57,7 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
 def here(text: str, paths: Mapping[str, str]) -> str:
     """The text with this machine's paths in place of the container's."""
     inside = "|".join(re.escape(path) for path in sorted(paths, key=len, reverse=True))
-    return re.sub(rf"({inside})(?![\w.-])", lambda found: paths[found[0]], text)
+    return re.sub(rf"({inside})(?![\w.-])", lambda match: paths[match[0]], text)
 
 
 def _named(source: Json, data: Data) -> tuple[Json, dict[str, bytes]]:

@@ -89,7 +89,7 @@ class Pod:
         self.path = path_of(about["namespace"], about["name"])
         self.folder: Path = node.folder / "pods" / str(about["uid"])
         self._node = node
-        self._first = [_Container(each) for each in spec.get("initContainers") or ()]
+        self._first = [_Container(init) for init in spec.get("initContainers") or ()]
         self._beside = [_Container(container) for container in spec["containers"]]
         played = node.kubelets.programs
         self._main = max(self._beside, key=lambda one: image_name(one.spec["image"]) in played)
@@ -209,7 +209,7 @@ class Pod:
         probe = container.spec.get("readinessProbe") or {}
         if "httpGet" in probe:
             named = {
-                each.get("name"): each["containerPort"] for each in container.spec.get("ports", ())
+                port.get("name"): port["containerPort"] for port in container.spec.get("ports", ())
             }
             port, path = probe["httpGet"]["port"], probe["httpGet"]["path"]
             at = program.ports[named.get(port, port)]
@@ -355,7 +355,7 @@ class Pod:
             "conditions": [condition],
             "podIP": self.address,
             "podIPs": [{"ip": self.address}],
-            "initContainerStatuses": [each.status() for each in self._first],
+            "initContainerStatuses": [init.status() for init in self._first],
             "containerStatuses": [container.status() for container in self._beside],
         }
         known = (self.pod.get("status") or {}).get("conditions") or ()
@@ -396,11 +396,11 @@ class Pod:
     def _data(self, kind: str, name: str) -> dict[str, bytes]:
         """Of a ConfigMap or Secret beside it. Raises LookupError."""
         namespace = self.pod["metadata"]["namespace"]
-        found = self._node.api.get(f"/api/v1/namespaces/{namespace}/{kind.lower()}s/{name}")
-        if found is None:
+        source = self._node.api.get(f"/api/v1/namespaces/{namespace}/{kind.lower()}s/{name}")
+        if source is None:
             raise LookupError(f'{kind.lower()} "{name}" not found')
         decode = base64.b64decode if kind == "Secret" else str.encode
-        return {key: decode(value) for key, value in (found.get("data") or {}).items()}
+        return {key: decode(value) for key, value in (source.get("data") or {}).items()}
 
 
 def _image_id(image: str, home: Home) -> str:

@@ -174,7 +174,7 @@ class RealKubelet:
         """It, in each of the kernel's hierarchies: one, or with cgroup v1 a dozen."""
         top = Path("/sys/fs/cgroup")
         tops = [top] if (top / "cgroup.procs").exists() else list(top.iterdir())
-        return [each / self._group for each in tops if not each.is_symlink()]
+        return [top / self._group for top in tops if not top.is_symlink()]
 
     def _clear(self) -> None:
         for group in self._groups():

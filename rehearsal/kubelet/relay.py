@@ -58,8 +58,8 @@ def _leading(route: Route) -> Lead:
                 both = [asyncio.create_task(_pass(asked, ask))]
                 both.append(asyncio.create_task(_pass(said, answer)))
                 await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
-                for each in both:
-                    each.cancel()
+                for end in both:
+                    end.cancel()
 
     return lead
 

@@ -58,10 +58,10 @@ class CloudflareObject(Resource):
         return made["id"], made | step.new
 
     def read(self, api: CloudflareApi, step: Step) -> Properties:
-        found = dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))
-        for rule in found.get("rules", ()):  # Cloudflare's own additions are no change
+        record = dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))
+        for rule in record.get("rules", ()):  # Cloudflare's own additions are no change
             del rule["version"], rule["lastUpdated"]
-        return found
+        return record
 
     def update(self, api: CloudflareApi, step: Step) -> Properties:
         return (
@@ -76,8 +76,8 @@ class Setting(CloudflareObject):
     """What every zone has: it is changed, and never made or deleted."""
 
     def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
-        found = api.ask("patch", self.at(step.new), self.body(step.new))
-        return found["id"], found
+        record = api.ask("patch", self.at(step.new), self.body(step.new))
+        return record["id"], record
 
     def read(self, api: CloudflareApi, step: Step) -> Properties:
         return dict(api.ask("get", self.at(step.outputs)))

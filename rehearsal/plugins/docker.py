@@ -19,7 +19,7 @@ class DockerProvider(Provider):
     def __init__(self, inputs: Properties) -> None:
         self._host = inputs.get("host")
         logins = json.loads(inputs.get("registryAuth") or "[]")
-        self._logins = {each["address"].rpartition("/")[2]: each for each in logins}
+        self._logins = {auth["address"].rpartition("/")[2]: auth for auth in logins}
 
     def connect(self, environment: Callable[[], Mapping[str, str]]) -> None:
         theirs = environment()

@@ -119,9 +119,9 @@ class Firewall(HetznerObject):
             api.act(at, "set_rules", {"rules": snake(new["rules"])})
 
     def properties(self, record: Record) -> Properties:
-        found = super().properties(record)
-        rules = [{name: rule[name] for name in rule if rule[name]} for rule in found["rules"]]
-        return found | {"rules": rules}
+        properties = super().properties(record)
+        rules = [{name: rule[name] for name in rule if rule[name]} for rule in properties["rules"]]
+        return properties | {"rules": rules}
 
 
 class Server(HetznerObject):

@@ -202,10 +202,10 @@ def path_of(type_: str, id_: str) -> str:
 
 
 def _at(inputs: Properties, path: str) -> Any:
-    found: Any = inputs
+    value: Any = inputs
     for name in path.split("."):
-        found = found.get(name) if isinstance(found, dict) else found  # it may be UNKNOWN
-    return found
+        value = value.get(name) if isinstance(value, dict) else value  # it may be UNKNOWN
+    return value
 
 
 def _mark(thing: Properties, name: str) -> str | None:

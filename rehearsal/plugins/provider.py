@@ -96,9 +96,9 @@ class Resource:
     def delete(self, api: Any, step: Step) -> None:
         """Without a vendor there is nothing to delete."""
 
-    def kept(self, inputs: Properties, found: Properties) -> Properties:
+    def kept(self, inputs: Properties, actual: Properties) -> Properties:
         """A vendor tells more than the state should hold: much of it changes by itself."""
-        return {name: found[name] for name in found if name in inputs or name in self.outputs}
+        return {name: actual[name] for name in actual if name in inputs or name in self.outputs}
 
 
 class Provider:
@@ -135,15 +135,15 @@ class Provider:
         if step.is_preview:  # outputs that are missing are unknown to the program
             return "", step.new
         resource = self._resource(step.type)
-        id_, found = resource.create(self.api, step)
-        return id_, step.new | resource.kept(step.new, found)
+        id_, actual = resource.create(self.api, step)
+        return id_, step.new | resource.kept(step.new, actual)
 
     def read(self, step: Step) -> tuple[Properties, Properties]:
         """Inputs and outputs as the vendor has them now. Raises NotFoundError."""
         resource = self._resource(step.type)
-        found = resource.kept(step.old, resource.read(self.api, step))
-        inputs = {name: found.get(name, value) for name, value in step.old.items()}
-        return inputs, step.outputs | found
+        actual = resource.kept(step.old, resource.read(self.api, step))
+        inputs = {name: actual.get(name, value) for name, value in step.old.items()}
+        return inputs, step.outputs | actual
 
     def update(self, step: Step) -> Properties:
         resource = self._resource(step.type)

@@ -193,8 +193,8 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
 
     @_of_resource
     def Invoke(self, request: Any, configured: Configured) -> Any:
-        found = configured.provider.invoke(request.tok, _properties(request.args))
-        return provider_pb2.InvokeResponse(**{"return": _struct(found)})
+        result = configured.provider.invoke(request.tok, _properties(request.args))
+        return provider_pb2.InvokeResponse(**{"return": _struct(result)})
 
 
 def _checked(request: Any, wrong: Mapping[str, str]) -> Any:

@@ -38,8 +38,8 @@ class PrivateKey(Resource):
         )
         pem = key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
         public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
-        found = {"privateKeyPem": pem.decode(), "publicKeyPem": public.decode()}
-        return secrets.token_hex(20), found
+        outputs = {"privateKeyPem": pem.decode(), "publicKeyPem": public.decode()}
+        return secrets.token_hex(20), outputs
 
 
 class CertRequest(Resource):

@@ -100,9 +100,9 @@ def _fill(folder: Path, go: Path, busybox: Path) -> None:
 
 def _busybox() -> Path:
     """A static busybox: the base image has no C library for any other."""
-    found = shutil.which("busybox")
-    if found and b"/ld-" not in Path(found).read_bytes()[: 1 << 12]:  # no program interpreter
-        return Path(found)
+    busybox = shutil.which("busybox")
+    if busybox and b"/ld-" not in Path(busybox).read_bytes()[: 1 << 12]:  # no program interpreter
+        return Path(busybox)
     raise RehearsalError(
         "the base image needs a shell that stands alone, and there is no static busybox\n"
         "  fix: apt-get install -y busybox-static"

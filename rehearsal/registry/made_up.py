@@ -38,12 +38,12 @@ class RegistryStandIn:
                 return Response(json.dumps({"tags": list(self._tags(image))}))
             case ["v2", _, image, "manifests", reference]:
                 tags = self._tags(image)
-                found = [tag for tag in tags if reference in (tag, tags[tag])]
+                matching = [tag for tag in tags if reference in (tag, tags[tag])]
                 if request.method == "DELETE":
-                    for tag in found:
+                    for tag in matching:
                         (self._folder / image / tag).unlink()
-                if found:
-                    return Response(headers={"Docker-Content-Digest": tags[found[0]]})
+                if matching:
+                    return Response(headers={"Docker-Content-Digest": tags[matching[0]]})
         return Response(status=404)
 
     def _tags(self, image: str) -> dict[str, str]:

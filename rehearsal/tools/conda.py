@@ -57,10 +57,10 @@ class Packages(Part):
             ) from None
         for program in self.programs:
             (self.bin / program).unlink(missing_ok=True)  # Only some releases may have come.
-            found = (
+            files = (
                 file for file in (self.folder / "packages").glob(f"**/{program}") if file.is_file()
             )
-            (self.bin / program).symlink_to(min(found, key=lambda file: file.parent.name != "bin"))
+            (self.bin / program).symlink_to(min(files, key=lambda file: file.parent.name != "bin"))
 
     def version(self, package: str) -> str:
         """Of a package that is installed. Empty when the maker's release is."""

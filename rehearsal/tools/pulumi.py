@@ -22,8 +22,8 @@ def install(home: Home, *beside: Part) -> None:
     """Puts `pulumi` among the home's programs, unless the operator has one: the official release,
     else one built from its Go module. `beside`: other programs to make meanwhile."""
     home.programs.mkdir(parents=True, exist_ok=True)
-    if found := home.machines_own("pulumi"):
-        _check_version(found)
+    if installed := home.machines_own("pulumi"):
+        _check_version(installed)
         (home.programs / "pulumi").unlink(missing_ok=True)
         make(*beside)
         return

@@ -53,9 +53,9 @@ def install(packages: Sequence[str]) -> None:
     why = ""
     if os.geteuid() == 0 and shutil.which("apt-get"):
         print(f"installing {', '.join(packages)} (apt-get)", flush=True)
-        for each in (["apt-get", "update"], command):
+        for step in (["apt-get", "update"], command):
             done = subprocess.run(
-                each, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"},
+                step, env=os.environ | {"DEBIAN_FRONTEND": "noninteractive"},
                 stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True, check=False,
             )  # fmt: skip
             why = "".join(f"  {line}\n" for line in done.stderr.splitlines()[-1:])

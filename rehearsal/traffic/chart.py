@@ -93,22 +93,22 @@ def render(values: Mapping[str, Any]) -> dict[str, Object]:
         if (given := left.take(path)) != needed:
             raise WrongValue(f"{path} is {given}: a rehearsal's Traefik needs {needed}")
     core = f"/api/v1/namespaces/{NAMESPACE}"
-    found: dict[str, Object] = {}
+    options: dict[str, Object] = {}
     volumes = left.take("volumes", [])
     if left.take("providers.file.enabled"):  # as version 1.0 of the program has it
         data = {"config.yml": left.take("providers.file.content")}
-        found[FILE_PROVIDER] = {"apiVersion": "v1", "kind": "ConfigMap", "data": data}
+        options[FILE_PROVIDER] = {"apiVersion": "v1", "kind": "ConfigMap", "data": data}
         name = FILE_PROVIDER.rpartition("/")[2]
         volumes.append({"name": name, "type": "configMap", "mountPath": FILE_FOLDER})
-    more = [f"--providers.file.directory={FILE_FOLDER}"] if found else []
-    found |= {
+    more = [f"--providers.file.directory={FILE_FOLDER}"] if options else []
+    options |= {
         f"{core}/serviceaccounts/traefik": {"apiVersion": "v1", "kind": "ServiceAccount"},
         DAEMON_SET: _daemon_set(left, volumes, more),
     }
     left.refuse_the_rest()
-    for path, each in found.items():
-        each.setdefault("metadata", {})["name"] = path.rpartition("/")[2]
-    return found
+    for path, option in options.items():
+        option.setdefault("metadata", {})["name"] = path.rpartition("/")[2]
+    return options
 
 
 def _arguments(left: _Values) -> Iterator[str]:

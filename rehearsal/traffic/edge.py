@@ -60,7 +60,7 @@ class Site:
 def _named(state: State, host: str) -> list[Any]:
     """The records of a host, or else those of the wildcard above it."""
     for name in (host, f"*.{host.partition('.')[2]}"):
-        if records := [each for each in state["records"].values() if each["name"] == name]:
+        if records := [record for record in state["records"].values() if record["name"] == name]:
             return records
     return []
 
@@ -193,5 +193,7 @@ def _status(error: BaseException | None) -> int:
     while error is not None:
         causes.append(type(error))
         error = error.__cause__ or error.__context__
-    found = (status for why, status in STATUSES.items() if any(issubclass(c, why) for c in causes))
-    return next(found, 520)
+    statuses = (
+        status for why, status in STATUSES.items() if any(issubclass(c, why) for c in causes)
+    )
+    return next(statuses, 520)

@@ -53,8 +53,8 @@ class Way:
         """Where a server's public address and port really listen."""
         for node in self._cluster.nodes():
             if node.address == address:
-                found = self._cluster.kubelets(node).at(node.machine.private_ipv4 or "", port)
-                return found or (address, port)
+                target = self._cluster.kubelets(node).at(node.machine.private_ipv4 or "", port)
+                return target or (address, port)
         return address, port
 
     def _manager(self, kubelets: Kubelets) -> K3sNode:
@@ -124,8 +124,8 @@ def listening(
     """Traefik's arguments for a node whose every address is `address`, and where its ports are."""
     ports = {}
 
-    def here(found: re.Match[str]) -> str:
-        ports[int(found[1])] = at = (address, _free_port(address, int(found[1])))
+    def here(match: re.Match[str]) -> str:
+        ports[int(match[1])] = at = (address, _free_port(address, int(match[1])))
         return f"={at[0]}:{at[1]}/tcp"
 
     if not traefik_drops_queries():  # It would not start with this argument.

@@ -123,15 +123,15 @@ def objects() -> set[str]:
     listed = _kubectl("api-resources", "--verbs=list", "--output=name").split()
     passing = ("events", "componentstatuses", "endpoints", "ipaddresses", "leases")
     kinds = ",".join(kind for kind in listed if not kind.startswith(passing))
-    found = json.loads(_kubectl("get", kinds, "--all-namespaces", "--output=json"))["items"]
+    objects = json.loads(_kubectl("get", kinds, "--all-namespaces", "--output=json"))["items"]
     keyed = re.compile(r"(honeydue-secrets|honeydue-redis|bootstrap-token)-\w+$")
     return {
         keyed.sub(
             r"\1",
-            f"{each['kind']} {each['metadata'].get('namespace', '')}/{each['metadata']['name']}",
+            f"{item['kind']} {item['metadata'].get('namespace', '')}/{item['metadata']['name']}",
         )
-        for each in found
-        if not each["metadata"].get("ownerReferences")
+        for item in objects
+        if not item["metadata"].get("ownerReferences")
     }
 
 

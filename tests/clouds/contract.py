@@ -38,7 +38,7 @@ class Contract:
             )
         else:
             faults.append(f"the status {reply.status_code} is unknown")
-        self.faults |= {f"{name}: {each}" for each in faults}
+        self.faults |= {f"{name}: {fault}" for fault in faults}
         self.unused.discard(name)
         return reply
 
@@ -56,7 +56,7 @@ class Contract:
     def _taken_though_wrong(self, call: Call, body: dict[str, Any], sent: str) -> Iterator[str]:
         """Tries the same request with an invented field, and without each required one."""
         wrong = {"an invented field": body | {"colour": "red"}}
-        for name in (each.partition("=")[0] for each in sent.split() if "?" not in each):
+        for name in (field.partition("=")[0] for field in sent.split() if "?" not in field):
             wrong[f"no {name}"] = {key: body[key] for key in body if key != name}
         login = {"Authorization": call.headers["Authorization"]}
         for what, other in wrong.items():

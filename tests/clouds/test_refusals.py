@@ -60,16 +60,16 @@ CLOUDFLARE: Final = {
 
 @pytest.fixture
 def slept(monkeypatch: pytest.MonkeyPatch) -> list[float]:
-    found: list[float] = []
-    monkeypatch.setattr("time.sleep", found.append)
-    return found
+    pauses: list[float] = []
+    monkeypatch.setattr("time.sleep", pauses.append)
+    return pauses
 
 
 @pytest.fixture
 def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Running]:
-    with running(tmp_path) as found:
-        monkeypatch.setenv("HCLOUD_ENDPOINT", found.endpoint)
-        yield found
+    with running(tmp_path) as cloud:
+        monkeypatch.setenv("HCLOUD_ENDPOINT", cloud.endpoint)
+        yield cloud
 
 
 @pytest.mark.parametrize("code", OF_HETZNER)

@@ -97,9 +97,9 @@ def test_each_change_by_hand_is_found_without_its_value_and_undone(production: P
     assert production.drifts() == []
     for line, name in BY_HAND.items():
         production.shell(line)
-        (found,) = production.drifts()
-        assert found.name == name, line
-        assert "hunter2" not in str(found)
+        (difference,) = production.drifts()
+        assert difference.name == name, line
+        assert "hunter2" not in str(difference)
         production.restore()
         assert production.drifts() == [], line
 
@@ -123,9 +123,9 @@ def test_pods_with_another_secret_are_found(production: Production, undo: bool) 
         production.apply(production.entry("Deployment", "api"))
         _wait_for_its_replicaset(production)
         production.shell("kubectl rollout undo deploy/api")
-    (found,) = production.drifts()
-    assert "secretRef.name" in str(found) or "secretKeyRef.name" in str(found)
-    assert found.by_hand or not undo
+    (difference,) = production.drifts()
+    assert "secretRef.name" in str(difference) or "secretKeyRef.name" in str(difference)
+    assert difference.by_hand or not undo
 
 
 def _wait_for_its_replicaset(production: Production) -> None:

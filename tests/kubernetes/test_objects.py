@@ -19,12 +19,12 @@ pytestmark = pytest.mark.cluster
 def test_the_api_server_keeps_every_object_as_the_program_spells_it(kubeconfig: str) -> None:
     """Else the official plugin could show a change in every preview."""
     api = Api.of(kubeconfig)
-    for each in declared():
+    for resource in declared():
         # The rule which images may run would refuse those of the other tests.
-        if each.type.startswith("kubernetes:") and "Admission" not in each.type:
-            path = f"{path_of(each.type, id_of(each.inputs))}?fieldManager=test&force=true"
-            live = api.call("PATCH", path, each.inputs, APPLY)
-            assert named_in(each.inputs, live) == each.inputs, each.type
+        if resource.type.startswith("kubernetes:") and "Admission" not in resource.type:
+            path = f"{path_of(resource.type, id_of(resource.inputs))}?fieldManager=test&force=true"
+            live = api.call("PATCH", path, resource.inputs, APPLY)
+            assert named_in(resource.inputs, live) == resource.inputs, resource.type
 
 
 def named_in(inputs: Any, live: Any) -> Any:

@@ -55,8 +55,8 @@ def production(
     monkeypatch.setattr(Losses, "of", lambda _: Losses(["honeydue-1"]))
     state, port = deployed
     shutil.copytree(state, tmp_path / "state", dirs_exist_ok=True)
-    found = Production(tmp_path)
-    monkeypatch.setattr(stack, "_connect", lambda _: found.cluster)
-    monkeypatch.setattr("ops.rollback.running", lambda *_: found.running)
-    with found.serving(port):
-        yield found
+    fake = Production(tmp_path)
+    monkeypatch.setattr(stack, "_connect", lambda _: fake.cluster)
+    monkeypatch.setattr("ops.rollback.running", lambda *_: fake.running)
+    with fake.serving(port):
+        yield fake

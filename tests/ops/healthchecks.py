@@ -38,8 +38,8 @@ class Healthchecks:
 
 @contextmanager
 def healthchecks() -> Iterator[Healthchecks]:
-    found = Healthchecks()
-    listener = Listener(found).start()
-    found.url = listener.url + CHECK
-    yield found
+    service = Healthchecks()
+    listener = Listener(service).start()
+    service.url = listener.url + CHECK
+    yield service
     listener.stop()

@@ -118,14 +118,14 @@ class Production:
 
     def objects(self, *objects: Any) -> None:
         """Puts them into the cluster."""
-        for each in objects:
-            kind, name = each["kind"], each["metadata"]["name"]
+        for item in objects:
+            kind, name = item["kind"], item["metadata"]["name"]
             if kind == "Node":
-                self.cluster.listed[name] = each
+                self.cluster.listed[name] = item
             elif kind == "Pod":
-                self.cluster.pods.append(each)
+                self.cluster.pods.append(item)
             else:
-                self.cluster.others[f"{kind.lower()}s/{name}"] = each
+                self.cluster.others[f"{kind.lower()}s/{name}"] = item
 
     def maintain(self, verb: str, minutes: float = 0, **steps: str) -> None:
         """`ops nodes` has begun so many minutes ago, and has not ended."""

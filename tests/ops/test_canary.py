@@ -20,8 +20,8 @@ def test_a_pod_has_only_its_own_errors_and_times() -> None:
 
     log = ["another line", request("old", 200, 2), request("new", 200, 0), request("new", 500, 2)]
     pod = {"metadata": {"creationTimestamp": "2026-12-01T03:01:00Z"}, "status": {"podIP": "new"}}
-    found = traffic.answered_by([pod], traffic.read("\n".join(log)))
-    assert canary._row("new", found) == ("new", "1", "100.0%", "1 ms", "1 ms")
+    requests = traffic.answered_by([pod], traffic.read("\n".join(log)))
+    assert canary._row("new", requests) == ("new", "1", "100.0%", "1 ms", "1 ms")
 
 
 def test_without_a_terminal_no_canary_begins(production: Production) -> None:

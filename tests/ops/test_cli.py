@@ -24,7 +24,7 @@ def test_the_exit_code_says_what_runs(
     capsys.readouterr()
     assert cli.main(["releases"]) == 0
     said = capsys.readouterr().out.splitlines()
-    assert [each.split()[0] for each in said] == ["Release", "aaaaaaa", "bbbbbbb", "aaaaaaa"]
+    assert [line.split()[0] for line in said] == ["Release", "aaaaaaa", "bbbbbbb", "aaaaaaa"]
     assert "rolled back" in said[2]
 
 

@@ -55,8 +55,8 @@ class Bucket:
         """Title → fix, when the job was made so many days ago."""
         created = (datetime.now(UTC) - timedelta(days=days)).isoformat()
         jobs = [{"urn": "urn:pulumi:prod::honeydue::CronJob::database-backup", "created": created}]
-        _, found = backups.check(self.stack, jobs)
-        return {each.title: each.fix for each in found}
+        _, findings = backups.check(self.stack, jobs)
+        return {finding.title: finding.fix for finding in findings}
 
 
 @pytest.fixture

@@ -92,19 +92,19 @@ def test_the_script_passes_shellcheck() -> None:
 
 def test_each_program_has_its_own_login_only() -> None:
     """A hole in one opens neither what the other one has, nor the backups to both."""
-    found = declared()
+    recording = declared()
     secrets = {
-        each.inputs["metadata"]["name"]: each.inputs["data"].keys()
-        for each in found.all("kubernetes:core/v1:Secret")
+        secret.inputs["metadata"]["name"]: secret.inputs["data"].keys()
+        for secret in recording.all("kubernetes:core/v1:Secret")
     }
-    jobs = [each.inputs["spec"] for each in found.all("kubernetes:batch/v1:CronJob")]
+    jobs = [cron_job.inputs["spec"] for cron_job in recording.all("kubernetes:batch/v1:CronJob")]
     assert len(jobs) == 3
     for job in jobs:
         pod = job["jobTemplate"]["spec"]["template"]["spec"]
-        for each in (*pod["initContainers"], *pod["containers"]):
-            named = [source["secretRef"]["name"] for source in each.get("envFrom", ())]
+        for container in (*pod["initContainers"], *pod["containers"]):
+            named = [source["secretRef"]["name"] for source in container.get("envFrom", ())]
             given = [key for name in named for key in secrets[name]]
-            image = each["image"].partition(":")[0].rpartition("/")[2]
+            image = container["image"].partition(":")[0].rpartition("/")[2]
             foreign = {"postgres": ("RESTIC", "AWS"), "restic": ("PG",)}[image]
             assert not [key for key in given if key.startswith(foreign)]
         assert all(volume.keys() <= {"name", "emptyDir", "configMap"} for volume in pod["volumes"])
@@ -118,7 +118,7 @@ def test_every_row_comes_back_whatever_it_says_and_the_bucket_can_read_none(
     for row in rows:
         server.ask(f"INSERT INTO tasks VALUES ('{row}')")
     assert "stored" in pods.job("dump", "store")
-    stored = b"".join(each.read_bytes() for each in pods.bucket.rglob("*") if each.is_file())
+    stored = b"".join(file.read_bytes() for file in pods.bucket.rglob("*") if file.is_file())
     assert b"PGDMP" not in stored
     server.ask("DELETE FROM tasks")
     assert "has all rows" in pods.job("fetch", "restore", INTO="restored")
@@ -408,8 +408,8 @@ def test_a_function_behind_a_generated_column_finds_what_it_calls(
             f" INSERT INTO by_{language} VALUES ('Hive')"
         )
     pods.job("dump", "restore", INTO="restored")
-    found = server.ask("SELECT a.slug, b.slug FROM by_sql a, by_plpgsql b", database="restored")
-    assert found == "hive|hive"
+    slugs = server.ask("SELECT a.slug, b.slug FROM by_sql a, by_plpgsql b", database="restored")
+    assert slugs == "hive|hive"
 
 
 def test_neither_a_newer_collation_nor_a_lost_database_stops_a_restore(

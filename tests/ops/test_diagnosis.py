@@ -32,10 +32,10 @@ def thing(kind: str, name: str, status: Json, **metadata: Any) -> Json:
 
 def pod(name: str = POD, *, container: Json | None = None, **status: Any) -> Json:
     """`container`: the status of its one container."""
-    found = {"name": "api", "ready": False, "restartCount": 0, **(container or {})}
+    reported = {"name": "api", "ready": False, "restartCount": 0, **(container or {})}
     probe = {"periodSeconds": 5, "failureThreshold": 48}
     spec = {"nodeName": "honeydue-1", "containers": [{"name": "api", "startupProbe": probe}]}
-    status = {"phase": "Running", "containerStatuses": [found], **status}
+    status = {"phase": "Running", "containerStatuses": [reported], **status}
     return {**thing("Pod", name, status), "spec": spec}
 
 
@@ -149,9 +149,9 @@ def test_each_failure_reads_as_the_golden_file_says() -> None:
     parts = []
     for name, objects in CASES.items():
         kinds: dict[str, list[Json]] = {}
-        for each in objects:
-            kinds.setdefault(each.get("kind", "Pod"), []).append(each)
-        found = diagnose(kinds, NOW)
-        said = [explain(each) + each.permanent * "\n    for good" for each in found]
+        for item in objects:
+            kinds.setdefault(item.get("kind", "Pod"), []).append(item)
+        findings = diagnose(kinds, NOW)
+        said = [explain(finding) + finding.permanent * "\n    for good" for finding in findings]
         parts.append(f"# {name}\n" + ("\n".join(said) or "nothing") + "\n")
     agrees(GOLDEN, "\n".join(parts))

@@ -41,9 +41,9 @@ def push(folder: Path, *commits: str) -> None:
 
 def cluster(*commits: str) -> Any:
     """With a Deployment of each."""
-    running = [f"{LOGIN.server}/admin/honeydue-api@{digest(each)}" for each in commits]
+    running = [f"{LOGIN.server}/admin/honeydue-api@{digest(commit)}" for commit in commits]
     return SimpleNamespace(
-        get=lambda *_: {"Deployment": [{"image": each} for each in running]},
+        get=lambda *_: {"Deployment": [{"image": image} for image in running]},
     )
 
 
@@ -88,8 +88,7 @@ def test_stays_what_runs_is_among_the_newest_releases_or_was_tagged_by_hand(fold
     push(folder, *commits, "before-migration")
     images.prune(stack(*commits), cluster("0000007"))
     api, worker = (
-        {file.name for file in (folder / f"honeydue-{each}").iterdir()}
-        for each in ("api", "worker")
+        {file.name for file in (folder / f"honeydue-{row}").iterdir()} for row in ("api", "worker")
     )
     assert worker == {*commits[:30], "before-migration"}
     assert api == {*worker, "0000007"}

@@ -115,10 +115,10 @@ def test_from_nothing_to_a_preview_with_every_setting_and_a_strong_passphrase(
     )
     init.init(Stack("prod", clone))
     written = [clone / "Pulumi.prod.yaml", clone / "own/passphrase"]
-    before = [each.read_text() for each in written]
+    before = [path.read_text() for path in written]
     answer()  # a second run would end at its first question
     init.init(Stack("prod", clone))
-    assert [each.read_text() for each in written] == before
+    assert [path.read_text() for path in written] == before
     assert written[1].stat().st_mode & 0o777 == 0o600
     assert not passphrase.is_weak()
     said = capsys.readouterr().out

@@ -25,11 +25,11 @@ from tests.ops.production import Production
 def begun(production: Production, **by: Any) -> None:
     """Another command has begun, and has not ended."""
     who = {"title": "deploy 237c6b8", "user": "anna", "machine": "laptop", "process": 1, **by}
-    found = {
+    config_map = {
         "metadata": {"creationTimestamp": datetime.now(UTC).isoformat(), "uid": str(who)},
         "data": {"by": json.dumps(who)},
     }
-    production.cluster.others[f"configmaps/{NAME}"] = found
+    production.cluster.others[f"configmaps/{NAME}"] = config_map
 
 
 def test_beside_another_operation_nothing_changes(production: Production) -> None:
@@ -58,9 +58,9 @@ def test_only_one_of_two_can_begin(production: Production) -> None:
     with alone(production.stack, "one"):
         with pytest.raises(OpsError, match="one, by"), alone(production.stack, "two"):
             pass
-        found = current(production.cluster)
-        assert found
-        assert found.title == "one"
+        holder = current(production.cluster)
+        assert holder
+        assert holder.title == "one"
 
 
 def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(

@@ -69,28 +69,28 @@ class Lab:
 @pytest.fixture
 def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
     with running(tmp_path) as hetzner:
-        found = Lab(hetzner)
+        fixture = Lab(hetzner)
 
         def send_users(_: Maintenance, name: str, *, there: bool) -> None:
-            if there and not found.world.nodes()[name].cordoned:
-                found.events.append(f"{name} takes pods")
-            found.events.append(f"{name} {'has' if there else 'loses'} its users")
+            if there and not fixture.world.nodes()[name].cordoned:
+                fixture.events.append(f"{name} takes pods")
+            fixture.events.append(f"{name} {'has' if there else 'loses'} its users")
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))
         monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
         monkeypatch.setattr(nodes, "alone", lambda *_: nullcontext())
         monkeypatch.setattr(nodes, "break_cluster_lock", lambda *_, **__: None)
-        monkeypatch.setattr(nodes, "Patience", found.world.patience)
+        fixture.world.own_the_clock(monkeypatch)
         monkeypatch.setattr(Maintenance, "_send_users", send_users)
-        yield found
+        yield fixture
 
 
 BACK = ["honeydue-1 takes pods", "honeydue-1 has its users"]
 
 
 def one(name: str, how: str) -> list[str]:
-    return [f"{name} {each}" for each in ("loses its users", how, "takes pods", "has its users")]
+    return [f"{name} {event}" for event in ("loses its users", how, "takes pods", "has its users")]
 
 
 def test_a_restart_reboots_one_node_after_the_other(lab: Lab) -> None:

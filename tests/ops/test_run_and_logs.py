@@ -41,8 +41,8 @@ def test_a_log_that_breaks_off_goes_on_without_a_line_lost_or_repeated() -> None
     log, read = ContainerLog(mock.Mock(lines=answer), running_pod("api", ""), "api"), []
     for _ in range(3):
         with suppress(NoAnswerError):
-            for found in log.read():
-                read.append(found.text)
+            for log_line in log.read():
+                read.append(log_line.text)
     assert b"".join(read) == b"a\nb\nb\nc\n"
 
 
@@ -81,8 +81,8 @@ def test_a_terminal_gets_the_lines_from_before_it_was_attached(
 
 
 @pytest.mark.parametrize("found", [None, {"metadata": {}, "status": {"phase": "Failed"}}])
-def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(found: Any) -> None:
-    cluster = mock.Mock(find=lambda *_: found)
+def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> None:
+    cluster = mock.Mock(find=lambda *_: listed)
     with pytest.raises(OpsError, match="look at what the command has done"):
         OneOff(cluster, "api-run-1", "api").copy_output(with_input=False)
     cluster.must.assert_not_called()
@@ -124,7 +124,7 @@ def test_input_that_breaks_off_is_no_success(said: bytes, is_broken: bool) -> No
 
 
 def test_its_pod_has_all_of_the_row_but_what_serves_users() -> None:
-    declared = pod(next(found for name, found in workloads().items() if name.endswith("api")))
+    declared = pod(next(workload for name, workload in workloads().items() if name.endswith("api")))
     spec = pod_for(declared, ["sh", "-c", "echo $(date) $$"])
     (container,), (own,) = spec["containers"], declared["containers"]
     assert container.pop("args") == ["sh", "-c", "echo $$(date) $$$$"]

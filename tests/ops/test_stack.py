@@ -60,7 +60,7 @@ def test_a_full_disk_leaves_the_settings_whole(tmp_path: Path) -> None:
             stack.set("honeydue:images", {"api": "sha256:0"})
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, usual)
-    assert [each.read_text() for each in tmp_path.iterdir()] == [text]
+    assert [file.read_text() for file in tmp_path.iterdir()] == [text]
 
 
 def test_an_error_names_what_fixes_it(

@@ -49,9 +49,9 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
         "panic: postgres://app:hunter2hunter2@db\x1b[2K\x9b"
     )
     production.unhealthy = {"aaaaaaa"}
-    found = health.read(production.stack)
-    said = health.screen(found)
-    assert found.verdict == "not well"
+    status = health.read(production.stack)
+    said = health.screen(status)
+    assert status.verdict == "not well"
     for problem in ("honeydue-1: not healthy", "503", "panic"):
         assert problem in said
     assert said.replace("\n", "").isprintable(), "a log line draws on the terminal"
@@ -64,9 +64,9 @@ def test_a_node_that_is_taken_away_on_purpose_is_no_alarm_while_the_verb_runs(
 ) -> None:
     production.objects(node("honeydue-1", "False"), api(2))
     production.maintain("upgrade", 5, **{"honeydue-1": "rebuild 1"})
-    found = health.read(production.stack)
-    assert found.verdict == "not well"
-    assert "ops nodes upgrade" in health.screen(found)
+    status = health.read(production.stack)
+    assert status.verdict == "not well"
+    assert "ops nodes upgrade" in health.screen(status)
     begun(production, title="nodes upgrade")
     assert health.read(production.stack).verdict == "well"
 
@@ -97,9 +97,9 @@ def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Produ
     numbers = {"desiredNumberScheduled": 3, "numberReady": 3, "updatedNumberScheduled": 1}
     traefik = {"kind": "DaemonSet", "metadata": {"name": "traefik"}, "status": numbers}
     production.objects(node("honeydue-1"), api(3), traefik)
-    found = health.read(production.stack)
-    assert found.verdict == "well"
-    assert "ops nodes upgrade" in health.screen(found)
+    status = health.read(production.stack)
+    assert status.verdict == "well"
+    assert "ops nodes upgrade" in health.screen(status)
     numbers["updatedNumberScheduled"] = 3
     production.objects(node("honeydue-1"), api(3), traefik)
     assert "nodes upgrade" not in health.screen(health.read(production.stack))
@@ -123,9 +123,9 @@ def test_a_change_by_hand_is_named_with_the_way_back(
         drift, "compare", lambda *_: [drift.Drift("Deployment", "", api(3), live, [field])]
     )
     production.objects(node("honeydue-1"), live)
-    found = health.read(production.stack)
-    assert found.verdict == verdict
-    assert "ops deploy aaaaaaa" in health.screen(found)
+    status = health.read(production.stack)
+    assert status.verdict == verdict
+    assert "ops deploy aaaaaaa" in health.screen(status)
 
 
 def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
@@ -136,9 +136,9 @@ def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
 
     monkeypatch.setitem(checks.OF_THE_CLUSTER, "the backups", silent)
     production.objects(node("honeydue-1"), api(3))
-    found = health.read(production.stack)
-    assert found.verdict == "unknown"
-    said = health.screen(found)
+    status = health.read(production.stack)
+    assert status.verdict == "unknown"
+    said = health.screen(status)
     assert "the backups: no answer" in said
     assert "look at its vendor's page" in said
     assert re.search("honeydue-1 +Ready", said)

@@ -37,7 +37,7 @@ def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
     answers = {"/metrics": size, "/api/v1/nodes/honeydue-1/proxy/stats/summary": summary}
     cluster: Any = SimpleNamespace(text=lambda path: answers.get(path, ""))
     nodes: Any = [SimpleNamespace(name=f"honeydue-{n}", problem="") for n in (1, 4)]
-    return {each.about: each.cause for each in usage.check(cluster, nodes)}
+    return {finding.about: finding.cause for finding in usage.check(cluster, nodes)}
 
 
 def test_what_is_nearly_full_is_named_before_it_does_harm() -> None:
@@ -56,6 +56,8 @@ def test_nothing_is_said_of_a_healthy_cluster_or_of_a_silent_one() -> None:
 
 
 def test_a_node_ends_pods_where_the_warning_says_it() -> None:
-    (evictions,) = [each for each in k3s(boot(1))["kubelet-arg"] if "eviction-hard" in each]
+    (evictions,) = [
+        argument for argument in k3s(boot(1))["kubelet-arg"] if "eviction-hard" in argument
+    ]
     assert f"imagefs.available<{1 - usage.DISK:.0%}" in evictions
     assert f"memory.available<{usage.FREE_MEMORY // MIB}Mi" in evictions

@@ -18,9 +18,9 @@ def reported(production: Production, monkeypatch: pytest.MonkeyPatch) -> Iterato
     """Production is well."""
     production.objects(node("honeydue-1"), api(3))
     monkeypatch.setattr(watch, "AGAIN", 0)
-    with healthchecks() as found:
-        monkeypatch.setenv(watch.PING_URL, found.url + "/")  # as somebody may paste it
-        yield found
+    with healthchecks() as service:
+        monkeypatch.setenv(watch.PING_URL, service.url + "/")  # as somebody may paste it
+        yield service
 
 
 def look() -> None:

@@ -193,8 +193,8 @@ class Operator:
 
     def servers(self) -> dict[str, dict[str, Any]]:
         """Hetzner's, by name."""
-        found = self.stand_in("hcloud")["servers"]
-        return {server["name"]: server for server in found.values()}
+        servers = self.stand_in("hcloud")["servers"]
+        return {server["name"]: server for server in servers.values()}
 
     def new_since(self, before: dict[str, dict[str, Any]]) -> set[str]:
         """The servers that were made anew. All have the addresses of `before`."""

@@ -40,7 +40,7 @@ def test_nodes_come_by_a_line_of_the_settings_and_go_without_it_although_up_is_k
         lines(operator, *NODES)
         operator.kill_at("honeydue-5 leaves", *up)
         operator.must(*OPS, "repair", "--yes")
-    assert [each for each in answers if each[1] != 200] == []
+    assert [answer for answer in answers if answer[1] != 200] == []
     assert operator.servers() == before
     assert operator.ready_nodes() == names_in_dns(operator) == NODES
     assert operator.changes() == {}
@@ -65,7 +65,7 @@ def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     before, servers = boots(operator), operator.servers()
     with user.asking_all_the_time() as answers:
         operator.must(*OPS, "nodes", "restart", "--yes")
-    assert [each for each in answers if each[1] != 200] == []
+    assert [answer for answer in answers if answer[1] != 200] == []
     assert not boots(operator) & before
     assert operator.servers() == servers
     assert operator.ready_nodes() == names_in_dns(operator) == NODES
@@ -97,7 +97,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_a_worker_after_a_failure_and_a_kill
         operator.up()
         print(operator.must(*upgrade, "v1.36"))
         assert versions(operator) == ["v1.36.6+k3s1"] * 3
-    assert [each for each in answers if each[1] != 200] == []
+    assert [answer for answer in answers if answer[1] != 200] == []
     assert operator.new_since(before) == set()
     assert operator.ready_nodes() == NODES
     assert operator.changes() == {}
@@ -116,5 +116,5 @@ def boots(operator: Operator) -> set[str]:
 def names_in_dns(operator: Operator) -> list[str]:
     """The nodes that Cloudflare sends users to."""
     records = operator.stand_in("cloudflare")["records"].values()
-    hosts = [each for each in records if each["name"] == "honeydue.test"]
-    return sorted({each["comment"].partition(",")[0] for each in hosts})
+    hosts = [record for record in records if record["name"] == "honeydue.test"]
+    return sorted({host["comment"].partition(",")[0] for host in hosts})

@@ -76,7 +76,7 @@ SLIPS: Final = {
 @pytest.mark.parametrize("typed", SLIPS)
 def test_a_slip_gets_its_sentence(operator: Operator, typed: str, tmp_path: Path) -> None:
     def production() -> object:
-        states = [each.read_text() for each in operator.home.glob("state/.pulumi/stacks/*/*.json")]
+        states = [file.read_text() for file in operator.home.glob("state/.pulumi/stacks/*/*.json")]
         return operator.servers(), states, sorted(operator.checkout.glob("Pulumi*"))
 
     file, before = operator.checkout / STACK_FILE, production()

@@ -49,6 +49,6 @@ def test_users_of_production_and_of_staging_notice_nothing_of_each_other(
         operator.must("pulumi", "destroy", "--yes", "--skip-preview", PULUMI_STACK="staging")
         for stack in ("staging", "prod"):
             operator.must("pulumi", "stack", "rm", "--yes", stack)
-    assert [each for each in served if each[1] != 200] == []
+    assert [address for address in served if address[1] != 200] == []
     assert Home(operator.home).kubeconfig.read_text() == kubeconfig
     assert operator.changes() == {}

@@ -68,7 +68,7 @@ def test_the_page_shuts_a_thief_out_while_users_are_served(
     with user.asking_all_the_time() as answers:
         for line in LINES[:NEW_KEYS]:
             follow(operator, line, tmp_path)
-    assert [each for each in answers if each[1] != 200] == []
+    assert [answer for answer in answers if answer[1] != 200] == []
     assert "Forbidden" in operator.refusal(stolen)
     written = (tmp_path / ".kube/honeydue-rehearsal.yaml").read_text()
     assert operator.refusal(written) == ""

@@ -33,7 +33,7 @@ def test_users_notice_nothing_when_cloudflare_speaks_http_and_then_https_again_t
         for mode in ("flexible", "strict"):
             operator.edit("honeydue:dns", lambda dns, mode=mode: {**dns, "ssl": mode})
             operator.up()
-    assert [each for each in answers if each[1] != 200] == []
+    assert [answer for answer in answers if answer[1] != 200] == []
 
 
 @pytest.mark.long
@@ -50,7 +50,7 @@ def test_users_notice_no_change_of_traefiks_settings_not_even_a_refused_one(
         file.write_text(settings.replace("256Mi", "300Mi"))
         assert "ops nodes upgrade" in operator.up()
         operator.must(*OPS, "nodes", "upgrade", "--yes")
-    assert [each for each in answers if each[1] != 200] == []
+    assert [answer for answer in answers if answer[1] != 200] == []
     assert "up to date" in operator.must(*OPS, "nodes", "upgrade", "--yes")
 
 

@@ -66,9 +66,9 @@ class User:
                 delay = 60 * (len(self.reminders) % 2)
                 api = self.ask("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
                 self.reminders.append(api.text)
-                for each in (api, self.ask("admin.honeydue.test", **headers)):
-                    host = each.request.headers["Host"]
-                    answers.append((f"{time.strftime('%H:%M:%S')} {host}", each.status_code))
+                for answer in (api, self.ask("admin.honeydue.test", **headers)):
+                    host = answer.request.headers["Host"]
+                    answers.append((f"{time.strftime('%H:%M:%S')} {host}", answer.status_code))
 
         thread = threading.Thread(target=ask)
         thread.start()

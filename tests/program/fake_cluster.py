@@ -9,9 +9,11 @@ from datetime import UTC, datetime
 from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
+import pytest
+
+from honeydue.clients import waiting
 from honeydue.clients.cluster import ETCD, Cluster
 from honeydue.clients.kubernetes import Answer, dig
-from honeydue.clients.waiting import Patience
 from honeydue.k3s.releases import CARRIED
 
 HEALTHY = Answer(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
@@ -61,7 +63,6 @@ class World(Cluster):
     """What was changed."""
     clock: float = 0.0
     later: dict[float, Callable[[], object]] = field(default_factory=dict)
-    said: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.servers = {f"honeydue-{i}": f"https://203.0.113.{i}:6443" for i in (1, 2, 3)}
@@ -69,8 +70,10 @@ class World(Cluster):
         self.others: dict[str, Any] = {}
         """All other objects, by kind and name: `configmaps/operation`. A text is a page."""
 
-    def patience(self, seconds: float = 90.0) -> Patience:
-        return Patience(seconds, self.said.append, self._sleep, lambda: self.clock)
+    def own_the_clock(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        """From now on `wait_until` advances `clock`, and does not sleep."""
+        monkeypatch.setattr(waiting, "sleep", self._sleep)
+        monkeypatch.setattr(waiting, "monotonic", lambda: self.clock)
 
     def _sleep(self, seconds: float) -> None:
         self.clock += seconds
@@ -87,8 +90,8 @@ class World(Cluster):
         *_, kind, name = url.path.split("/")
         if name == "info":
             peers = ["https://10.10.1.14:2380"]
-            found = [{"name": each, "peerURLs": peers} for each in self.members.values()]
-            return _ok(members=found)
+            members = [{"name": member, "peerURLs": peers} for member in self.members.values()]
+            return _ok(members=members)
         if "nodes" in (kind, name):
             return self._nodes(method, name, body)
         if name == "pods":
@@ -96,12 +99,12 @@ class World(Cluster):
         if kind != "pods" and name != "eviction":
             return self._other(method, kind, name, body, listed=where.endswith("?"))
         gone = name if method == "DELETE" else kind if self.evictable(kind) else ""
-        self.pods = [each for each in self.pods if each["metadata"]["name"] != gone]
+        self.pods = [pod for pod in self.pods if pod["metadata"]["name"] != gone]
         return _ok()
 
     def _other(self, method: str, kind: str, name: str, body: Any, *, listed: bool) -> Answer:
         if listed:
-            return _ok(items=[each for key, each in self.others.items() if key.startswith(name)])
+            return _ok(items=[item for key, item in self.others.items() if key.startswith(name)])
         if method == "POST":
             body["metadata"]["creationTimestamp"] = datetime.now(UTC).isoformat(timespec="seconds")
             body["metadata"]["uid"] = str(len(self.asked))
@@ -110,22 +113,24 @@ class World(Cluster):
         uid = dig(self.others, f"{kind}/{name}", "metadata", "uid")
         if (dig(body, "preconditions", "uid") or dig(body, "metadata", "uid")) not in (None, uid):
             return Answer(409, '{"message": "Precondition failed"}')
-        found = (self.others.pop if method == "DELETE" else self.others.get)(f"{kind}/{name}", None)
-        if found is None:
+        stored = (self.others.pop if method == "DELETE" else self.others.get)(
+            f"{kind}/{name}", None
+        )
+        if stored is None:
             return Answer(404, "")
         if method == "PATCH":
-            found["data"] = {k: v for k, v in (found["data"] | body["data"]).items() if v}
-        return Answer(200, found) if isinstance(found, str) else _ok(**found)
+            stored["data"] = {k: v for k, v in (stored["data"] | body["data"]).items() if v}
+        return Answer(200, stored) if isinstance(stored, str) else _ok(**stored)
 
     def _listed_pods(self, query: dict[str, list[str]]) -> Answer:
         (field,), (label,) = query.get("fieldSelector", [""]), query.get("labelSelector", ["="])
         key, _, value = label.partition("=")
         return _ok(
             items=[
-                each
-                for each in self.pods
-                if field in ("", f"spec.nodeName={each['spec']['nodeName']}")
-                and each["metadata"]["labels"].get(key, "") == value
+                pod
+                for pod in self.pods
+                if field in ("", f"spec.nodeName={pod['spec']['nodeName']}")
+                and pod["metadata"]["labels"].get(key, "") == value
             ]
         )
 

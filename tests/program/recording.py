@@ -87,15 +87,15 @@ class Recording:
 
     def one(self, type_: str, name: str | None = None) -> Recorded:
         """The only resource of that type (and logical name); an AssertionError names the choice."""
-        found = [r for r in self.all(type_) if name is None or r.name == name]
-        assert len(found) == 1, f"{type_} {name or ''}: found {[r.name for r in found]}"
-        return found[0]
+        matching = [r for r in self.all(type_) if name is None or r.name == name]
+        assert len(matching) == 1, f"{type_} {name or ''}: found {[r.name for r in matching]}"
+        return matching[0]
 
     def named(self, name: str) -> Recorded:
         """The only custom resource with that logical name."""
-        found = [r for r in self.resources if r.name == name and r.custom]
-        assert len(found) == 1, f"{name}: found {[(r.type, r.name) for r in found]}"
-        return found[0]
+        matching = [r for r in self.resources if r.name == name and r.custom]
+        assert len(matching) == 1, f"{name}: found {[(r.type, r.name) for r in matching]}"
+        return matching[0]
 
     def closure(self, recorded: Recorded) -> set[str]:
         """URNs of everything that must exist before `recorded`, however far away."""

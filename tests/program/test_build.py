@@ -139,12 +139,12 @@ class World:
     def prints(self, release: str = "", *digests: str) -> dict[str, Any]:
         done = self.run(release, *digests)
         assert done.returncode == 0, done.stderr
-        found: dict[str, Any] = json.loads(done.stdout)
-        return found
+        printed: dict[str, Any] = json.loads(done.stdout)
+        return printed
 
     def images(self, release: str = "", *digests: str) -> dict[str, str]:
-        found: dict[str, str] = self.prints(release, *digests)["images"]
-        return found
+        images: dict[str, str] = self.prints(release, *digests)["images"]
+        return images
 
     @property
     def calls(self) -> list[str]:
@@ -176,9 +176,9 @@ def test_a_release_that_the_registry_has_needs_no_docker_and_no_checkout(world: 
     built = world.prints()
     shutil.rmtree(world.app)
     shutil.rmtree(world.folder / "bin")
-    found = world.prints("", *digests(built["images"]))
-    assert found["images"] == built["images"]
-    assert (bool(built["built"]), found["built"]) == (True, 0)
+    printed = world.prints("", *digests(built["images"]))
+    assert printed["images"] == built["images"]
+    assert (bool(built["built"]), printed["built"]) == (True, 0)
 
 
 def test_a_release_of_which_the_registry_has_lost_one_image_is_built_again(world: World) -> None:

@@ -5,13 +5,14 @@ from __future__ import annotations
 import json
 from dataclasses import dataclass, field
 from typing import Any, cast
+from unittest import mock
 
 import pulumi
 import pytest
 
+from honeydue.clients import waiting
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import Answer
-from honeydue.clients.waiting import Patience
 from honeydue.kubernetes import chart_job
 
 WORDS = "UPGRADE FAILED: requests must be less than or equal to memory limit of 256Mi"
@@ -34,8 +35,8 @@ class World:
         self.clock += seconds
 
     def wait(self, values: str) -> None:
-        patience = Patience(180, sleep=self.sleep, now=lambda: self.clock)
-        chart_job.wait_with(patience, cast("Cluster", self), values)
+        with mock.patch.multiple(waiting, sleep=self.sleep, monotonic=lambda: self.clock):
+            chart_job.wait_for_values(cast("Cluster", self), values, 180, waiting.no_report)
 
 
 def daemon_set(values: str, *, updated: int = 3) -> Any:

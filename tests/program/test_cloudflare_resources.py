@@ -39,9 +39,9 @@ def test_pulumi_gets_of_each_resource_what_the_packages_own_class_sends(
 
     def to_cloudflare() -> dict[str, Any]:
         return {
-            each.urn: (each.inputs, each.secrets, each.additional_secret_outputs)
-            for each in run_anew(monkeypatch, EVERYTHING)
-            if each.type.startswith("cloudflare:")
+            resource.urn: (resource.inputs, resource.secrets, resource.additional_secret_outputs)
+            for resource in run_anew(monkeypatch, EVERYTHING)
+            if resource.type.startswith("cloudflare:")
         }
 
     ours = to_cloudflare()

@@ -20,27 +20,29 @@ from tests.program.fake_cluster import SILENT, World, node, pod
 
 
 @pytest.fixture
-def world() -> World:
-    return World()
+def world(monkeypatch: pytest.MonkeyPatch) -> World:
+    world = World()
+    world.own_the_clock(monkeypatch)
+    return world
 
 
 def condition(world: World, name: str, kind: str, status: str) -> None:
-    for each in world.listed[name]["status"]["conditions"]:
-        if each["type"] == kind:
-            each["status"] = status
+    for condition in world.listed[name]["status"]["conditions"]:
+        if condition["type"] == kind:
+            condition["status"] = status
 
 
 # --- who is healthy ---
 
 
 def test_a_manager_is_healthy_only_when_everything_says_so(world: World) -> None:
-    assert not any(each.problem for each in world.nodes().values())
+    assert not any(node.problem for node in world.nodes().values())
     world.health["honeydue-1"] = SILENT  # deleted less than 40 s ago: its Node still says Ready
     world.health["honeydue-2"] = Answer(500, "[-]etcd failed: withheld\n")
     condition(world, "honeydue-3", "EtcdIsVoter", "False")
     world.listed["honeydue-4"] = node("honeydue-4", manager=False)
     condition(world, "honeydue-4", "Ready", "Unknown")
-    assert {name: each.problem for name, each in world.nodes().items()} == {
+    assert {name: node.problem for name, node in world.nodes().items()} == {
         "honeydue-1": "no answer",
         "honeydue-2": "its API server is not ready: etcd",
         "honeydue-3": "it has no vote in etcd yet",
@@ -88,11 +90,11 @@ def test_etcd_keeps_a_majority(
 def test_a_manager_waits_for_another_one_that_is_starting(world: World) -> None:
     world.health["honeydue-2"] = SILENT
     world.later = {30.0: world.health.clear}
-    world.must_do_without("honeydue-1", world.patience(), leaves=False)
+    world.must_do_without("honeydue-1", leaves=False)
     assert 30.0 <= world.clock < 35.0
     world.health["honeydue-2"] = SILENT
     with pytest.raises(NodeError, match=r"no majority without it\. honeydue-2: no answer"):
-        world.must_do_without("honeydue-1", world.patience(), leaves=False)
+        world.must_do_without("honeydue-1", leaves=False)
 
 
 # --- leaving ---
@@ -108,25 +110,25 @@ def test_an_emptied_node_has_no_pod_of_a_service_and_a_new_traefik(world: World)
     needed = {"api-1"}  # its service has too few others just now
     world.evictable = lambda name: name not in needed
     world.later = {20.0: needed.clear}
-    world.empty("honeydue-1", world.patience())
+    world.empty("honeydue-1")
     assert world.clock >= 20.0
-    assert [each["metadata"]["name"] for each in world.pods] == ["api-2"]
+    assert [pod["metadata"]["name"] for pod in world.pods] == ["api-2"]
     assert world.asked[0] == (
         "PATCH",
         "/api/v1/nodes/honeydue-1",
         {"spec": {"unschedulable": True}},
     )
     needed.add("api-2")
-    with pytest.raises(NodeError, match="honeydue-2 cannot be emptied: api-2"):
-        world.empty("honeydue-2", world.patience())
+    with pytest.raises(NodeError, match="honeydue-2 cannot be drained: api-2"):
+        world.empty("honeydue-2")
 
 
 def test_a_dead_member_of_etcd_without_a_node_is_seen_and_removed(world: World) -> None:
     """K3s drops the member of a Node that is deleted, so it is given one."""
     world.members = {"honeydue-4": "honeydue-4-0a1b2c3d"}
-    found = world.nodes()["honeydue-4"]
-    assert (found.manager, found.problem) == (True, "it is a member of etcd, and no node")
-    world.remove("honeydue-4", world.patience())
+    member = world.nodes()["honeydue-4"]
+    assert (member.manager, member.problem) == (True, "it is a member of etcd, and no node")
+    world.remove("honeydue-4")
     made: dict[str, Any] = next(body for method, _, body in world.asked if method == "POST")
     assert made["metadata"]["annotations"] == {
         "etcd.k3s.cattle.io/node-name": "honeydue-4-0a1b2c3d",

@@ -26,32 +26,32 @@ def record(name: str, content: str, comment: str = "", type_: str = "A") -> dict
 
 def test_each_record_that_also_has_our_host_is_told_with_what_it_means() -> None:
     by_staging = "honeydue-staging-1, made by Pulumi stack staging"
-    found = [
+    records = [
         record("api.myhoneydue.com", "192.0.2.1", "honeydue-1, made by Pulumi stack prod"),
         record("admin.myhoneydue.com", "192.0.2.9", "the old server"),
         record("admin.myhoneydue.com", "192.0.2.5", by_staging),
         record("myhoneydue.com", "pages.vendor.net", type_="CNAME"),
         record("mail.myhoneydue.com", "192.0.2.8"),
     ]
-    left, cname, by_hand, staging = Claim(DNS, HOSTS, "prod", "honeydue").warnings(found)
+    left, cname, by_hand, staging = Claim(DNS, HOSTS, "prod", "honeydue").warnings(records)
     assert "192.0.2.1, which a broken run" in left
     assert "192.0.2.9, which gets a part of your users" in by_hand
     assert "192.0.2.5, of the stack staging" in staging
     assert "beside a CNAME" in cname
     with pytest.raises(OpsError, match=r"192.0.2.1, of the stack prod.*\n.*Pulumi.try.yaml"):
-        Claim(DNS, HOSTS, "try", "honeydue-try").warnings(found)
+        Claim(DNS, HOSTS, "try", "honeydue-try").warnings(records)
 
 
 # --- what a zone has once ---
 
 
-def zone_has(monkeypatch: pytest.MonkeyPatch, found: Any) -> None:
+def zone_has(monkeypatch: pytest.MonkeyPatch, answer: Any) -> None:
     """Cloudflare's answer; an exception: it refuses."""
 
     def get(*_: object) -> Any:
-        if isinstance(found, Exception):
-            raise found
-        return found
+        if isinstance(answer, Exception):
+            raise answer
+        return answer
 
     monkeypatch.setattr(Cloudflare, "call", get)
 

@@ -18,10 +18,10 @@ STANDBY = sample.config(
 def test_every_name_leads_to_every_node_by_both_families_and_through_cloudflare(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    records = [each.inputs for each in run(monkeypatch).all("DnsRecord")]
-    assert all(each["proxied"] for each in records)
-    found = {(each["name"], each["type"], each["content"]) for each in records}
-    assert found == {
+    records = [resource.inputs for resource in run(monkeypatch).all("DnsRecord")]
+    assert all(record["proxied"] for record in records)
+    actual = {(record["name"], record["type"], record["content"]) for record in records}
+    assert actual == {
         (host, *leads)
         for host in ("api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com")
         for i in (1, 2, 3)
@@ -36,17 +36,17 @@ def test_on_standby_nothing_is_changed_that_users_of_another_production_notice(
     hosts = {"api.myhoneydue.com", "admin.myhoneydue.com", "myhoneydue.com"}
     monkeypatch.setattr(Cloudflare, "records", lambda _: [])
     recording = run(monkeypatch, STANDBY)
-    records = {each.inputs["name"] for each in recording.all("DnsRecord")}
+    records = {record.inputs["name"] for record in recording.all("DnsRecord")}
     assert len(records) == 3
     assert not records & hosts
-    assert [each.inputs["value"] for each in recording.all("ZoneSetting")] == ["flexible"]
+    assert [setting.inputs["value"] for setting in recording.all("ZoneSetting")] == ["flexible"]
     replicas = {
         service: recording.named(f"workloads-{service}").inputs["spec"]["replicas"]
         for service in ("api", "worker", "admin")
     }
     assert replicas == {"api": 3, "worker": 0, "admin": 2}
-    urns = {each.urn for each in run(monkeypatch)}
-    assert {each.urn for each in recording} <= urns, "the move replaces nothing"
+    urns = {resource.urn for resource in run(monkeypatch)}
+    assert {resource.urn for resource in recording} <= urns, "the move replaces nothing"
 
 
 def test_a_record_goes_before_its_own_server_and_a_new_server_is_no_new_record(

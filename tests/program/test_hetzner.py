@@ -52,7 +52,9 @@ def test_only_a_protected_server_has_the_hook_that_destroy_refuses(
 ) -> None:
     def with_hooks(*changes: sample.Change) -> set[str]:
         asked = run(monkeypatch, *changes).requests
-        return {each["name"] for each in asked if each.get("hooks", {}).get("beforeDelete")}
+        return {
+            request["name"] for request in asked if request.get("hooks", {}).get("beforeDelete")
+        }
 
     assert with_hooks() == {"honeydue-1", "honeydue-2", "honeydue-3"}
     assert with_hooks(sample.config("protect", "false")) == set()
@@ -85,7 +87,7 @@ def test_a_server_starts_behind_its_firewall_and_hetzner_mails_no_password(
 def test_only_the_first_node_of_a_new_cluster_founds(monkeypatch: pytest.MonkeyPatch) -> None:
     def founders(recording: Recording) -> list[str]:
         servers = recording.all("Server")
-        return [each.name for each in servers if "FOUNDER=true\n" in each.inputs["userData"]]
+        return [server.name for server in servers if "FOUNDER=true\n" in server.inputs["userData"]]
 
     assert founders(run(monkeypatch)) == ["honeydue-1"]
 
@@ -109,13 +111,13 @@ def test_a_worker_gets_no_key_of_the_cluster(monkeypatch: pytest.MonkeyPatch) ->
         monkeypatch,
         sample.config("cluster.nodes", [*names, {"name": "honeydue-4", "role": "worker"}]),
     )
-    texts = {each.name: each.inputs["userData"] for each in recording.all("Server")}
+    texts = {server.name: server.inputs["userData"] for server in recording.all("Server")}
     for secret in ("canary-private-key", "canary-password-cluster-token-password"):
         assert [name for name, text in texts.items() if not shows(text, secret)] == ["honeydue-4"]
 
 
 def test_users_wait_for_every_server_and_servers_for_none(production: Recording) -> None:
-    servers = {each.urn for each in production.all("Server")}
+    servers = {server.urn for server in production.all("Server")}
     assert servers <= production.named("kubernetes").depends_on
     for server in production.all("Server"):
         assert not servers & production.closure(server)
@@ -126,6 +128,8 @@ def test_users_wait_for_every_server_and_servers_for_none(production: Recording)
 
 def test_nothing_becomes_unknown_because_a_server_is_new(production: Recording) -> None:
     """The kubeconfig for one. Pulumi would show each object of the cluster as perhaps changed."""
-    servers = {each.urn for each in production.all("Server")}
-    for each in production:
-        assert not servers & frozenset().union(*each.property_dependencies.values()), each.name
+    servers = {server.urn for server in production.all("Server")}
+    for resource in production:
+        assert not servers & frozenset().union(*resource.property_dependencies.values()), (
+            resource.name
+        )

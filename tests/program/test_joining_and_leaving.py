@@ -31,7 +31,7 @@ def world(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> World:
     monkeypatch.setattr(pulumi.log, "info", lambda *_, **__: None)
     world = World()
     state_has(monkeypatch)
-    monkeypatch.setattr(join_cluster, "Patience", lambda seconds, _: world.patience(seconds))
+    world.own_the_clock(monkeypatch)
     # Pulumi would want an engine.
     monkeypatch.setattr(pulumi, "ResourceHook", lambda _name, callback, _options: callback)
     monkeypatch.setattr(pulumi, "ResourceHookBinding", SimpleNamespace)
@@ -150,8 +150,8 @@ def test_a_lost_server_leaves_no_name_behind_that_its_successor_needs(
 
     def notice() -> None:
         """As the cluster does, 40 seconds after the server is lost."""
-        for each in world.listed["honeydue-2"]["status"]["conditions"]:
-            each["status"] = "Unknown"
+        for condition in world.listed["honeydue-2"]["status"]["conditions"]:
+            condition["status"] = "Unknown"
 
     world.later[world.clock + 40] = notice
     begin(world)

@@ -27,18 +27,18 @@ def with_people(monkeypatch: pytest.MonkeyPatch, **people: int) -> Recording:
 def let_in(recording: Recording) -> dict[str, str]:
     """Person → their group."""
     binding = recording.named("kubeconfigs").inputs
-    return {each["name"].split(":")[1]: each["name"] for each in binding["subjects"]}
+    return {subject["name"].split(":")[1]: subject["name"] for subject in binding["subjects"]}
 
 
 def test_each_person_has_a_key_whose_own_group_is_let_in(monkeypatch: pytest.MonkeyPatch) -> None:
-    found = with_people(monkeypatch, operator=1, anna=2)
-    groups = let_in(found)
+    recording = with_people(monkeypatch, operator=1, anna=2)
+    groups = let_in(recording)
     assert groups.keys() == {"operator", "anna"}
     for person, number in (("operator", 1), ("anna", 2)):
-        subject = found.named(f"kubeconfigs-{person}-{number}-request").inputs["subject"]
+        subject = recording.named(f"kubeconfigs-{person}-{number}-request").inputs["subject"]
         assert subject == {"commonName": person, "organization": groups[person]}
     texts = [
-        found.exports[f"{whose}ubeconfig{end}"]
+        recording.exports[f"{whose}ubeconfig{end}"]
         for whose, end in (("adminK", ""), ("k", "-operator"), ("k", "-anna"))
     ]
     users = [yaml.safe_load(text)["users"][0] for text in texts]

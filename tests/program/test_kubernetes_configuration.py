@@ -94,6 +94,6 @@ def test_the_databases_own_ca_is_a_file_for_those_who_know_its_password() -> Non
 
 def test_a_preview_shows_what_changes_in_an_object() -> None:
     """A name that is secret, as that of the Secret could be, would hide whatever has it."""
-    for each in declared():
-        if each.type.startswith("kubernetes:"):
-            assert not [path for path in each.secrets if path.startswith(("metadata", "spec"))]
+    for resource in declared():
+        if resource.type.startswith("kubernetes:"):
+            assert not [path for path in resource.secrets if path.startswith(("metadata", "spec"))]

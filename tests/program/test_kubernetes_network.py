@@ -29,8 +29,8 @@ def admits(peer: dict[str, Any], other: str) -> bool:
         if not other[0].isdigit():
             return False
         inside, *excepted = (
-            IPv4Address(other) in IPv4Network(each)
-            for each in (block["cidr"], *block.get("except", []))
+            IPv4Address(other) in IPv4Network(cidr)
+            for cidr in (block["cidr"], *block.get("except", []))
         )
         return inside and not any(excepted)
     if "namespaceSelector" in peer:
@@ -42,7 +42,7 @@ def allowed(direction: str, name: str, other: str, port: int, *changes: sample.C
     """As Kubernetes judges it: by any rule of any policy that selects the pods of `name`."""
     who = "from" if direction == "ingress" else "to"
     return any(
-        ("ports" not in rule or port in [each["port"] for each in rule["ports"]])
+        ("ports" not in rule or port in [entry["port"] for entry in rule["ports"]])
         and (who not in rule or any(admits(peer, other) for peer in rule[who]))
         for policy in declared(*changes).all(POLICY)
         if selects(policy.inputs["spec"]["podSelector"], name)
@@ -52,7 +52,7 @@ def allowed(direction: str, name: str, other: str, port: int, *changes: sample.C
 
 def test_what_no_rule_allows_is_denied() -> None:
     denied = {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
-    assert denied in [each.inputs["spec"] for each in declared().all(POLICY)]
+    assert denied in [policy.inputs["spec"] for policy in declared().all(POLICY)]
 
 
 @pytest.mark.parametrize(

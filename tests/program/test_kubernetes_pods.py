@@ -63,27 +63,29 @@ def test_each_service_runs_its_own_image_by_digest_and_after_all_that_it_names(n
     assert re.fullmatch(rf"{place}/[a-z0-9:.-]+@sha256:[0-9a-f]{{64}}", container["image"])
     # Its ConfigMaps, Secrets and PriorityClass: their names are the only ones that begin so.
     names = {*re.findall(r'"((?:honeydue|gitea)-[\w-]+)"', json.dumps(pod(workload)))}
-    found = {
+    urns = {
         resource.inputs["metadata"]["name"]: resource.urn
         for resource in declared()
         if resource.type.endswith((":ConfigMap", ":Secret", ":PriorityClass"))
     }
-    assert names <= found.keys()
-    assert {found[each] for each in names} <= declared().closure(workload)
+    assert names <= urns.keys()
+    assert {urns[name] for name in names} <= declared().closure(workload)
 
 
 def test_the_api_starts_behind_its_policies_and_the_others_when_it_is_healthy() -> None:
-    found, recording = workloads(), declared()
-    policies = {each.urn for each in recording.all("kubernetes:networking.k8s.io/v1:NetworkPolicy")}
-    assert policies | {found["redis"].urn} <= recording.closure(found["api"])
-    assert all(found["api"].urn in found[name].depends_on for name in ("worker", "admin"))
+    by_name, recording = workloads(), declared()
+    policies = {
+        policy.urn for policy in recording.all("kubernetes:networking.k8s.io/v1:NetworkPolicy")
+    }
+    assert policies | {by_name["redis"].urn} <= recording.closure(by_name["api"])
+    assert all(by_name["api"].urn in by_name[name].depends_on for name in ("worker", "admin"))
 
 
 @every_workload
 def test_neither_a_release_nor_a_drain_takes_all_pods_away(name: str) -> None:
     spec = workloads()[name].inputs["spec"]
-    budgets = [each.inputs["spec"] for each in declared().all("PodDisruptionBudget")]
-    (budget,) = (each for each in budgets if selects(each["selector"], name))
+    budgets = [budget.inputs["spec"] for budget in declared().all("PodDisruptionBudget")]
+    (budget,) = (budget for budget in budgets if selects(budget["selector"], name))
     assert budget["unhealthyPodEvictionPolicy"] == "AlwaysAllow"
     if name == "worker":  # with two at once, every mail would be sent twice
         assert spec["strategy"] == {"type": "Recreate"}
@@ -97,10 +99,10 @@ def test_neither_a_release_nor_a_drain_takes_all_pods_away(name: str) -> None:
 def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> None:
     workload = workloads()[name]
     spec = pod(workload)
-    assert max(each["tolerationSeconds"] for each in spec["tolerations"]) <= 10
+    assert max(toleration["tolerationSeconds"] for toleration in spec["tolerations"]) <= 10
     assert len(spec["tolerations"]) == 2, "not-ready and unreachable"
     # Another volume would stay on that node.
-    assert {key for each in spec["volumes"] for key in each} <= {
+    assert {key for volume in spec["volumes"] for key in volume} <= {
         *("name", "emptyDir", "configMap", "secret")
     }
     if workload.inputs["spec"]["replicas"] > 1:
@@ -115,7 +117,10 @@ def test_one_node_gets_the_replicas_of_the_table_and_one_coredns() -> None:
     """A second CoreDNS would wait for a node for ever."""
     one = sample.config("cluster.nodes", [{"name": "honeydue-1"}])
     assert workloads(one)["api"].inputs["spec"]["replicas"] == 3
-    dns = [each.named("coredns").inputs["spec"]["replicas"] for each in (declared(one), declared())]
+    dns = [
+        recording.named("coredns").inputs["spec"]["replicas"]
+        for recording in (declared(one), declared())
+    ]
     assert dns == [1, 2]
 
 
@@ -145,12 +150,12 @@ def test_a_migration_may_take_as_long_as_the_settings_say(
     changes: tuple[sample.Change, ...], minutes: int
 ) -> None:
     """The probe ends it by killing the pod, and `ops` by a rollback when Pulumi gives up."""
-    found = workloads(*changes)
-    (container,) = pod(found["api"])["containers"]
+    by_name = workloads(*changes)
+    (container,) = pod(by_name["api"])["containers"]
     probe = container["startupProbe"]
-    kubernetes = found["api"].inputs["spec"]["progressDeadlineSeconds"]
-    create, update, _ = found["api"].custom_timeouts
-    pulumi = min(int(each.removesuffix("s")) for each in (create, update))
+    kubernetes = by_name["api"].inputs["spec"]["progressDeadlineSeconds"]
+    create, update, _ = by_name["api"].custom_timeouts
+    pulumi = min(int(timeout.removesuffix("s")) for timeout in (create, update))
     assert 60 * minutes <= probe["failureThreshold"] * probe["periodSeconds"] < kubernetes < pulumi
 
 

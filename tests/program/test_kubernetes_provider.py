@@ -37,14 +37,14 @@ def test_an_empty_kubeconfig_never_becomes_the_operators_own_context(empty: str)
 
 def test_every_object_has_a_name_that_somebody_finds_and_goes_with_the_namespace() -> None:
     namespace = declared().one("kubernetes:core/v1:Namespace")
-    for each in declared():
-        if each.type.startswith("kubernetes:"):
-            metadata = each.inputs["metadata"]
+    for resource in declared():
+        if resource.type.startswith("kubernetes:"):
+            metadata = resource.inputs["metadata"]
             assert metadata["name"], "or Pulumi adds a random suffix"
             # Another owner would be a conflict after a killed `up`.
             assert metadata["annotations"]["pulumi.com/patchFieldManager"] == FIELD_OWNER
             if metadata.get("namespace") == "honeydue":
-                assert each.deleted_with == namespace.urn, each.name
+                assert resource.deleted_with == namespace.urn, resource.name
 
 
 def test_traefiks_chart_reads_every_value_and_opens_two_ports() -> None:
@@ -86,7 +86,9 @@ def test_whatever_makes_pods_comes_after_the_rule_which_images_may_run() -> None
     """Another registry must be allowed before it is asked for. tests/kubernetes asks a real API
     server about the rule."""
     rule = declared().one("kubernetes:admissionregistration.k8s.io/v1:ValidatingAdmissionPolicy")
-    (refused,) = (each for each in rule.inputs["spec"]["variables"] if each["name"] == "refused")
+    (refused,) = (
+        variable for variable in rule.inputs["spec"]["variables"] if variable["name"] == "refused"
+    )
     assert r"^gitea\\.treytartt\\.com/admin/honeydue-" in refused["expression"]
     for workload in workloads().values():
         assert rule.urn in declared().closure(workload)

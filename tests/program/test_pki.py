@@ -16,7 +16,7 @@ def test_the_token_on_every_node_has_the_hash_of_the_cas_file_there(
 ) -> None:
     for server in run(monkeypatch).all("Server"):
         written = yaml.safe_load(server.inputs["userData"])["write_files"]
-        files = {each["path"]: each["content"] for each in written}
+        files = {path["path"]: path["content"] for path in written}
         ca = base64.b64decode(files["/var/lib/rancher/k3s/server/tls/server-ca.crt"])
         token = yaml.safe_load(files["/etc/rancher/k3s/config.yaml"])["token"]
         assert token.startswith(f"K10{hashlib.sha256(ca).hexdigest()}::server:")
@@ -25,12 +25,14 @@ def test_the_token_on_every_node_has_the_hash_of_the_cas_file_there(
 def test_no_plan_deletes_a_key_of_the_cluster_or_makes_it_anew(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    made = [each for each in run(monkeypatch) if "honeydue:k3s:Pki$" in each.urn]
+    made = [resource for resource in run(monkeypatch) if "honeydue:k3s:Pki$" in resource.urn]
     assert len(made) >= 15
-    for each in made:
-        assert each.protect, each.name
-        if each.type.endswith("Cert"):
-            assert each.inputs["validityPeriodHours"] == 10 * 365 * 24
-            assert not each.inputs["earlyRenewalHours"]
-        if each.type.endswith("RandomPassword"):
-            assert each.inputs["special"] is False, "it stands in a token, in YAML and for curl"
+    for declared_key in made:
+        assert declared_key.protect, declared_key.name
+        if declared_key.type.endswith("Cert"):
+            assert declared_key.inputs["validityPeriodHours"] == 10 * 365 * 24
+            assert not declared_key.inputs["earlyRenewalHours"]
+        if declared_key.type.endswith("RandomPassword"):
+            assert declared_key.inputs["special"] is False, (
+                "it stands in a token, in YAML and for curl"
+            )

@@ -132,8 +132,8 @@ def test_users_come_when_the_nodes_answer_for_their_hosts(
     assert answers.inputs["delete"] == "sleep 30"
     records = recording.all("DnsRecord")
     assert len(records) == 18
-    for each in (recording.named("edge-ssl"), *records):
-        assert answers.urn in each.depends_on, each.name
+    for resource in (recording.named("edge-ssl"), *records):
+        assert answers.urn in resource.depends_on, resource.name
 
 
 def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
@@ -146,10 +146,12 @@ def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     )
     names: dict[str, set[str]] = {}
     for changes in ([], [EVERYTHING], [EVERYTHING, renamed]):
-        for each in run(monkeypatch, *changes):
-            if each.type.startswith("kubernetes:") and not each.retain_on_delete:
-                names.setdefault(each.urn, set()).add(each.inputs["metadata"]["name"])
-    assert {urn: found for urn, found in names.items() if len(found) > 1} == {}
+        for resource in run(monkeypatch, *changes):
+            if resource.type.startswith("kubernetes:") and not resource.retain_on_delete:
+                names.setdefault(resource.urn, set()).add(resource.inputs["metadata"]["name"])
+    assert {
+        urn: resource_names for urn, resource_names in names.items() if len(resource_names) > 1
+    } == {}
 
 
 def test_images_and_nodes_are_made_at_once_and_deployments_wait_for_both(
@@ -197,7 +199,9 @@ def test_only_builds_get_the_token_that_may_write(monkeypatch: pytest.MonkeyPatc
     recording = run(monkeypatch)
 
     def who_gets(secret: str) -> set[str]:
-        return {each.name for each in recording if shows(json.dumps(each.inputs), secret)}
+        return {
+            resource.name for resource in recording if shows(json.dumps(resource.inputs), secret)
+        }
 
     pulls = {"configuration-pull", "honeydue-1", "honeydue-2", "honeydue-3"}
     assert pulls | {"release"} == who_gets("sample-pull-token")
@@ -208,7 +212,7 @@ def shows(text: str, secret: str) -> bool:
     """Also inside of base64 inside of base64."""
     inside = re.findall("(?:XXXX){5,}(?:XXX=|XX==)?".replace("X", "[A-Za-z0-9+/]"), text)
     return secret in text or any(
-        shows(base64.b64decode(each).decode("latin-1"), secret) for each in inside
+        shows(base64.b64decode(resource).decode("latin-1"), secret) for resource in inside
     )
 
 

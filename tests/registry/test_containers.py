@@ -110,10 +110,10 @@ def test_a_wrong_pull_token_is_recognized_by_what_a_real_kubelet_says(
     api = Api.of(home.kubeconfig.read_text())
     start(forge, api, "bad", "wrong")
 
-    def found() -> str:
+    def causes() -> str:
         kinds = {"Pod": "pods", "Event": "events"}
         lists = {kind: api.get(f"/api/v1/namespaces/bad/{path}") for kind, path in kinds.items()}
-        objects = {kind: (found or {})["items"] for kind, found in lists.items()}
+        objects = {kind: (items or {})["items"] for kind, items in lists.items()}
         return " ".join(finding.cause for finding in diagnose(objects))
 
-    soon(lambda: "the registry refuses the nodes' login" in found())
+    soon(lambda: "the registry refuses the nodes' login" in causes())

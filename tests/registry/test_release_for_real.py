@@ -40,8 +40,8 @@ class Operator:
     def release(self, commit: str, *digests: str, app: str = "") -> dict[str, str]:
         done = self.try_release(commit, *digests, app=app)
         assert done.returncode == 0, done.stderr
-        found: dict[str, str] = json.loads(done.stdout)["images"]
-        return found
+        images: dict[str, str] = json.loads(done.stdout)["images"]
+        return images
 
     def try_release(
         self, commit: str, *digests: str, app: str = ""

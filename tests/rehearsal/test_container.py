@@ -93,8 +93,8 @@ class Mac:
 
     def calls(self) -> list[list[str]]:
         """What Docker was asked for but its state."""
-        found = map(json.loads, (self.docker / "calls").read_text().splitlines())
-        return [words for words in found if words[0] != "ps"]
+        calls = map(json.loads, (self.docker / "calls").read_text().splitlines())
+        return [words for words in calls if words[0] != "ps"]
 
 
 @pytest.fixture

@@ -20,11 +20,11 @@ USERS: Final = config("secrets.USERS", "anna:$2y$05$abcdefghijklmnopqrstuv\n\nbe
 def test_a_path_keeps_the_middlewares_of_the_paths_above_it() -> None:
     entries = [HEADERS, {"path": "/a", **LOGIN}, {"host": "api", "path": "/a/b", **LIMIT}]
     table = settings(USERS, row("api", middlewares=entries), stack="prod").services
-    found = {
+    by_route = {
         route.host.removesuffix("myhoneydue.com") + route.path: [entry.kind for entry in chain]
         for route, chain in middlewares.chains(table).items()
     }
-    assert found == {
+    assert by_route == {
         "api./": ["headers"],
         "/": ["headers"],
         "api./a": ["headers", "basicAuth"],
@@ -88,6 +88,8 @@ def test_a_limit_counts_by_the_user_unless_it_names_a_source(entry: Any, added: 
 
 def test_only_the_statuses_of_a_health_check_s_own_middlewares_are_meant() -> None:
     rows = row("admin", middlewares=[LOGIN]), row("api", middlewares=[{"path": "/x", **LOGIN}])
-    found = settings(USERS, *rows)
-    assert middlewares.expected_statuses(found.services) == {"https://admin.myhoneydue.com/": [401]}
-    assert "USERS" not in found.secrets_of(found.services["admin"])
+    parsed = settings(USERS, *rows)
+    assert middlewares.expected_statuses(parsed.services) == {
+        "https://admin.myhoneydue.com/": [401]
+    }
+    assert "USERS" not in parsed.secrets_of(parsed.services["admin"])

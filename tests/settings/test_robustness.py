@@ -55,7 +55,7 @@ def test_an_odd_value_in_the_configuration_is_told_without_it(path: str) -> None
 
 
 def test_an_odd_variable_is_told_without_its_value() -> None:
-    for name in (*(each.name for each in ENVIRONMENT), "SECRET_KEY", "PORT", "UNKNOWN_KEY"):
+    for name in (*(variable.name for variable in ENVIRONMENT), "SECRET_KEY", "PORT", "UNKNOWN_KEY"):
         for odd in ODD:
             assert SECRET not in told(env(name, odd))
 

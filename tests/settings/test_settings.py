@@ -84,7 +84,7 @@ def test_a_copy_of_productions_settings_has_names_of_its_own() -> None:
 
 
 def test_every_problem_is_reported_at_once_sorted_by_place() -> None:
-    found = problems(
+    errors = problems(
         config("dns.zoneId", "abc"),
         config("hcloudToken", GONE),
         config("cluster.bootMinutes", 1),
@@ -92,7 +92,7 @@ def test_every_problem_is_reported_at_once_sorted_by_place() -> None:
         env("DB_MAX_OPEN_CONNS", "25"),
         env("DEBUG", "ture"),
     )
-    assert [problem.setting for problem in found] == [
+    assert [problem.setting for problem in errors] == [
         "honeydue:cluster.bootMinutes",
         "honeydue:dns.zoneId",
         "honeydue:environment.DB_MAX_OPEN_CONNS",
@@ -119,7 +119,7 @@ def test_each_value_must_be_encrypted_or_not_whatever_its_neighbours_are() -> No
     }
     with pytest.raises(SettingsError, match="not encrypted") as caught:
         parse("prod", CONFIG, written=written)
-    assert [each.setting for each in caught.value.problems] == [
+    assert [problem.setting for problem in caught.value.problems] == [
         "docker:registryAuth[0].password",
         "honeydue:environment.DB_HOST",
         "honeydue:secrets.STRIPE_KEY",
@@ -176,4 +176,4 @@ def test_production_as_committed_lacks_only_what_the_operator_knows() -> None:
     with pytest.raises(SettingsError) as caught:
         parse("prod", written, written=written)
     causes = [problem.cause for problem in caught.value.problems]
-    assert [each for each in causes if not re.search("placeholder|missing|required", each)] == []
+    assert [cause for cause in causes if not re.search("placeholder|missing|required", cause)] == []

@@ -60,7 +60,7 @@ def declare(app: RestApi) -> None:
     def create_app(call: Call, **body: Unpack[AccessApplication]) -> Reply:
         zone_of(call)
         there = call.state["access_apps"]
-        if any(each["domain"] == body["domain"] for each in there.values()):
+        if any(existing["domain"] == body["domain"] for existing in there.values()):
             raise Refusal(409, "11010", "access.api.error.application_already_exists")
         id_ = str(uuid.uuid4())
         there[id_] = {"id": id_, "aud": uuid.uuid4().hex, **_with_destinations(body)}
@@ -70,13 +70,13 @@ def declare(app: RestApi) -> None:
     def list_apps(call: Call) -> Reply:
         zone_of(call)
         there, domain = call.state["access_apps"].values(), call.args.get("domain", "")
-        return page(call, [each for each in there if domain in each["domain"]])
+        return page(call, [existing for existing in there if domain in existing["domain"]])
 
     @app.route("PUT", f"{APPS}/<id>")
     def change_app(call: Call, **body: Unpack[AccessApplication]) -> Reply:
-        found = find(call)
-        found.update(_with_destinations(body))
-        return success(found)
+        record = find(call)
+        record.update(_with_destinations(body))
+        return success(record)
 
 
 def _with_destinations(body: AccessApplication) -> Record:
@@ -101,18 +101,18 @@ def _declare_rulesets(app: RestApi) -> None:
 
     @app.route("GET", f"{RULESETS}/phases/<phase>/entrypoint")
     def get_entrypoint(call: Call) -> Reply:
-        found, phase = _entrypoint(call), call.matched["phase"]
-        if found is None or phase != PHASE:
+        ruleset, phase = _entrypoint(call), call.matched["phase"]
+        if ruleset is None or phase != PHASE:
             message = f"could not find entrypoint ruleset in the {phase} phase"
             raise Refusal(404, "10003", message)
-        return success(found)
+        return success(ruleset)
 
     @app.route("PUT", f"{RULESETS}/<id>")
     def change_ruleset(call: Call, **body: Unpack[Ruleset]) -> Reply:
         _refuse_what_costs(body)
-        found = find(call)
-        found.update(_stamped(call, body))
-        return success(found)
+        ruleset = find(call)
+        ruleset.update(_stamped(call, body))
+        return success(ruleset)
 
 
 def _entrypoint(call: Call) -> Record | None:

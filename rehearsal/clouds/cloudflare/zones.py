@@ -59,10 +59,10 @@ def one_of(
     def find(call: Call) -> Record:
         if "zone_id" in call.matched:
             zone_of(call)
-        found: Record | None = call.state[kind].get(call.matched["id"])
-        if found is None:
+        record: Record | None = call.state[kind].get(call.matched["id"])
+        if record is None:
             raise Refusal(*missing)
-        return found
+        return record
 
     @app.route("GET", f"{path}/<id>", query=query)
     def get_one(call: Call) -> Reply:

@@ -65,18 +65,18 @@ def timestamp(seconds: float) -> str:
 
 def get(state: State, kind: str, id_: int) -> Record:
     """A record of the kind (`servers`), or not_found."""
-    found: Record | None = state[kind].get(str(id_))
-    if found is None:
+    record: Record | None = state[kind].get(str(id_))
+    if record is None:
         raise refuse("not_found", f"{KINDS[kind]} with ID '{id_}' not found")
-    return found
+    return record
 
 
-def listed(kind: str, found: Iterable[Record], call: Call) -> Reply:
+def listed(kind: str, records: Iterable[Record], call: Call) -> Reply:
     """One page of the things that fit the query."""
     asked = {name: call.args.getlist(name) for name in call.args}
     fitting = [
         one
-        for one in found
+        for one in records
         if all(str(one[name]) in asked[name] for name in asked.keys() & one.keys())
     ]
     fitting.sort(key=lambda one: one["id"], reverse="id:desc" in asked.get("sort", ()))
@@ -114,7 +114,9 @@ def _action(stored: Record, now: float) -> Record:
 
 def is_busy(call: Call, kind: str, record: Record) -> bool:
     me = {"type": KINDS[kind], "id": record["id"]}
-    return any(me in each["resources"] and each["status"] == "running" for each in actions(call))
+    return any(
+        me in action["resources"] and action["status"] == "running" for action in actions(call)
+    )
 
 
 @dataclass
@@ -185,7 +187,9 @@ class Cloud:
         is deleted, or the refusal; what it returns is the answer."""
         one = KINDS[kind]
 
-        self.readable(kind, lambda call: [shown(call, each) for each in call.state[kind].values()])
+        self.readable(
+            kind, lambda call: [shown(call, record) for record in call.state[kind].values()]
+        )
 
         @self.app.route("PUT", f"/{kind}/<int:id>")
         def update(call: Call, **changes: Unpack[Changes]) -> Reply:

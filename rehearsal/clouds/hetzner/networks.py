@@ -105,13 +105,13 @@ def declare(cloud: Cloud) -> None:
     @app.route("POST", "/networks/<int:id>/actions/delete_subnet")
     def delete_subnet(call: Call, ip_range: Range) -> Reply:
         network = cloud.unlocked(call, "networks")
-        found = [subnet for subnet in network["subnets"] if subnet["ip_range"] == str(ip_range)]
-        if not found:
+        subnets = [subnet for subnet in network["subnets"] if subnet["ip_range"] == str(ip_range)]
+        if not subnets:
             raise refuse("not_found", "subnet not found in network")
         if any(IPv4Address(one["ip"]) in ip_range for _, one in members(call.state, network)):
             # The plugin waits and retries on this code and these words.
             raise refuse("service_error", "cannot remove subnet because servers are attached to it")
-        network["subnets"].remove(found[0])
+        network["subnets"].remove(subnets[0])
         return cloud.acted(call, "delete_subnet", network=network)
 
     # A server's side of it.
@@ -119,7 +119,7 @@ def declare(cloud: Cloud) -> None:
     # No server here has an alias.
     @app.route("POST", "/servers/<int:id>/actions/attach_to_network", ignored={"alias_ips"})
     def attach_to_network(call: Call, network: int, ip: Address) -> Reply:
-        server, found = cloud.unlocked(call, "servers"), get(call.state, "networks", network)
-        attach(call.state, found, server, ip)
+        server, attached = cloud.unlocked(call, "servers"), get(call.state, "networks", network)
+        attach(call.state, attached, server, ip)
         cloud.tell_update(call, server)
-        return cloud.acted(call, "attach_to_network", server=server, network=found)
+        return cloud.acted(call, "attach_to_network", server=server, network=attached)

@@ -60,7 +60,7 @@ def pricing() -> Record:
         "currency": "EUR",
         "vat_rate": "19.00",
         "server_types": [
-            {k: each[k] for k in ("id", "name", "prices")} for each in server_types(())
+            {k: offer[k] for k in ("id", "name", "prices")} for offer in server_types(())
         ],
         "primary_ips": [{"type": "ipv4", "prices": _prices(0.5)}],
         **{"floating_ips": [], "load_balancer_types": [], "server_backup": {"percentage": "20"}},

@@ -142,7 +142,9 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
             ipv4=None,
             ipv6=None,
             private_net=[],
-            firewalls=[get(state, "firewalls", each["firewall"])["id"] for each in firewalls],
+            firewalls=[
+                get(state, "firewalls", firewall["firewall"])["id"] for firewall in firewalls
+            ],
             placement_group=placement_group,
             primary_disk_size=ordered["disk"],
             protection={"delete": False, "rebuild": False},
