@@ -1,4 +1,4 @@
-# The few verbs of this repository. Each sets up what it needs; none needs an account.
+# The few commands of this repository. Each sets up what it needs; none needs an account.
 PYTHON  ?= python3
 VENV    := .venv
 BIN     := $(VENV)/bin

@@ -39,8 +39,8 @@ config:
 
   honeydue:cluster:
     location: nbg1
-    # A node joins by a line here and `pulumi up`, and leaves without its line. There are 1, 3 or 5
-    # managers; one with `role: worker` only runs pods. A server keeps its serverType (cx33) and its
+    # A node joins by an entry here and `pulumi up`, and leaves without it. There are 1, 3 or 5
+    # managers; one with `role: agent` only runs pods. A server keeps its serverType (cx33) and its
     # location: for another one, give the line a new number.
     nodes:
       - { name: honeydue-1 }

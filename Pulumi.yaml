@@ -1,6 +1,6 @@
 name: honeydue
 description: The whole honeyDue production, one stack
-# Older ones do not know `replacement_trigger`, or replace a server by mistake because of it.
+# Older ones lack the resource hooks and options of this program, or could replace a server.
 requiredPulumiVersion: ">=3.226.0"
 runtime:
   name: python

@@ -11,7 +11,7 @@ from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
 from honeydue.cloudflare.resources import CloudflareProvider
 from honeydue.config.middlewares import expected_statuses
-from honeydue.config.services import gates, urls
+from honeydue.config.services import pre_deploy_jobs, urls
 from honeydue.config.settings import load
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
@@ -100,7 +100,7 @@ application = Application("honeydue", application_args, in_cluster)
 edge.send_users(addresses, nodes.servers, after=application.answers)
 
 pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for node in addresses})
-pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the verbs
+pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the commands
 for user in kubeconfigs.users:
     pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
 pulumi.export("urls", urls(settings.services))
@@ -108,5 +108,5 @@ pulumi.export("expectedStatuses", expected_statuses(settings.services))
 pulumi.export("release", settings.release)
 pulumi.export("images", release.images)
 pulumi.export("digests", release.digests)
-if gates(settings.services):
-    pulumi.export("preDeploy", application.gates)
+if pre_deploy_jobs(settings.services):
+    pulumi.export("preDeploy", application.pre_deploy_jobs)

@@ -1,4 +1,4 @@
-"""Errors for the operator, of the program and of the verbs. None is shown with a stack trace."""
+"""Errors for the operator, of the program and of the commands. None is shown with a stack trace."""
 
 from __future__ import annotations
 

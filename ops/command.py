@@ -61,7 +61,7 @@ def _stack(name: str | Stack) -> Stack:
     return name if isinstance(name, Stack) else Stack.open(name)
 
 
-Here = Annotated[
+StackOption = Annotated[
     Stack,
     typer.Option(
         "--stack",

@@ -17,17 +17,17 @@ from typing import Annotated, Final
 import typer
 from pydantic.alias_generators import to_camel
 
-from honeydue.application.database_jobs import USER, libpq_variables, logins
+from honeydue.application.database_jobs import USER, job_credentials, libpq_variables
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import Object, dig, is_true, name_of
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.config.settings import Settings
 from honeydue.config.table import filled
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
 from ops.cluster.one_off import run_once, verbatim
-from ops.command import Commands, Here, Yes
+from ops.command import Commands, StackOption, Yes
 from ops.pulumi.changes import ENVIRONMENT
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, ago, confirmed, table
@@ -61,7 +61,7 @@ app = Commands()
 
 
 @app.add
-def list_(stack: Here) -> None:
+def list_(stack: StackOption) -> None:
     """List the backups, newest first."""
     backups = snapshots(stack)[BACKUP]
     rows = [
@@ -76,7 +76,7 @@ def list_(stack: Here) -> None:
 
 @app.add
 def psql(
-    stack: Here,
+    stack: StackOption,
     options: Annotated[list[str] | None, typer.Argument(metavar="[-- OPTIONS OF PSQL]")] = None,
 ) -> int:
     """Open psql as the application's user, in a pod of its own."""
@@ -122,20 +122,20 @@ def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
 
 
 @app.add
-def backup(stack: Here) -> None:
+def backup(stack: StackOption) -> None:
     """Take a backup now."""
     print(run(stack, "backup", PURPOSE="by hand"))
 
 
 @app.add
-def verify(stack: Here) -> None:
+def verify(stack: StackOption) -> None:
     """Test the newest backup in a temporary PostgreSQL, and name lost rows."""
     print(run(stack, "verify"))
 
 
 @app.add
 def restore(
-    stack: Here,
+    stack: StackOption,
     backup: Annotated[str, typer.Argument(help="Its name in the list, or `latest`.")],
     name: Annotated[str, typer.Argument(help="The name of the new database.")],
     *,
@@ -171,11 +171,14 @@ def restore(
     return True
 
 
-def run(stack: Stack, verb: str, **variables: str) -> str:
+def run(stack: Stack, action: str, **variables: str) -> str:
     """Starts this job, unless it runs already. Returns what its steps said."""
-    name = f"database-{verb}-now"
+    name = f"database-{action}-now"
     cluster = stack.connect()
-    cron_job, secrets = cluster.find("CronJob", f"database-{verb}"), logins(stack.settings())
+    cron_job, secrets = (
+        cluster.find("CronJob", f"database-{action}"),
+        job_credentials(stack.settings()),
+    )
     if not cron_job or not secrets:
         raise OpsError("no backups are set up", f"{BOOK}#set-it-up")
     if last := cluster.find("Job", name):
@@ -187,15 +190,15 @@ def run(stack: Stack, verb: str, **variables: str) -> str:
                 _follow(cluster, last)
         cluster.delete("Job", name, uid=last["metadata"]["uid"])
     # The cluster's Secrets may have yesterday's password, so this job gets those of the settings.
-    for secret, login in secrets.items():
-        cluster.delete("Secret", f"{secret}-{verb}")
-        cluster.create("Secret", f"{secret}-{verb}", stringData=login)
+    for secret, credentials in secrets.items():
+        cluster.delete("Secret", f"{secret}-{action}")
+        cluster.create("Secret", f"{secret}-{action}", stringData=credentials)
     spec = cron_job["spec"]["jobTemplate"]["spec"]
     pod = spec["template"]["spec"]
     for container in (*pod["initContainers"], *pod["containers"]):
         container["env"] += [{"name": key, "value": value} for key, value in variables.items()]
         for source in container.get("envFrom", ()):
-            source["secretRef"]["name"] += f"-{verb}"
+            source["secretRef"]["name"] += f"-{action}"
     spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
     return _follow(cluster, cluster.create("Job", name, spec=spec))
 
@@ -228,11 +231,13 @@ def _follow(cluster: Cluster, started: Object) -> str:
             raise OpsError("its pod does not start", "ops status")
         if is_true(job, "Failed"):
             log = "".join(cluster.log(name_of(p), container=steps[-1], tailLines=20) for p in pods)
-            fix = next((fix for said, fix in FIXES if said in log), "correct that, and try again")
+            fix = next(
+                (fix for message, fix in FIXES if message in log), "correct that, and try again"
+            )
             raise OpsError(f"the step {steps[-1]} failed\n{_quoted(log)}", fix)
         time.sleep(1)
 
 
 def _quoted(log: str) -> str:
     """Marks each line as a pod's, so that nobody takes it for advice of this program."""
-    return "\n".join(f"  | {harmless(line)}" for line in log.strip().splitlines())
+    return "\n".join(f"  | {sanitize(line)}" for line in log.strip().splitlines())

@@ -17,14 +17,14 @@ from honeydue.config import services
 from honeydue.errors import OpsError
 from honeydue.images import build
 from ops import database
-from ops.command import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
-from ops.pulumi.changes import SERVICES, Change, Config, is_login, is_variable, table_of, value
+from ops.command import BreakLock, Commands, DryRun, ServiceOption, StackOption, Yes
+from ops.pulumi.changes import SERVICES, Change, Config, is_credential, is_variable, table_of, value
 from ops.pulumi.history import edits_outside, updates
 from ops.pulumi.scope import EVERYTHING, Scope
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import JOB
-from ops.release.apply import Order, Outcome, apply, begin
+from ops.release.apply import Outcome, ReleaseRequest, apply, begin
 from ops.release.commits import Checkout
 from ops.release.plan import Plan
 from ops.terminal import confirmed, paint
@@ -34,7 +34,7 @@ app = Commands()
 
 @app.add
 def deploy(
-    stack: Here,
+    stack: StackOption,
     commit: Annotated[str | None, typer.Argument(show_default="the checked-out commit")] = None,
     *,
     service: ServiceOption = "",
@@ -64,7 +64,7 @@ def deploy(
     options = scope.option + " --no-rollback" * no_rollback + " --canary" * canary
     options += " --no-backup" * no_backup
     title = f"deploy {new or 'the settings'}{scope.option}"
-    order = Order(
+    request = ReleaseRequest(
         title,
         f"deploy {new}".strip() + options,
         {**_first_commits(stack, scope), **scope.releasing(new, config)},
@@ -76,7 +76,7 @@ def deploy(
         canary=_primary(scope, config) if canary else "",
         first=(lambda _: None) if no_backup else partial(save_database, title=title, yes=yes),
     )
-    return apply(stack, order, recorded)
+    return apply(stack, request, recorded)
 
 
 def _commit(stack: Stack, scope: Scope, wanted: str | None) -> str:
@@ -141,7 +141,7 @@ def _may_migrate(plan: Plan) -> bool:
         return (
             has_a_new_image
             or not paths
-            or any(is_login(path) or not is_variable(path) for path in paths)
+            or any(is_credential(path) or not is_variable(path) for path in paths)
         )
     commit = EVERYTHING.commit(plan.config)
     return bool(commit) and Checkout(plan.draft).may_migrate(plan.good.commit, commit)

@@ -39,7 +39,7 @@ from honeydue.config.variables import (
 )
 from honeydue.errors import RefusedError
 from ops import staging
-from ops.command import Commands, Here
+from ops.command import Commands, StackOption
 from ops.moving import set_up as moving
 from ops.pulumi import passphrase
 from ops.pulumi.changes import (
@@ -86,7 +86,7 @@ app = Commands(first=None)  # it makes the stack and the passphrase
 
 @app.add
 def init(
-    stack: Here,
+    stack: StackOption,
     *,
     running: Annotated[
         str, typer.Option("--from", metavar="KUBECONFIG", help="The cluster that runs today.")
@@ -304,10 +304,10 @@ def registry_token(config: Mapping[str, Any], right: Literal["read", "write"]) -
 
     def check(token: str) -> str:
         validators.secret(token)
-        login = registry.Credentials(place["address"], place["username"], token)
-        if registry.may(login, namespace, right) is False:
+        credentials = registry.Credentials(place["address"], place["username"], token)
+        if registry.may(credentials, namespace, right) is False:
             raise ValueError(f"lacks {right}:package, or {place['address']} does not know it")
-        if right == "read" and registry.may(login, namespace, "write"):
+        if right == "read" and registry.may(credentials, namespace, "write"):
             raise ValueError("may also write: create one that has only read:package")
         return token
 
@@ -368,12 +368,12 @@ def ssh_key(stack: Stack) -> str:
     """Yours, unless the Hetzner project has it already: it takes no key twice. Then a new one."""
     keys = PartialSettings(stack).hetzner().all("ssh_keys")
     own = f"{stack.cluster}-operator"
-    taken = {key["public_key"].split()[1] for key in keys if key["name"] != own}
+    in_use = {key["public_key"].split()[1] for key in keys if key["name"] != own}
     check, public_key = _content(validators.ssh_public_key), ""
     for name in ("id_ed25519", "id_ecdsa", "id_rsa", stack.cluster):
         with suppress(ValueError):
             public_key = check(f"~/.ssh/{name}.pub")
-            if public_key.split()[1] not in taken:
+            if public_key.split()[1] not in in_use:
                 return public_key
     if public_key:
         new = Path.home() / ".ssh" / stack.cluster

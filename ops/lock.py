@@ -27,7 +27,7 @@ from typing import Final
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE, Object, path
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.errors import OpsError
 from ops.processes import run
 from ops.pulumi.failures import IF_KILLED
@@ -117,7 +117,7 @@ class Lock:
 
 
 @contextmanager
-def alone(stack: Stack, title: str, way_back: str = "") -> Iterator[Lock]:
+def acquire_lock(stack: Stack, title: str, way_back: str = "") -> Iterator[Lock]:
     """Refuses while another command changes production."""
     cluster = stack.connect()
     killed = _remove_if_killed(cluster)
@@ -134,11 +134,11 @@ def alone(stack: Stack, title: str, way_back: str = "") -> Iterator[Lock]:
                 cluster.delete("ConfigMap", NAME, uid=lock.operation.uid)
 
 
-def alone_if_possible(stack: Stack, title: str) -> AbstractContextManager[object]:
+def acquire_lock_if_possible(stack: Stack, title: str) -> AbstractContextManager[object]:
     """Takes the lock if its namespace exists. `repair`, `rebuild` and `move` also work when no
     cluster answers, and when the cluster is still empty."""
     possible = stack.outputs() and stack.connect().ask("GET", path("Namespace", NAMESPACE)).ok
-    return alone(stack, title) if possible else nullcontext()
+    return acquire_lock(stack, title) if possible else nullcontext()
 
 
 def _remove_if_killed(cluster: Cluster) -> Operation | None:
@@ -205,7 +205,7 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
         processes = [_process_here(name) for name in locked.holders]
         if processes and all(processes):
             if any(map(_is_alive, processes)):
-                print(f"{harmless(locked.what)}\nWaiting until it has ended …", flush=True)
+                print(f"{sanitize(locked.what)}\nWaiting until it has ended …", flush=True)
             while any(map(_is_alive, processes)):
                 time.sleep(1)
         elif not (force and dead is None) and not _was_killed(locked):
@@ -215,7 +215,7 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
 
 def _was_killed(held: OpsError) -> bool:
     """Only a person at a terminal answers this. --yes does not."""
-    question = f"{harmless(held.what)}\nWas it killed, or is its machine gone?"
+    question = f"{sanitize(held.what)}\nWas it killed, or is its machine gone?"
     return sys.stdin.isatty() and confirmed(question[0].upper() + question[1:], yes=False)
 
 

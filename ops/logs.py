@@ -22,7 +22,7 @@ from honeydue.config.services import PRE_DEPLOY, REDIS
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from ops.cluster.container_log import ContainerLog, LogLine, statuses
-from ops.command import Commands, Here
+from ops.command import Commands, StackOption
 from ops.pulumi.changes import table_of
 from ops.terminal import note, paint
 
@@ -55,7 +55,7 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 @app.add
 def logs(
-    stack: Here,
+    stack: StackOption,
     service: Annotated[
         str,
         typer.Argument(help="Such as api, or traefik.", show_default="all but traefik"),

@@ -7,7 +7,7 @@
 One node after the other: etcd can do without it → Cloudflare leaves it out → its pods start
 elsewhere → Hetzner rebuilds or reboots it → it is healthy → Cloudflare sends users again.
 
-The plan is an object in the cluster. After a kill the same verb goes on with it, on any machine.
+The plan is an object in the cluster. After a kill the same command goes on with it, on any machine.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from honeydue.clients.cluster import WHERE_TO_LOOK, Node
-from honeydue.clients.hetzner import Thing
+from honeydue.clients.hetzner import Resource
 from honeydue.clients.kubernetes import HANDS_OVER, dig
 from honeydue.clients.waiting import wait_until
 from honeydue.config.services import REDIS
@@ -32,8 +32,8 @@ from honeydue.k3s.releases import K3s, check_step, minor, numbers
 from ops import rebuild
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
-from ops.command import BreakLock, Commands, Here, Yes
-from ops.lock import alone, break_cluster_lock
+from ops.command import BreakLock, Commands, StackOption, Yes
+from ops.lock import acquire_lock, break_cluster_lock
 from ops.pulumi.changes import K3S
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
@@ -45,23 +45,23 @@ WORK: Final = {
     "reboot": ("rebooted", "3 min"),
     "traefik": ("given its new Traefik", "1 min"),
 }
-ORDERS: Final = {"rebuild": {"rebuild_server"}, "reboot": {"reboot_server", "reset_server"}}
+ACTIONS: Final = {"rebuild": {"rebuild_server"}, "reboot": {"reboot_server", "reset_server"}}
 """Hetzner's names of these actions."""
 AGAIN: Final = "run the same again: it goes on from here"
 
 
-# The verbs. Each returns False when the operator has answered with no.
+# The commands. Each returns False when the operator has answered with no.
 
 
 app = Commands()
 
 
 @app.add
-def list_(stack: Here) -> None:
+def list_(stack: StackOption) -> None:
     """What each node runs, and what is behind."""
-    at = Maintenance(stack)
-    nodes = at.cluster.nodes()
-    behind = at.behind(nodes)
+    maintenance = Maintenance(stack)
+    nodes = maintenance.cluster.nodes()
+    behind = maintenance.behind(nodes)
     rows = [
         (
             name,
@@ -79,7 +79,7 @@ def list_(stack: Here) -> None:
 
 @app.add
 def upgrade(
-    stack: Here,
+    stack: StackOption,
     version: Annotated[
         str, typer.Argument(help="Of K3s, such as v1.37.", show_default="the minor one that runs")
     ] = "",
@@ -91,20 +91,21 @@ def upgrade(
     if version and not re.fullmatch(rf"v1\.\d+|{K3S_PATTERN}", version):
         raise OpsError(f"{version} is no version of K3s", "write it as v1.37, or as v1.37.2+k3s1")
 
-    def choose(at: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
+    def choose(maintenance: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
         running = [node.k3s for node in nodes.values() if node.k3s]
         channel = version or f"v1.{max(map(minor, running))}"
         check_step(running, channel)
-        at.k3s = k3s.newest(channel, at.k3s)
-        print(f"K3s {min(running, key=numbers)} runs. The newest of {channel}: {at.k3s.version}")
-        return {name: work for name, (work, _) in at.behind(nodes).items()}
+        maintenance.k3s = k3s.newest(channel, maintenance.k3s)
+        oldest = min(running, key=numbers)
+        print(f"K3s {oldest} runs. The newest of {channel}: {maintenance.k3s.version}")
+        return {name: work for name, (work, _) in maintenance.behind(nodes).items()}
 
     return run(stack, "upgrade", choose, yes=yes, break_lock=break_lock)
 
 
 @app.add
 def restart(
-    stack: Here,
+    stack: StackOption,
     name: Annotated[str, typer.Argument()] = "",
     *,
     yes: Yes = False,
@@ -121,7 +122,9 @@ def restart(
 
 
 @app.add
-def replace(stack: Here, name: str, *, yes: Yes = False, break_lock: BreakLock = False) -> bool:
+def replace(
+    stack: StackOption, name: str, *, yes: Yes = False, break_lock: BreakLock = False
+) -> bool:
     """Set a node up anew, on the same server with the same addresses."""
 
     def choose(_: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
@@ -141,7 +144,7 @@ def _named(nodes: Mapping[str, Node], name: str) -> str:
 
 def run(
     stack: Stack,
-    verb: str,
+    command: str,
     choose: Callable[[Maintenance, Mapping[str, Node]], Mapping[str, str]],
     *,
     yes: bool,
@@ -151,47 +154,54 @@ def run(
     if (losses := Losses.of(stack)).lost:
         raise OpsError(str(losses), "ops status")
     break_cluster_lock(stack, force=break_lock)
-    with alone(stack, f"nodes {verb}"):
-        at = Maintenance(stack)
-        plan = unfinished(at.cluster)
-        refuse_second(plan, verb)
-        nodes = at.cluster.nodes()
+    with acquire_lock(stack, f"nodes {command}"):
+        maintenance = Maintenance(stack)
+        plan = unfinished(maintenance.cluster)
+        refuse_second(plan, command)
+        nodes = maintenance.cluster.nodes()
         if plan:
             print(f"This goes on with what was begun {ago(plan.began)}.")
-            steps, at.k3s = plan.steps, K3s.read(plan.k3s or str(at.k3s))
-            check_step([node.k3s for node in nodes.values() if node.k3s], at.k3s.version)
+            steps, maintenance.k3s = plan.steps, K3s.read(plan.k3s or str(maintenance.k3s))
+            check_step([node.k3s for node in nodes.values() if node.k3s], maintenance.k3s.version)
         else:
-            steps = {name: f"{work} {nodes[name].boot}" for name, work in choose(at, nodes).items()}
-        # Kubernetes supports no worker that is newer than a manager.
-        order = sorted(steps, key=lambda name: (name not in at.cluster.servers, name))
+            steps = {
+                name: f"{work} {nodes[name].boot}"
+                for name, work in choose(maintenance, nodes).items()
+            }
+        # Kubernetes supports no agent that is newer than a manager.
+        order = sorted(steps, key=lambda name: (name not in maintenance.cluster.servers, name))
         rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
         if steps:
-            _check_redis_would_hand_over(at)
+            _check_redis_would_hand_over(maintenance)
         if rebuilt:
-            _check_new_nodes_would_work(stack, at)
+            _check_new_nodes_would_work(stack, maintenance)
         if not _agreed(order, steps, yes=yes):
             return False
-        if verb == "upgrade":
-            stack.set(K3S, str(at.k3s))
-        if len(at.cluster.servers) == 1 and rebuilt & at.cluster.servers.keys():
+        if command == "upgrade":
+            stack.set(K3S, str(maintenance.k3s))
+        if len(maintenance.cluster.servers) == 1 and rebuilt & maintenance.cluster.servers.keys():
             print("The only manager has all of the cluster's data, so the cluster is made anew.")
             return rebuild.run(stack, anew=True, yes=yes, break_lock=break_lock)
-        _carry_out(at, plan or begin(at.cluster, verb, steps, str(at.k3s)), order)
+        _carry_out(
+            maintenance,
+            plan or begin(maintenance.cluster, command, steps, str(maintenance.k3s)),
+            order,
+        )
     return True
 
 
-def _check_redis_would_hand_over(at: Maintenance) -> None:
-    redis = at.cluster.find("Deployment", REDIS)
+def _check_redis_would_hand_over(maintenance: Maintenance) -> None:
+    redis = maintenance.cluster.find("Deployment", REDIS)
     if redis and not dig(redis, "spec", "template", "metadata", "labels", HANDS_OVER):
         what = "Redis is that of an older version of this program, and a drain would lose its keys"
         raise OpsError(what, "pulumi up; that loses none. Then run this again")
 
 
-def _check_new_nodes_would_work(stack: Stack, at: Maintenance) -> None:
+def _check_new_nodes_would_work(stack: Stack, maintenance: Maintenance) -> None:
     """A rebuild deletes the node's K3s, and its copies of the images."""
     with rebuild.before_a_deletion():
-        k3s.verify(at.k3s)
-        if gone := images.missing(stack, at.cluster):
+        k3s.verify(maintenance.k3s)
+        if gone := images.missing(stack, maintenance.cluster):
             raise OpsError(f"a new node could not pull {gone[0]}", "ops status")
 
 
@@ -204,17 +214,17 @@ def _agreed(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:
     return confirmed("Begin?", yes=yes)
 
 
-def _carry_out(at: Maintenance, plan: MaintenancePlan, order: list[str]) -> None:
-    at.began = plan.began
+def _carry_out(maintenance: Maintenance, plan: MaintenancePlan, order: list[str]) -> None:
+    maintenance.began = plan.began
     for name in order:
         print(paint(f"\n{name}", "bold"))
         work, _, boot = plan.steps[name].partition(" ")
         try:
-            at.do(work, name, boot)
+            maintenance.do(work, name, boot)
         except OpsError as error:
             raise OpsError(error.what, error.fix or AGAIN) from None
-        at.cluster.patch(*PLAN, data={name: None})
-    at.cluster.delete(*PLAN)
+        maintenance.cluster.patch(*PLAN, data={name: None})
+    maintenance.cluster.delete(*PLAN)
 
 
 # One node
@@ -234,7 +244,7 @@ class Maintenance:
         {"rebuild": self.rebuild, "reboot": self.reboot, "traefik": self.renew}[work](name, boot)
 
     def reboot(self, name: str, boot: str) -> None:
-        if not self._ordered("reboot", name):
+        if not self._is_requested("reboot", name):
             self._leave(name, for_good=False)
             with phase("Hetzner reboots it"):
                 # A system that hangs does not hear that it should reboot.
@@ -243,10 +253,10 @@ class Maintenance:
         self._come_back(name, boot)
 
     def rebuild(self, name: str, boot: str) -> None:
-        if not self._ordered("rebuild", name):
+        if not self._is_requested("rebuild", name):
             with phase("preparing the new system"):
                 user_data = self._stack.planned_outputs("honeydue:hetzner:Servers")["userData"]
-                if name not in user_data:  # its line was deleted meanwhile: `pulumi up` removes it
+                if name not in user_data:  # its entry was deleted meanwhile
                     return
                 new = self._stack.reveal(user_data[name])
             if self.k3s.sha256 not in new:
@@ -262,7 +272,7 @@ class Maintenance:
         self._come_back(name, boot)
 
     def renew(self, name: str, _boot: str) -> None:
-        """A node that is emptied ends its Traefik too, and Kubernetes starts the new one."""
+        """A drain terminates its Traefik too, and Kubernetes starts the new one."""
         self._leave(name, for_good=False)
         self._come_back(name, "")
 
@@ -271,20 +281,20 @@ class Maintenance:
         node = self.cluster.nodes().get(name)
         try:
             with phase("can the others do without it?"):
-                self.cluster.must_do_without(name, leaves=for_good)
+                self.cluster.require_quorum_without(name, leaves=for_good)
             with phase("Cloudflare sends users to the others"):
-                self._send_users(name, there=False)
+                self._send_users(name, serves=False)
                 self._stack.changes.append(name)
             if node and node.ready:
                 with phase("its pods start elsewhere"):
-                    self.cluster.empty(name)
-                    self.cluster.must_do_without(name, leaves=for_good)  # still?
+                    self.cluster.drain(name)
+                    self.cluster.require_quorum_without(name, leaves=for_good)  # still?
         except OpsError:
             with suppress(OpsError):
                 self.cluster.delete(*PLAN)
                 if node and node.ready:
                     self.cluster.patch("Node", name, spec={"unschedulable": None})
-                    self._send_users(name, there=True)
+                    self._send_users(name, serves=True)
             raise
 
     def _come_back(self, name: str, boot: str) -> None:
@@ -305,35 +315,35 @@ class Maintenance:
             self._hetzner.protect("servers", self._server(name), on=self._settings.protect)
             self.cluster.patch("Node", name, spec={"unschedulable": None})
         with phase("Cloudflare sends users to it again"):
-            self._send_users(name, there=True)
+            self._send_users(name, serves=True)
 
-    def _send_users(self, name: str, *, there: bool) -> None:
+    def _send_users(self, name: str, *, serves: bool) -> None:
         """Renames the node's DNS records, `api.…` to `honeydue-2.api.…` and back. They keep their
         ids, so the state stays right, and `pulumi refresh` and `up` repair what is left half done.
         """
         prefix, cloudflare = f"{name}.", self._settings.cloudflare()
         own = {entry["id"] for entry in records(self._stack.export(), name)}
         cloudflare.rename(
-            (record, prefix * (not there) + record["name"].removeprefix(prefix))
+            (record, prefix * (not serves) + record["name"].removeprefix(prefix))
             for record in cloudflare.records()
             if record["id"] in own
         )
 
     # Hetzner
 
-    def _server(self, name: str) -> Thing:
+    def _server(self, name: str) -> Resource:
         server = self._hetzner.named("servers", name)
         if server is None:
             raise OpsError(f"Hetzner has no server {name}", "ops status")
         return server
 
-    def _ordered(self, work: str, name: str) -> bool:
+    def _is_requested(self, work: str, name: str) -> bool:
         """True when Hetzner has done this since the plan was made, and the node may still start by
         it. Otherwise it is ordered again."""
         since = max(self.began, datetime.now(UTC) - timedelta(seconds=BOOT_SECONDS))
         path = f"/servers/{self._server(name)['id']}/actions?sort=id:desc"
         return any(
-            action["command"] in ORDERS[work]
+            action["command"] in ACTIONS[work]
             and action["status"] != "error"
             and datetime.fromisoformat(action["started"]) >= since
             for action in self._hetzner.call("GET", path)["actions"]

@@ -51,13 +51,13 @@ def started_kubectl(
         f"client{part.title()}Data": b64decode(user["user"][f"client-{part}-data"]).decode()
         for part in ("certificate", "key")
     }
-    login = json.dumps({**version, "kind": "ExecCredential", "status": pair})
+    credential = json.dumps({**version, "kind": "ExecCredential", "status": pair})
     plugin = {**version, "interactiveMode": "Never", "command": "printenv", "args": ["LOGIN"]}
     with tempfile.NamedTemporaryFile("w") as file:
         json.dump({**cluster.config, "users": [{**user, "user": {"exec": plugin}}]}, file)
         file.flush()
         command = ["kubectl", f"--kubeconfig={file.name}", f"--cluster={cluster.answering}", *words]
-        variables = environment("kubectl", LOGIN=login)
+        variables = environment("kubectl", LOGIN=credential)
         with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, **streams) as process:
             try:
                 yield process

@@ -28,8 +28,8 @@ from honeydue.k3s.releases import K3s
 from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.command import BreakLock, Commands, Here, Yes
-from ops.lock import alone_if_possible, break_cluster_lock, break_pulumi_lock
+from ops.command import BreakLock, Commands, StackOption, Yes
+from ops.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
@@ -41,7 +41,7 @@ from ops.vendors.inventory import CLOUDFLARE, require_vendors
 SERVER: Final = "hcloud:index/server:Server"
 OBJECTS: Final = "kubernetes:"
 """Types of resources, or how they begin."""
-_PATIENCE: Final = 300.0  # seconds for the public URLs: Traefik is as new as the cluster
+_TIMEOUT_SECONDS: Final = 300.0  # seconds for the public URLs: Traefik is as new as the cluster
 _PHASES: Final = {  # by the resource whose change begins it
     SERVER: "new servers",
     "pulumi:providers:kubernetes": "the cluster answers",
@@ -56,7 +56,7 @@ app = Commands()
 
 @app.add
 def rebuild(
-    stack: Here,
+    stack: StackOption,
     *,
     new_keys: Annotated[
         bool,
@@ -81,16 +81,16 @@ def run(
     # Without outputs, a killed run has made the new keys already.
     new_keys = losses.keys_missing or (new_keys and bool(stack.outputs()))
     anew = anew or new_keys or losses.majority_lost
-    doomed = losses.servers if anew else []
-    if doomed:
+    to_delete = losses.servers if anew else []
+    if to_delete:
         _check_stock(settings, hetzner)
         with before_a_deletion():
             k3s.verify(K3s.read(settings.k3s))
             require_vendors(stack, [CLOUDFLARE])
     elif not (losses.lost or losses.off):
         refuse_during_maintenance(stack)
-    _show(stack, settings, losses, doomed)
-    if not _agreed(stack, doomed, yes=yes):
+    _show(stack, settings, losses, to_delete)
+    if not _agreed(stack, to_delete, yes=yes):
         return False
     if not (anew and break_lock):  # A thief could hold it, and take it again at once.
         break_cluster_lock(stack, force=break_lock)
@@ -99,10 +99,10 @@ def run(
     if Losses.of(stack) != losses:
         raise OpsError("the servers have changed since the question", "run the same again")
     if anew:  # Without the lock: the cluster that stores it is deleted.
-        _give_up_cluster(stack, hetzner, doomed, new_keys=new_keys)
+        _give_up_cluster(stack, hetzner, to_delete, new_keys=new_keys)
         _bring_back(stack)
         return True
-    with alone_if_possible(stack, "rebuild"):
+    with acquire_lock_if_possible(stack, "rebuild"):
         _switch_on(stack, hetzner, losses.off)
         complete_state(stack)
         _bring_back(stack)
@@ -133,7 +133,7 @@ def _check_stock(settings: Settings, hetzner: Hetzner) -> None:
         raise OpsError(lack)
 
 
-def _show(stack: Stack, settings: Settings, losses: Losses, doomed: Sequence[str]) -> None:
+def _show(stack: Stack, settings: Settings, losses: Losses, to_delete: Sequence[str]) -> None:
     first = {row: own[:1] for row, own in services.urls(settings.services).items()}
     answers = urls.check(first, expected_statuses(settings.services))
     rows = [
@@ -141,15 +141,15 @@ def _show(stack: Stack, settings: Settings, losses: Losses, doomed: Sequence[str
         ("stack", f"{stack.name}, with {len(stack.export()['resources'])} resources in its state"),
         ("servers", str(losses)),
         *(("users", f"{a.url}: {a.wrong or a.blocked or 'it answers'}") for a in answers),
-        ("to delete", paint(", ".join(doomed), "red") if doomed else "nothing"),
+        ("to delete", paint(", ".join(to_delete), "red") if to_delete else "nothing"),
     ]
     print(*aligned(rows), sep="\n", flush=True)
-    if doomed and losses.keys_missing:
+    if to_delete and losses.keys_missing:
         print(paint("\nIs this the right backend? If not, stop here: pulumi login", "yellow"))
 
 
-def _agreed(stack: Stack, doomed: Sequence[str], *, yes: bool) -> bool:
-    if not doomed:
+def _agreed(stack: Stack, to_delete: Sequence[str], *, yes: bool) -> bool:
+    if not to_delete:
         return confirmed("Keep what exists, and create what is missing?", yes=yes)
     print("\nUsers get errors for about five minutes, and Redis starts empty. The database stays.")
     if yes and stack.named:
@@ -170,7 +170,7 @@ def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
             hetzner.act("servers", server, "poweron")
     if names:
         print(f"Waiting for {', '.join(names)} to start …", flush=True)
-        wait_until(lambda: stack.connect().missing(names), _PATIENCE)
+        wait_until(lambda: stack.connect().missing(names), _TIMEOUT_SECONDS)
 
 
 def _give_up_cluster(
@@ -220,7 +220,7 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
                 images = build.main(request, must_answer=must_answer)["images"]
         except RegistryError as error:
             raise NoAnswerError(f"the registry does not answer ({error})") from None
-        except build.Failed as error:
+        except build.BuildError as error:
             raise OpsError(str(error), "correct that; nothing was deleted") from None
         needed |= {digests.key(row, builds[row]): images[row].partition("@")[2] for row in builds}
     write(stack, {IMAGES: needed or None})
@@ -243,9 +243,9 @@ def _bring_back(stack: Stack) -> None:
     except UpdateError as error:
         raise OpsError(error.what, error.fix or "ops status") from None
     clock.say_once("the public URLs")
-    answers = urls.check_outputs(stack.outputs(), patience=_PATIENCE)
+    answers = urls.check_outputs(stack.outputs(), timeout=_TIMEOUT_SECONDS)
     print(urls.as_table(answers))
-    ill = stack.connect().missing(stack.outputs()["nodes"])
-    if left := ill + [f"{answer.url}: {answer.wrong}" for answer in answers if answer.wrong]:
+    unhealthy = stack.connect().missing(stack.outputs()["nodes"])
+    if left := unhealthy + [f"{answer.url}: {answer.wrong}" for answer in answers if answer.wrong]:
         raise OpsError("; ".join(left), "ops status")
     clock.say_once("production serves again", "green")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ops.command import Commands, Here
+from ops.command import Commands, StackOption
 from ops.pulumi.history import releases
 from ops.terminal import ago, paint, table
 
@@ -11,7 +11,7 @@ app = Commands()
 
 
 @app.add
-def show(stack: Here) -> None:
+def show(stack: StackOption) -> None:
     """List the last 30 releases, and how each ended."""
     rows = [
         (

@@ -12,9 +12,9 @@ from honeydue.errors import OpsError
 from ops.cluster import drift
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.command import BreakLock, Commands, Here, Yes
+from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.deploy import deploy
-from ops.lock import Operation, alone_if_possible, break_locks
+from ops.lock import Operation, acquire_lock_if_possible, break_locks
 from ops.moving import progress
 from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
@@ -28,7 +28,7 @@ app = Commands()
 
 
 @app.add
-def repair(stack: Here, *, yes: Yes = False, break_lock: BreakLock = False) -> int:
+def repair(stack: StackOption, *, yes: Yes = False, break_lock: BreakLock = False) -> int:
     """Complete what a killed or failed command has left: its lock, Pulumi's state, the rest."""
     refuse_during_maintenance(stack)
     drifts = _drifts(stack)
@@ -41,7 +41,7 @@ def repair(stack: Here, *, yes: Yes = False, break_lock: BreakLock = False) -> i
         killed, updates(stack), stack.state(), drifts or ()
     ):
         return _go_on(stack, command, yes=yes)
-    with alone_if_possible(stack, "repair"):
+    with acquire_lock_if_possible(stack, "repair"):
         return _complete(stack, yes=yes)
 
 
@@ -71,8 +71,8 @@ def _complete(stack: Stack, *, yes: bool) -> bool:
         refresh_jobs(stack)
     changes = any(step.op.value != "same" for step in stack.preview())
     drifts = _drifts(stack) or []
-    for one in drifts:
-        say(f"{'To restore' if one.manifest else 'To delete'}: {one.name}: {one}")
+    for item in drifts:
+        say(f"{'To restore' if item.manifest else 'To delete'}: {item.name}: {item}")
     if (changes or drifts) and not confirmed("Do the rest?", yes=yes):
         return False
     if drifts:

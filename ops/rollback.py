@@ -13,8 +13,15 @@ import typer
 
 from honeydue.errors import OpsError
 from ops.cluster import drift
-from ops.command import BreakLock, Commands, DryRun, Here, ServiceOption, Yes
-from ops.pulumi.changes import Config, applied, difference, is_login, table_of, with_dependencies
+from ops.command import BreakLock, Commands, DryRun, ServiceOption, StackOption, Yes
+from ops.pulumi.changes import (
+    Config,
+    applied,
+    difference,
+    is_credential,
+    table_of,
+    with_dependencies,
+)
 from ops.pulumi.history import (
     ERRORS,
     ROLL_BACK,
@@ -32,7 +39,7 @@ from ops.pulumi.history import (
 from ops.pulumi.scope import Scope, source_of
 from ops.pulumi.stack import keep
 from ops.pulumi.state import pending_types
-from ops.release.apply import Order, Outcome, apply, begin
+from ops.release.apply import Outcome, ReleaseRequest, apply, begin
 from ops.release.exclusions import waiting_edits
 from ops.release.unfinished import unfinished_release, way_back_of
 from ops.terminal import say
@@ -42,7 +49,7 @@ app = Commands()
 
 @app.add
 def rollback(
-    stack: Here,
+    stack: StackOption,
     to: Annotated[
         str | None,
         typer.Argument(metavar="COMMIT", show_default="the good release before this one"),
@@ -79,9 +86,11 @@ def rollback(
     target = find(history, to) if to else noted or _target(history, now)
     change = way_back(history, target, mine)
     other_code = target.commit != commit or any(path.endswith(".image") for path in change)
-    if other_code and (logins := [path for path in change if is_login(path)]):
-        print(f"These stay, because their old values may not work any more: {', '.join(logins)}")
-        change = {path: change[path] for path in change if path not in logins}
+    if other_code and (credentials := [path for path in change if is_credential(path)]):
+        print(
+            f"These stay, because their old values may not work any more: {', '.join(credentials)}"
+        )
+        change = {path: change[path] for path in change if path not in credentials}
     change = with_dependencies(change, mine, target.config)
     edits = difference(mine, history[0].config)
     own = scope.difference(mine, history[0].config)
@@ -89,7 +98,7 @@ def rollback(
         print(f"{stack.file.name} has edits that production does not have. They go back, too.")
         print(f"Your version of the file: {keep(stack.file.name, stack.file.read_text())}")
     completed = next((past for past in recorded if past.result in ("succeeded", ERRORS)), None)
-    order = Order(
+    request = ReleaseRequest(
         f"{ROLL_BACK}{target}{scope.option}",
         f"rollback{scope.option}",
         change,
@@ -102,7 +111,7 @@ def rollback(
         yes=yes,
         dry_run=dry_run,
     )
-    return apply(stack, order, recorded)
+    return apply(stack, request, recorded)
 
 
 def _row_of(release: PastRelease) -> str:

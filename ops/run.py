@@ -14,7 +14,7 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
 from ops.cluster.drift import WORKLOADS
 from ops.cluster.one_off import run_once, verbatim
-from ops.command import Commands, Here
+from ops.command import Commands, StackOption
 from ops.pulumi.changes import table_of
 from ops.pulumi.stack import Stack
 
@@ -23,7 +23,7 @@ app = Commands()
 
 @app.add
 def run(
-    stack: Here,
+    stack: StackOption,
     service: Annotated[str, typer.Argument(help="A row of honeydue:services.")],
     command: Annotated[
         list[str] | None,

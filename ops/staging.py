@@ -78,8 +78,8 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     dns = copied["honeydue:dns"]
     zone, table = dns["zone"], table_of(production)
     for name, row in copied.get(SERVICES, {}).items():
-        gate = row.get("preDeploy")
-        for own in (row, gate if isinstance(gate, dict) else {}):
+        pre_deploy_job = row.get("preDeploy")
+        for own in (row, pre_deploy_job if isinstance(pre_deploy_job, dict) else {}):
             for variable in _DATA & (own.get("environment") or {}).keys():
                 print(f"{variable} of {name} leads to production's data, and is not copied.")
                 del own["environment"][variable]

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Final
 
-from honeydue.clients.log_lines import harmless, plain
+from honeydue.clients.log_lines import plain, sanitize
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
 
@@ -59,7 +59,7 @@ def report(error: Exception) -> None:
     """Its text may quote a server, which must not draw on the terminal."""
     if isinstance(error, OSError):  # a full disk, for example
         error = OpsError(str(error), "correct that, then run the same again")
-    print("error:", "\n".join(map(harmless, str(error).split("\n"))), file=sys.stderr)
+    print("error:", "\n".join(map(sanitize, str(error).split("\n"))), file=sys.stderr)
 
 
 def duration(seconds: float) -> str:

@@ -1,6 +1,6 @@
 """`python -m rehearsal`: the whole production on this machine, run by Pulumi's own CLI.
 
-Without a verb it is the guided rehearsal: rehearsal/tour.py.
+Without a command it is the guided rehearsal: rehearsal/tour.py.
 Exit codes: 0 done; 1 refused or failed (the cause is on the terminal); 2 wrong command line.
 """
 
@@ -19,14 +19,14 @@ from rehearsal.lose import lose
 from rehearsal.tools import system
 from rehearsal.tools.cache import make, waiting
 
-Verb = Callable[[argparse.Namespace, Home], int]
+Command = Callable[[argparse.Namespace, Home], int]
 
 
 def main(arguments: Sequence[str]) -> int:
     options = parser().parse_args(arguments)
-    verb: Verb = options.verb
+    command: Command = options.command
     try:
-        return verb(options, Home.current())
+        return command(options, Home.current())
     except RehearsalError as error:
         print(f"error: {error}", file=sys.stderr)
         return 1
@@ -37,35 +37,35 @@ def main(arguments: Sequence[str]) -> int:
 def parser() -> argparse.ArgumentParser:
     top = argparse.ArgumentParser(
         prog="python -m rehearsal",
-        description="The whole production on this machine. Without a verb: preview, up, preview "
+        description="The whole production on this machine. Without a command: preview, up, preview "
         "again, and show what runs.",
     )
-    top.set_defaults(verb=rehearse)
+    top.set_defaults(command=rehearse)
     top.add_argument(
         "--images",
         action="store_true",
         help="with a real registry and builder (this rehearsal keeps them until `reset`)",
     )
-    verbs = top.add_subparsers(title="verbs", metavar="VERB")
+    commands = top.add_subparsers(title="commands", metavar="COMMAND")
 
-    def add(name: str, verb: Verb, help_: str) -> argparse.ArgumentParser:
-        sub = verbs.add_parser(name, help=help_, description=help_)
-        sub.set_defaults(verb=verb)
+    def add(name: str, command: Command, help_: str) -> argparse.ArgumentParser:
+        sub = commands.add_parser(name, help=help_, description=help_)
+        sub.set_defaults(command=command)
         return sub
 
     add("env", env, 'lead a shell to the rehearsal: eval "$(python -m rehearsal env)"')
-    add("old", old_verb, "set up a production by hand, to be moved (docs/moving-in.md)")
+    add("old", old_command, "set up a production by hand, to be moved (docs/moving-in.md)")
     add("down", down, "end every process, keep the state")
     add("reset", reset, "end every process, delete the state and all that was made")
-    lose_ = add("lose", lose_verb, "lose something without Pulumi's knowledge")
+    lose_ = add("lose", lose_command, "lose something without Pulumi's knowledge")
     lose_.add_argument("what", choices=["server", "servers", "state", "everything", "old"])
     lose_.add_argument("name", nargs="?", help="the server's name")
-    behave_ = add("behave", behave_verb, "commit a trouble to the sample application")
+    behave_ = add("behave", behave_command, "commit a failure to the sample application")
     behave_.add_argument("service", choices=["api", "worker", "admin"])
     kinds = "; ".join(f"{kind}: {is_}" for kind, is_ in KINDS.items())
     behave_.add_argument("kind", choices=KINDS, help=kinds)
     behave_.add_argument("seconds", type=float, nargs="?", default=60, help="of `slow`")
-    refuse_ = add("refuse", refuse_verb, "let a vendor refuse its next requests")
+    refuse_ = add("refuse", refuse_command, "let a vendor refuse its next requests")
     refuse_.add_argument("vendor", choices=["hcloud", "cloudflare"])
     refuse_.add_argument("code", help="such as forbidden, unavailable or rate_limit_exceeded")
     refuse_.add_argument("request", nargs="?", default="*", help="such as 'POST /servers*'")
@@ -84,15 +84,15 @@ def env(_options: argparse.Namespace, home: Home) -> int:
     return 0
 
 
-def old_verb(_options: argparse.Namespace, home: Home) -> int:
-    from rehearsal import old  # noqa: PLC0415 - the other verbs need not wait for it
+def old_command(_options: argparse.Namespace, home: Home) -> int:
+    from rehearsal import old  # noqa: PLC0415 - the other commands need not wait for it
 
     system.install_missing("rehearsal")
     environment(home)
     with waiting("The sample application is built (once)"):
         make(*old.processes.BINARIES.values())
-    made = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
-    print(old.next_steps(made["kubeconfig"]))
+    answer = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
+    print(old.next_steps(answer["kubeconfig"]))
     return 0
 
 
@@ -107,20 +107,20 @@ def reset(_options: argparse.Namespace, home: Home) -> int:
     return 0
 
 
-def lose_verb(options: argparse.Namespace, home: Home) -> int:
+def lose_command(options: argparse.Namespace, home: Home) -> int:
     if options.what == "server" and not options.name:
         raise RehearsalError("which server? python -m rehearsal lose server honeydue-2")
     print(lose(home, options.what, options.name))
     return 0
 
 
-def refuse_verb(options: argparse.Namespace, home: Home) -> int:
+def refuse_command(options: argparse.Namespace, home: Home) -> int:
     query = urlencode({"request": options.request, "times": options.times})
     serve.ask(getattr(serve.place(home), options.vendor), "PUT", f"/refuse/{options.code}?{query}")
     return 0
 
 
-def behave_verb(options: argparse.Namespace, home: Home) -> int:
+def behave_command(options: argparse.Namespace, home: Home) -> int:
     if images.is_on(home):
         raise RehearsalError(
             "this rehearsal's containers are real, and do what their images do\n"

@@ -89,10 +89,10 @@ def env() -> int:
     """What `env` prints in the container; but PATH leads to scripts that run commands there."""
     start()
     ask = ["docker", "exec", NAME, "sh", "-c", RUN, "sh", *REHEARSAL, "env"]
-    said = subprocess.run(ask, stdout=subprocess.PIPE, text=True, check=False)
-    if said.returncode:
-        return said.returncode
-    lines = said.stdout.splitlines()
+    result = subprocess.run(ask, stdout=subprocess.PIPE, text=True, check=False)
+    if result.returncode:
+        return result.returncode
+    lines = result.stdout.splitlines()
     exported = dict(line.removeprefix("export ").split("=", 1) for line in lines)
     variables = " ".join(f"--env={name}" for name in ("TERM", *exported) if name != "PATH")
     for name in ("pulumi", "kubectl", "ops", "python", "python3"):

@@ -85,9 +85,11 @@ def programs(server: Postgres, s3: str) -> Mapping[str, Start]:
     """What runs in the place of the images that save the database. `s3`: the bucket's vendor."""
 
     def start(container: Container, _: Kubelets) -> Program:
-        here = {**server.address, "PGUSER": NAME, "PATH": path()}
+        credentials = {**server.address, "PGUSER": NAME, "PATH": path()}
         if repository := container.environment.get("RESTIC_REPOSITORY"):
-            here["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, repository)
-        return Program(as_postgres("busybox", *container.command), here)  # as both images have it
+            credentials["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, repository)
+        return Program(
+            as_postgres("busybox", *container.command), credentials
+        )  # as both images have it
 
     return {"postgres": start, "restic": start}

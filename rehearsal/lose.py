@@ -20,8 +20,8 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
     if what in ("state", "everything"):
         shutil.rmtree(home.state / ".pulumi", ignore_errors=True)
         lost.append(str(home.state))
-    things = ", ".join(lost) or "nothing"
-    return f"lost, without Pulumi's knowledge: {things}. Next: docs/rebuild.md"
+    names = ", ".join(lost) or "nothing"
+    return f"lost, without Pulumi's knowledge: {names}. Next: docs/rebuild.md"
 
 
 def lose_servers(home: Home, name: str | None) -> list[str]:
@@ -29,12 +29,12 @@ def lose_servers(home: Home, name: str | None) -> list[str]:
     if not serving(home):
         raise RehearsalError("no rehearsal runs here\n  fix: make rehearse")
     hetzner = place(home).hcloud
-    there = sorted(server["name"] for server in ask(hetzner, "GET", "/state")["servers"].values())
-    if name and name not in there:
+    servers = sorted(server["name"] for server in ask(hetzner, "GET", "/state")["servers"].values())
+    if name and name not in servers:
         raise RehearsalError(
-            f"no server is called {name!r} ({', '.join(there) or 'there is none'})"
+            f"no server is called {name!r} ({', '.join(servers) or 'there is none'})"
         )
-    lost = [name] if name else there
+    lost = [name] if name else servers
     for server in lost:
         ask(hetzner, "DELETE", f"/servers/{server}")
     return lost

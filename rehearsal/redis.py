@@ -26,7 +26,7 @@ from rehearsal.cluster.clients import Api, NoAnswer, Refused
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import replace_file
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
-from rehearsal.kubelet.invocation import here
+from rehearsal.kubelet.invocation import localize
 from rehearsal.tools.binaries import SERVERS, path
 from rehearsal.traffic.pods import splice
 
@@ -73,7 +73,7 @@ class RedisPods:
         shell = ["busybox"] if container.command[:1] == ["sh"] else []  # as its image has it
         command = [*shell, *(container.command or ["redis-server"]), *container.arguments]
         for file in (Path(word) for word in command if word.endswith(".conf")):
-            file.write_text(here(file.read_text(), container.paths))
+            file.write_text(localize(file.read_text(), container.paths))
         return Program(command, variables, {PORT: (address, PORT)})
 
     def _resolve(self, kubelets: Kubelets, host: str) -> list[str]:

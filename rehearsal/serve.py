@@ -144,8 +144,8 @@ def addresses(home: Home) -> dict[str, str]:
 def read(home: Home) -> dict[str, Any]:
     """serve.json; empty when there is none."""
     try:
-        said = json.loads(home.serve_file.read_text())
-        return said if isinstance(said, dict) else {}
+        content = json.loads(home.serve_file.read_text())
+        return content if isinstance(content, dict) else {}
     except (OSError, ValueError):
         return {}
 
@@ -176,7 +176,7 @@ def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
     try:
         connection.request(method, f"/_rehearsal{path}")
         answer = connection.getresponse()
-        said = json.loads(answer.read())
+        content = json.loads(answer.read())
     except (OSError, http.client.HTTPException, ValueError) as error:
         raise RehearsalError(
             f"the stand-ins do not answer ({error})\n  fix: make rehearse"
@@ -184,8 +184,8 @@ def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
     finally:
         connection.close()
     if answer.status >= 400:
-        raise RehearsalError(f"the stand-in refused {method} {path}: {said}")
-    return said
+        raise RehearsalError(f"the stand-in refused {method} {path}: {content}")
+    return content
 
 
 # --- in the background -----------------------------------------------------------------------

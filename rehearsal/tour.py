@@ -178,8 +178,8 @@ def up(home: Home, clock: "Progress", plan: Mapping[str, Change]) -> None:
     left = dict(plan)
     for event in pulumi(home, "up", "--yes", "--skip-preview", "--message=make rehearse"):
         clock.show(f"{len(left)} of {len(plan)} resources are left")
-        made = event.get("resOutputsEvent", {}).get("metadata", {})
-        change = left.pop(made.get("urn"), None)
+        step = event.get("resOutputsEvent", {}).get("metadata", {})
+        change = left.pop(step.get("urn"), None)
         if change and change.part not in {other.part for other in left.values()}:
             clock.print(change.part)
 

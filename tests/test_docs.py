@@ -28,7 +28,7 @@ PAGES: Final = [
     *sorted((ROOT / ".gitea/workflows").iterdir()),
     *sorted(page for page in (ROOT / "docs").rglob("*.md") if page.name not in WRITTEN_BY_MAKE),
 ]
-EACH: Final = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+EVERY: Final = pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
 
 
 def code(page: Path) -> Iterator[str]:
@@ -49,7 +49,7 @@ def arguments(page: Path, program: str) -> Iterator[list[str]]:
             yield shlex.split(match)
 
 
-@EACH
+@EVERY
 def test_ops_takes_every_command_line(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Stack, "open", lambda name="prod": Stack(name, ROOT))
     for name, *words in filter(None, arguments(page, r"(?:^|[ /])ops")):
@@ -90,14 +90,14 @@ def test_every_command_that_a_message_names_exists(folder: str) -> None:
     assert wrong == []
 
 
-@EACH
+@EVERY
 def test_the_rehearsal_takes_every_command_line(page: Path) -> None:
     for words in arguments(page, "python -m rehearsal"):
         if "--help" not in words:
             assert isinstance(parser().parse_args(words), argparse.Namespace)
 
 
-@EACH
+@EVERY
 def test_make_has_every_target(page: Path) -> None:
     targets = re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)
     for line in code(page):
@@ -105,13 +105,13 @@ def test_make_has_every_target(page: Path) -> None:
             assert target in targets
 
 
-@EACH
+@EVERY
 def test_every_link_leads_to_a_page_and_a_heading(page: Path) -> None:
     for target, anchor in re.findall(r"\]\(([^)#:]*)#?([^):]*)\)", page.read_text()):
-        there = page.parent / target if target else page
-        assert there.exists(), target
+        linked = page.parent / target if target else page
+        assert linked.exists(), target
         if anchor:
-            titles = re.findall(r"^#+ (.*)$", there.read_text(), re.MULTILINE)
+            titles = re.findall(r"^#+ (.*)$", linked.read_text(), re.MULTILINE)
             anchors = [re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in titles]
             assert anchor in anchors, f"{target}#{anchor}"
 
@@ -125,7 +125,7 @@ def test_every_page_that_the_program_names_exists() -> None:
             assert (ROOT / named).exists(), f"{source.relative_to(ROOT)}: {named}"
 
 
-@EACH
+@EVERY
 def test_every_setting_exists(page: Path) -> None:
     for named in re.findall(r"\bhoneydue:(\w+(?:\.\w+)*)", page.read_text()):
         model: Any = Settings

@@ -98,7 +98,7 @@ def test_a_missing_program_is_named_with_what_installs_it_on_both_systems(
     monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "x")
     monkeypatch.setenv(build.READER, "{}")
     monkeypatch.delenv("PULUMI_STACK", raising=False)
-    with pytest.raises((OpsError, build.Failed)) as missing:
+    with pytest.raises((OpsError, build.BuildError)) as missing:
         CALLS[program](file)
     what, fix = str(missing.value).splitlines()
     assert program in what

@@ -49,11 +49,11 @@ def test_actionlint_accepts_every_workflow(tmp_path: Path) -> None:
 def test_a_pull_request_starts_the_whole_gate_and_gives_it_no_secret(tmp_path: Path) -> None:
     """`.ci/run` would start this test again, so a script takes its place."""
     run(f"git clone --quiet --depth=1 file://{ROOT} checkout", tmp_path)
-    gate, saw = tmp_path / "checkout/.ci/run", tmp_path / "environment"
-    gate.write_text(f"#!/bin/sh\nenv >>{saw}\n")
+    pre_deploy_job, saw = tmp_path / "checkout/.ci/run", tmp_path / "environment"
+    pre_deploy_job.write_text(f"#!/bin/sh\nenv >>{saw}\n")
     machine = {"PATH": os.environ["PATH"]}
     Runner(tmp_path / "runner", machine).start(
-        "pull_request", gate.parent.parent, PULUMI_CONFIG_PASSPHRASE="geheim"
+        "pull_request", pre_deploy_job.parent.parent, PULUMI_CONFIG_PASSPHRASE="geheim"
     )
     assert saw.read_text().count("GITHUB_EVENT_NAME=pull_request") == 1
     assert "geheim" not in saw.read_text()

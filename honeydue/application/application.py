@@ -9,7 +9,7 @@ from typing import Any
 import pulumi
 
 from honeydue.application.configuration import Configuration, ConfigurationArgs
-from honeydue.application.database_jobs import Database, logins
+from honeydue.application.database_jobs import Database, job_credentials
 from honeydue.application.ingress import Ingress, IngressArgs, Origin
 from honeydue.application.policies import Policies
 from honeydue.application.redis import Redis, RedisArgs
@@ -45,7 +45,7 @@ class Application(pulumi.ComponentResource):
     """Its name. An object that uses it is created after the namespace."""
     answers: pulumi.Resource
     """When this resource exists, the nodes answer for the public hosts."""
-    gates: pulumi.Output[dict[str, Any]]
+    pre_deploy_jobs: pulumi.Output[dict[str, Any]]
     """A secret: the fingerprint of each `preDeploy` that has run → the name of its Job."""
 
     def __init__(
@@ -83,7 +83,7 @@ class Application(pulumi.ComponentResource):
         )
         configuration = Configuration("configuration", configuration_args, child)
         guarded = pulumi.ResourceOptions(parent=self, depends_on=[policies, admission])
-        Database("database", namespace, logins(settings), guarded)
+        Database("database", namespace, job_credentials(settings), guarded)
         workloads_args = WorkloadsArgs(
             namespace=namespace,
             settings=settings,
@@ -108,7 +108,10 @@ class Application(pulumi.ComponentResource):
             after=[*running, *middlewares.loaded],
         )
         self.answers = Ingress("ingress", ingress_args, child).answers
-        self.namespace, self.gates = namespace.namespace, pulumi.Output.secret(workloads.gates)
+        self.namespace, self.pre_deploy_jobs = (
+            namespace.namespace,
+            pulumi.Output.secret(workloads.pre_deploy_jobs),
+        )
         self.register_outputs({})
 
 

@@ -57,7 +57,7 @@ class Configuration(pulumi.ComponentResource):
         ca = settings.database.ca
         self._ca = self._config_map("config-database", {CA_FILE: ca} if ca else {})
         self._pods = {
-            pod.name: self._declare(pod) for pod in services.with_gates(settings.services)
+            pod.name: self._declare(pod) for pod in services.with_pre_deploy_jobs(settings.services)
         }
         if credentials := read_only_credentials(settings):
             # Its name is fixed and its content is not: a rotated token must reach the pods of
@@ -93,14 +93,14 @@ class Configuration(pulumi.ComponentResource):
         if not data:
             return None
         name = f"honeydue-{title}-{content_hash(data)}"
-        made = core.ConfigMap(
+        config_map = core.ConfigMap(
             f"{self._name}-{title}",
             metadata=metadata(name, self._args.namespace.namespace, "configuration"),
             immutable=True,
             data=data,
             opts=self._kept,
         )
-        return name_of(made)
+        return name_of(config_map)
 
     def _secret(self, title: str, names: Sequence[str]) -> pulumi.Output[str] | None:
         """Returns its name, which is unknown in the very first preview: the key does not exist."""
@@ -114,7 +114,7 @@ class Configuration(pulumi.ComponentResource):
             # Forty bits of an HMAC say nothing about what was hashed, and a name that is marked
             # secret would hide every Deployment's diff.
             name = pulumi.Output.unsecret(pulumi.Output.concat(f"honeydue-{title}-", digest))
-            made = core.Secret(
+            secret = core.Secret(
                 f"{self._name}-{title}",
                 metadata=metadata(name, self._args.namespace.namespace, "configuration"),
                 immutable=True,
@@ -122,5 +122,5 @@ class Configuration(pulumi.ComponentResource):
                 data=chosen.apply(lambda data: {key: encoded(data[key]) for key in data}),
                 opts=self._kept,
             )
-            self._secrets[title] = name_of(made)
+            self._secrets[title] = name_of(secret)
         return self._secrets.get(title)

@@ -20,7 +20,7 @@ from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, BACKUP, DATABASE, encoded, labels
 from honeydue.kubernetes.namespace import Namespace
 
-Logins = dict[str, dict[str, str]]  # name of a Secret → its variables, for libpq or for restic
+Credentials = dict[str, dict[str, str]]  # name of a Secret → its variables, for libpq or for restic
 SCRIPT: Final = Path(__file__).with_name("database.sh")
 DISK: Final = "30Gi"  # of the node's 80: the dump, and in a test the database that it becomes
 USER: Final = 70  # `postgres` in PostgreSQL's image
@@ -43,14 +43,18 @@ STEPS: Final = {
 
 
 class Database(pulumi.ComponentResource):
-    """The jobs, with their script and their Secrets. Nothing when there are no `logins`."""
+    """The jobs, with their script and their Secrets. Nothing when there are no `credentials`."""
 
     def __init__(
-        self, name: str, namespace: Namespace, logins: Logins, opts: pulumi.ResourceOptions
+        self,
+        name: str,
+        namespace: Namespace,
+        credentials: Credentials,
+        opts: pulumi.ResourceOptions,
     ) -> None:
         super().__init__("honeydue:kubernetes:Database", name, None, opts)
         self.register_outputs({})
-        if not logins:
+        if not credentials:
             return
         child = pulumi.ResourceOptions(
             parent=self,
@@ -68,7 +72,7 @@ class Database(pulumi.ComponentResource):
             data={SCRIPT.name: SCRIPT.read_text()},
             opts=child,
         )
-        for secret, variables in logins.items():
+        for secret, variables in credentials.items():
             core.Secret(
                 secret,
                 metadata=metadata(secret),
@@ -93,7 +97,7 @@ class Database(pulumi.ComponentResource):
             batch.CronJob(job, metadata=metadata(job), spec=spec, opts=child)
 
 
-def logins(settings: Settings) -> Logins:
+def job_credentials(settings: Settings) -> Credentials:
     backups = settings.database.backups
     if not backups:
         return {}

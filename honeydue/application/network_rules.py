@@ -42,11 +42,11 @@ _WITHOUT_PORT: Final = re.compile(rf"\b([a-z]+)[\w+]*://(?:\S*@)?{_HOST}(?![\w.:
 LINK_LOCAL: Final = "169.254.0.0/16"  # holds 169.254.169.254: user_data, and so the cluster's CAs
 
 
-def vtep_addresses() -> list[str]:
-    """The address of `flannel.1` on every node that could ever be: `x.y.z.0/32` of each /24.
+def flannel_addresses() -> list[str]:
+    """The address of flannel's device on every node that could ever be: `x.y.z.0/32` of each /24.
 
     Traefik runs in the host's network. Its packets to a pod on *another* node leave through
-    flannel's VXLAN device and carry that device's address, the first one of the sending node's
+    flannel's own device and carry that device's address, the first one of the sending node's
     share of the pod CIDR, and not the node's private address (kube-router issue 332 describes the
     same). A replaced node gets the next free share, so today's three addresses would not be right
     for long; and as no pod is ever given a network's first address, all of them together still
@@ -65,7 +65,7 @@ def external_ports(settings: Settings, service: Service) -> set[int]:
             ports.append(int(filled(value, values)))
     texts = [*values.values(), *service.command, *(f.text or "" for f in service.files.values())]
     for text in (filled(text, values) for text in texts):
-        ports += [int(one or other) for one, other in _WITH_PORT.findall(text)]
+        ports += [int(after_host or other) for after_host, other in _WITH_PORT.findall(text)]
         ports += [_SCHEMES.get(scheme, HTTPS) for scheme in _WITHOUT_PORT.findall(text)]
         if re.search(r"\bhost=", text) and "port=" not in text:  # libpq's other form
             ports.append(_SCHEMES["postgres"])
@@ -78,7 +78,7 @@ def network_policies(settings: Settings) -> dict[str, Policy]:
         "namespace_selector": {"match_labels": {"kubernetes.io/metadata.name": "kube-system"}},
         "pod_selector": {"match_labels": {"k8s-app": "kube-dns"}},
     }
-    pods = services.with_gates(settings.services)
+    pods = services.with_pre_deploy_jobs(settings.services)
     pods.sort(key=lambda pod: pod.secrets != ALL)
     everybody = [*(pod.name for pod in pods), DATABASE]
     everybody += [REDIS.name] if services.has_redis(settings.services) else []
@@ -124,7 +124,7 @@ def _from_traefik(table: Table) -> dict[str, Policy]:
     # Traefik by its addresses, as policies cannot select pods in the host's network: the node's
     # private one (what host-gw or a masquerading kube-proxy would show) and flannel's.
     traefik: list[Peer] = [
-        {"ip_block": {"cidr": cidr}} for cidr in (str(networks.NODES), *vtep_addresses())
+        {"ip_block": {"cidr": cidr}} for cidr in (str(networks.NODES), *flannel_addresses())
     ]
     return {
         f"allow-traefik-to-{service.name}": _ingress(service.name, traefik, service.port)

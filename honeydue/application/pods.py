@@ -62,13 +62,13 @@ def pod_spec(
     _add_variables(container, service, configuration)
     if service.port:
         _add_port(container, service, service.port)
-    is_gate = service.name != service.row
+    is_pre_deploy = service.name != service.row
     pod: core.PodSpecArgsDict = {
         "automount_service_account_token": service.reads_pods,
         "enable_service_links": False,  # else API_PORT=tcp://… and the like would be set
         "image_pull_secrets": [{"name": PULL_SECRET}],
         # No pod of ours has a higher priority, so none takes the place of a migration.
-        "priority_class_name": SERVING if service.primary or is_gate else BACKGROUND,
+        "priority_class_name": SERVING if service.primary or is_pre_deploy else BACKGROUND,
         "termination_grace_period_seconds": service.stop_seconds,
         "security_context": manifests.pod_security(user=service.user, group=service.user),
         "containers": [container],
@@ -76,14 +76,14 @@ def pod_spec(
     }
     if service.reads_pods:
         pod["service_account_name"] = f"{service.row}-reads-pods"
-    if service.schedule or is_gate:
+    if service.schedule or is_pre_deploy:
         pod["restart_policy"] = "Never"
     else:  # A job is not started again elsewhere, so it waits for a node that may come back.
         pod["tolerations"] = list(TOLERATIONS)
     if service.replicas > 1:
         pod["topology_spread_constraints"] = [_spread(service.name)]
     patched = merged(pod, service.patch)
-    if is_gate:  # A sidecar would keep the Job from ending, and a probe would kill it.
+    if is_pre_deploy:  # A sidecar would keep the Job from ending, and a probe would kill it.
         own = patched["containers"][0]
         own = {key: own[key] for key in own if not re.search("Probe$|^lifecycle$|^ports$", key)}
         patched["containers"] = [{**own, "args": list(service.command)}]

@@ -49,8 +49,8 @@ def disruption_budgets(table: Table) -> dict[str, policy.PodDisruptionBudgetSpec
         for service in table.values()
         if not service.schedule
     }
-    for gate in services.gates(table):
-        budgets[gate.name] = {"min_available": 1}
+    for pre_deploy_job in services.pre_deploy_jobs(table):
+        budgets[pre_deploy_job.name] = {"min_available": 1}
     if services.has_redis(table):
         budgets[services.REDIS] = {"max_unavailable": 1}
     for name, budget in budgets.items():

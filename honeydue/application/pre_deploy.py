@@ -16,7 +16,7 @@ from pulumi_kubernetes.core import v1 as core
 
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.log_lines import last_words, masking
+from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
@@ -30,31 +30,38 @@ class PreDeployJob:
     def __init__(
         self,
         resource_name: str,
-        gate: Service,
+        pre_deploy_job: Service,
         pod: core.PodTemplateSpecArgsDict,
         api: pulumi.Output[Cluster],
     ) -> None:
-        self._resource_name, self._gate, self._pod, self._api = resource_name, gate, pod, api
+        self._resource_name, self._service, self._pod, self._api = (
+            resource_name,
+            pre_deploy_job,
+            pod,
+            api,
+        )
         resolved: pulumi.Output[Any] = pulumi.Output.from_input(pod)
         self.name = resolved.apply(
-            lambda pod: f"{gate.name}-{content_hash({'pod': json.dumps(pod, sort_keys=True)})}"
+            lambda pod: (
+                f"{pre_deploy_job.name}-{content_hash({'pod': json.dumps(pod, sort_keys=True)})}"
+            )
         )
 
     def declare(self, namespace: pulumi.Input[str], opts: pulumi.ResourceOptions) -> batch.Job:
         timeout, name = f"{PRE_DEPLOY_SECONDS}s", self._resource_name
         own = pulumi.ResourceOptions(
-            # A replacement or a rollback would kill a migration. `_make_way` deletes ended Jobs.
+            # A replacement or a rollback would kill a migration. `_clean_up` deletes ended Jobs.
             retain_on_delete=True,
             custom_timeouts=pulumi.CustomTimeouts(create=timeout, update=timeout),
             hooks=pulumi.ResourceHookBinding(
-                before_create=[pulumi.ResourceHook(f"{name}-make-way", self._make_way)],
+                before_create=[pulumi.ResourceHook(f"{name}-make-way", self._clean_up)],
                 on_error=[pulumi.ErrorHook(f"{name}-report", self._report)],
             ),
         )
         return batch.Job(
             name,
             metadata={
-                **metadata(self.name, namespace, self._gate.name),
+                **metadata(self.name, namespace, self._service.name),
                 # The next `up` tries a failed Job again, and waits for one that still runs.
                 "annotations": {"pulumi.com/replaceUnready": "true"},
             },
@@ -63,7 +70,7 @@ class PreDeployJob:
             opts=opts.merge(own),
         )
 
-    async def _make_way(self, hook: pulumi.ResourceHookArgs) -> None:
+    async def _clean_up(self, hook: pulumi.ResourceHookArgs) -> None:
         """Waits for an earlier migration, and deletes the row's earlier Jobs. One with this Job's
         name stays unless it has failed, and Pulumi takes it over."""
         name = (hook.new_inputs or {})["metadata"]["name"]
@@ -73,14 +80,14 @@ class PreDeployJob:
         def say(line: str) -> None:
             pulumi.log.info(line, ephemeral=True)
 
-        await asyncio.to_thread(jobs.make_way, cluster, self._gate.name, name, say)
+        await asyncio.to_thread(jobs.clean_up_before, cluster, self._service.name, name, say)
 
     async def _report(self, hook: pulumi.ErrorHookArgs) -> bool:
         """Shows the last lines of the Job. Returns False: Pulumi is not to try it again."""
         name = (hook.new_inputs or {})["metadata"]["name"]
         cluster = await self._api.future()
         assert cluster
-        pulumi.log.error(await asyncio.to_thread(_failure, cluster, self._gate.row, name))
+        pulumi.log.error(await asyncio.to_thread(_failure, cluster, self._service.row, name))
         return False
 
 
@@ -93,7 +100,7 @@ def _failure(cluster: Cluster, row: str, name: str) -> str:
         )
     mask = masking(cluster)
     lines = [
-        line for pod in pods for line in last_words(cluster, pod["metadata"]["name"], mask, 10)
+        line for pod in pods for line in last_log_lines(cluster, pod["metadata"]["name"], mask, 10)
     ]
     log = "".join(f"\n  | {line}" for line in lines)
     return (

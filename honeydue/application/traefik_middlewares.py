@@ -60,8 +60,10 @@ class Middlewares:
             self.chains[route] = tuple(_name(route.row, entry) for entry in chain)
         self.loaded = [*self._objects.values()]
         if self._objects and not pulumi.runtime.is_dry_run():
-            made = pulumi.Output.all(args.api, *(made.id for made in self._objects.values()))
-            tried: pulumi.Output[Any] = made.apply(lambda known: self._try_out(known[0]))
+            created = pulumi.Output.all(
+                args.api, *(middleware.id for middleware in self._objects.values())
+            )
+            tried: pulumi.Output[Any] = created.apply(lambda known: self._try_out(known[0]))
             self.loaded.append(tried.apply(lambda _: self.loaded[0]))
 
     def _declare(self, row: str, entry: Middleware, setting: str) -> None:
@@ -99,7 +101,9 @@ class Middlewares:
     async def _try_out(self, cluster: Cluster) -> None:
         """Those that no Ingress names yet."""
         ingresses = await asyncio.to_thread(cluster.all, "Ingress")
-        in_use = " ".join(str(dig(one, "metadata", "annotations", ANNOTATION)) for one in ingresses)
+        in_use = " ".join(
+            str(dig(ingress, "metadata", "annotations", ANNOTATION)) for ingress in ingresses
+        )
         if new := {name: place for name, place in self._settings.items() if name not in in_use}:
             await asyncio.to_thread(middleware_trial.try_out, cluster, new, _say)
 

@@ -47,14 +47,14 @@ class Workloads(pulumi.ComponentResource):
 
     services: dict[str, core.Service]
     """Row → its Service, which exists once the row's pods are ready."""
-    gates: dict[str, pulumi.Output[str]]
-    """`Settings.gate_fingerprint` → the name of the Job that has run for it."""
+    pre_deploy_jobs: dict[str, pulumi.Output[str]]
+    """`Settings.pre_deploy_fingerprint` → the name of the Job that has run for it."""
 
     def __init__(
         self, name: str, args: WorkloadsArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Workloads", name, None, opts)
-        self._name, self._args, self.services, self.gates = name, args, {}, {}
+        self._name, self._args, self.services, self.pre_deploy_jobs = name, args, {}, {}
         settings = args.settings
         # As a whole, since pull secret and PriorityClass are used by name only.
         before: list[pulumi.Input[pulumi.Resource]] = [
@@ -63,13 +63,18 @@ class Workloads(pulumi.ComponentResource):
             *args.after,
         ]
         for service in settings.services.values():
-            before += self._let_read_pods(service) if service.reads_pods else ()
+            before += self._grant_pod_access(service) if service.reads_pods else ()
         skipped = settings.skip_pre_deploy.get_secret_value().split()
-        for gate in services.gates(settings.services):  # one after the other
-            if (fingerprint := settings.gate_fingerprint(gate)) not in skipped:
-                job = PreDeployJob(f"{name}-{gate.name}", gate, self._pod(gate), args.api)
+        for pre_deploy_job in services.pre_deploy_jobs(settings.services):  # one after the other
+            if (fingerprint := settings.pre_deploy_fingerprint(pre_deploy_job)) not in skipped:
+                job = PreDeployJob(
+                    f"{name}-{pre_deploy_job.name}",
+                    pre_deploy_job,
+                    self._pod(pre_deploy_job),
+                    args.api,
+                )
                 before.append(job.declare(args.namespace.namespace, self._options(before)))
-                self.gates[fingerprint] = job.name
+                self.pre_deploy_jobs[fingerprint] = job.name
         for service in settings.services.values():
             if service.schedule:
                 self._cron_job(service, service.schedule, before)
@@ -173,7 +178,7 @@ class Workloads(pulumi.ComponentResource):
             opts=self._options(after),
         )
 
-    def _let_read_pods(self, service: Service) -> list[pulumi.Resource]:
+    def _grant_pod_access(self, service: Service) -> list[pulumi.Resource]:
         """A ServiceAccount that may list this namespace's pods and read their logs."""
         name, namespace = f"{service.name}-reads-pods", self._args.namespace.namespace
         about, options = metadata(name, namespace, service.name), self._options([])

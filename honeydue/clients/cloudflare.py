@@ -102,8 +102,8 @@ def _explain(error: Any, method: str, path: str) -> OpsError:
         return NoAnswerError("Cloudflare does not answer", "check your network, then try again")
     reasons = (error.body.get("errors") if isinstance(error.body, dict) else None) or []
     details = [detail for reason in reasons for detail in reason.get("error_chain") or ()]
-    said = "; ".join(reason["message"] for reason in (*reasons, *details)) or f"HTTP {status}"
-    what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {said}"
+    message = "; ".join(reason["message"] for reason in (*reasons, *details)) or f"HTTP {status}"
+    what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {message}"
     if status == 429:
         return NoAnswerError(what, "try again in five minutes")
     if status >= 500:

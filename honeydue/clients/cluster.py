@@ -25,7 +25,7 @@ ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label of a manager."""
 JOIN_SECONDS: Final = 60
 """A node that has just started may still join etcd."""
-EMPTY_SECONDS: Final = 3 * GRACE_SECONDS
+DRAIN_SECONDS: Final = 3 * GRACE_SECONDS
 """The time for pods to start elsewhere, and for uploads to end here."""
 WHERE_TO_LOOK: Final = (
     "look at its console in https://console.hetzner.cloud, and there at "
@@ -58,11 +58,11 @@ def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str
     others = [node for node in nodes.values() if node.manager and node.name != name]
     if not others:
         return "it is the only manager, and has all of the cluster's data" if leaves else ""
-    ill = [f"{node.name}: {node.problem}" for node in others if node.problem]
+    unhealthy = [f"{node.name}: {node.problem}" for node in others if node.problem]
     members = len(others) + (not leaves)
-    if 2 * (len(others) - len(ill)) > members:
+    if 2 * (len(others) - len(unhealthy)) > members:
         return ""
-    return f"etcd would have no majority without it. {'; '.join(ill) or 'It has two members'}"
+    return f"etcd would have no majority without it. {'; '.join(unhealthy) or 'It has two members'}"
 
 
 def _problem(node: Any, own: Answer | None) -> str:
@@ -127,26 +127,28 @@ class Cluster(Kubernetes):
             if _is_daemon(pod) and not is_true(pod, "Ready")
         ]
 
-    def invite(self, key: str) -> bool:
-        """Tells the cluster the key with which workers join
+    def create_bootstrap_token(self, key: str) -> bool:
+        """Tells the cluster the key with which agents join
         (kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens)."""
         id_, _, secret = key.partition(".")
         token = {
             "metadata": {"name": f"bootstrap-token-{id_}"},
             "type": "bootstrap.kubernetes.io/token",
             "stringData": {
-                "description": "honeyDue's workers join with it",
+                "description": "honeyDue's agents join with it",
                 "token-id": id_,
                 "token-secret": secret,
                 "usage-bootstrap-authentication": "true",
             },
         }
-        told = self.ask("POST", "/api/v1/namespaces/kube-system/secrets", token)
-        return told.status in (201, 409)  # 409: it knows the key already
+        answer = self.ask("POST", "/api/v1/namespaces/kube-system/secrets", token)
+        return answer.status in (201, 409)  # 409: it knows the key already
 
     # How a node leaves
 
-    def must_do_without(self, name: str, report: Report = no_report, *, leaves: bool) -> None:
+    def require_quorum_without(
+        self, name: str, report: Report = no_report, *, leaves: bool
+    ) -> None:
         """Waits for the others, which may be starting. Raises NodeError."""
 
         def why_not() -> list[str]:
@@ -157,12 +159,12 @@ class Cluster(Kubernetes):
 
         _wait(f"{name} is needed", why_not, JOIN_SECONDS, report)
 
-    def empty(self, name: str, report: Report = no_report) -> None:
+    def drain(self, name: str, report: Report = no_report) -> None:
         """As `kubectl drain`: its pods end, one of a service at a time, and others start elsewhere.
         Then its Traefik ends, when it has answered what it was asked."""
         self.patch("Node", name, spec={"unschedulable": True})
         self._hand_over(name, report)
-        _wait(f"{name} cannot be drained", lambda: self._evict(name), EMPTY_SECONDS, report)
+        _wait(f"{name} cannot be drained", lambda: self._evict(name), DRAIN_SECONDS, report)
         traefik = self._pods(name, labelSelector="app.kubernetes.io/name=traefik")
         for pod in traefik:
             self.ask("DELETE", _path(pod))
@@ -170,7 +172,7 @@ class Cluster(Kubernetes):
         _wait(
             f"{name} still answers users",
             lambda: [name_of(pod) for pod in self._pods(name) if pod["metadata"]["uid"] in old],
-            EMPTY_SECONDS,
+            DRAIN_SECONDS,
             report,
         )
 
@@ -196,7 +198,7 @@ class Cluster(Kubernetes):
         _wait(
             f"no other node takes over from {name}",
             lambda: [*map(name_of, left())],
-            EMPTY_SECONDS,
+            DRAIN_SECONDS,
             report,
         )
 

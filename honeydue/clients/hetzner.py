@@ -35,7 +35,7 @@ FIXES: Final = {
 """The code of an error → its fix: https://docs.hetzner.cloud/reference/cloud#errors"""
 ACTION_SECONDS: Final = 600  # a rebuild may take minutes
 
-Thing = Mapping[str, Any]
+Resource = Mapping[str, Any]
 """A resource, as Hetzner's API returns it."""
 
 
@@ -51,9 +51,9 @@ class Hetzner:
         # It would also repeat an order whose answer is late, and a server would reboot twice.
         self._client._client._retry_max_retries = 0
 
-    def all(self, kind: str, **query: str) -> Sequence[Thing]:
+    def all(self, kind: str, **query: str) -> Sequence[Resource]:
         """Lists the project's resources of a kind (`servers`), filtered by the query."""
-        resources: list[Thing] = []
+        resources: list[Resource] = []
         page = 1
         while page:
             asked = urlencode({**query, "per_page": 50, "page": page})
@@ -62,35 +62,37 @@ class Hetzner:
             page = answer["meta"]["pagination"]["next_page"] or 0
         return resources
 
-    def named(self, kind: str, name: str) -> Thing | None:
+    def named(self, kind: str, name: str) -> Resource | None:
         """Names are unique in a project."""
         return next(iter(self.all(kind, name=name)), None)
 
-    def act(self, kind: str, thing: Thing, action: str, **fields: Any) -> None:
+    def act(self, kind: str, resource: Resource, action: str, **fields: Any) -> None:
         """Orders an action (`servers`, server, `reboot`), and waits until it is done."""
-        path = f"/{kind}/{thing['id']}/actions/{action}"
-        self._wait(self.call("POST", path, fields)["action"], f"{action} {thing['name']}")
+        path = f"/{kind}/{resource['id']}/actions/{action}"
+        self._wait(self.call("POST", path, fields)["action"], f"{action} {resource['name']}")
 
-    def delete(self, kind: str, thing: Thing) -> None:
-        self.protect(kind, thing, on=False)
-        done = self.call("DELETE", f"/{kind}/{thing['id']}")
-        self._wait(done["action"], f"delete {thing['name']}")
+    def delete(self, kind: str, resource: Resource) -> None:
+        self.protect(kind, resource, on=False)
+        done = self.call("DELETE", f"/{kind}/{resource['id']}")
+        self._wait(done["action"], f"delete {resource['name']}")
 
-    def _wait(self, done: Thing, order: str) -> None:
-        ends = time.monotonic() + ACTION_SECONDS
-        while done["status"] == "running" and time.monotonic() < ends:
+    def _wait(self, done: Resource, what: str) -> None:
+        deadline = time.monotonic() + ACTION_SECONDS
+        while done["status"] == "running" and time.monotonic() < deadline:
             time.sleep(1)
             done = self.call("GET", f"/actions/{done['id']}")["action"]
         if done["status"] != "success":
             why = (done.get("error") or {}).get("message", "no end in sight")
-            raise NoAnswerError(f"Hetzner did not {order}: {why}", "run the same again")
+            raise NoAnswerError(f"Hetzner did not {what}: {why}", "run the same again")
 
-    def protect(self, kind: str, thing: Thing, *, on: bool) -> None:
+    def protect(self, kind: str, resource: Resource, *, on: bool) -> None:
         """Sets the delete protection, and a server's rebuild protection: both must be equal."""
-        if thing["protection"]["delete"] != on:
-            self.act(kind, thing, "change_protection", **dict.fromkeys(thing["protection"], on))
+        if resource["protection"]["delete"] != on:
+            self.act(
+                kind, resource, "change_protection", **dict.fromkeys(resource["protection"], on)
+            )
 
-    def call(self, method: str, path: str, body: Thing | None = None) -> Any:
+    def call(self, method: str, path: str, body: Resource | None = None) -> Any:
         attempt = 0
         while True:
             attempt += 1

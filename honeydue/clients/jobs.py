@@ -33,7 +33,7 @@ def outcome(pods: Sequence[Object], mask: Callable[[str], str]) -> str:
     return "did not run to its end"
 
 
-def gates(cluster: Kubernetes) -> list[Object]:
+def pre_deploy_jobs(cluster: Kubernetes) -> list[Object]:
     """The Jobs of every `preDeploy`."""
     return [job for job in cluster.all("Job") if label_of(job).endswith(PRE_DEPLOY)]
 
@@ -42,7 +42,7 @@ def label_of(workload: Object) -> str:
     return str(dig(workload, "metadata", "labels", NAME) or "")
 
 
-def wait_for_gates(
+def wait_for_pre_deploy(
     cluster: Kubernetes, say: Callable[[str], None], *, besides: Collection[str] = ()
 ) -> None:
     """Returns when no `preDeploy` runs, apart from the Jobs that are named `besides`. There is no
@@ -51,7 +51,7 @@ def wait_for_gates(
 
     def running() -> list[str]:
         names = []
-        for job in gates(cluster):
+        for job in pre_deploy_jobs(cluster):
             if not has_ended(job) and (name := name_of(job)) not in besides:
                 phases = {dig(pod, "status", "phase") for pod in pods_of(cluster, name)}
                 if phases <= {"Pending"}:
@@ -65,9 +65,9 @@ def wait_for_gates(
     wait_until(running, math.inf, say)
 
 
-def make_way(cluster: Kubernetes, gate: str, name: str, say: Callable[[str], None]) -> None:
-    """Before the Job `name` is created for the `preDeploy` whose pods are called `gate`."""
-    wait_for_gates(cluster, say, besides=[name])
-    for job in gates(cluster):
-        if label_of(job) == gate and (name_of(job) != name or is_true(job, "Failed")):
+def clean_up_before(cluster: Kubernetes, label: str, name: str, say: Callable[[str], None]) -> None:
+    """Before the Job `name` is created for the `preDeploy` whose pods have this `label`."""
+    wait_for_pre_deploy(cluster, say, besides=[name])
+    for job in pre_deploy_jobs(cluster):
+        if label_of(job) == label and (name_of(job) != name or is_true(job, "Failed")):
             cluster.delete("Job", name_of(job), uid=job["metadata"]["uid"])

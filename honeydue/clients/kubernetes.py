@@ -1,4 +1,4 @@
-"""Kubernetes' API, for the program and the verbs. Whichever manager answers is asked.
+"""Kubernetes' API, for the program and the commands. Whichever manager answers is asked.
 
 Not the official client: that knows one server only, and writes the key into temporary files.
 """
@@ -124,8 +124,10 @@ class Kubernetes:
             connection.request("GET", where)
             response, rest = connection.getresponse(), b""
             if response.status != 200:
-                said = _message(Answer(response.status, response.read().decode(errors="replace")))
-                raise (NoAnswerError if response.status >= 429 else OpsError)(said, "ops status")
+                message = _message(
+                    Answer(response.status, response.read().decode(errors="replace"))
+                )
+                raise (NoAnswerError if response.status >= 429 else OpsError)(message, "ops status")
             while data := response.read1():
                 *whole, rest = (rest + data).split(b"\n")
                 yield from (line + b"\n" for line in whole)
@@ -172,8 +174,8 @@ class Kubernetes:
         headers = {"Content-Type": f"application/{_PATCHES.get(method, 'json')}"}
         method = "PATCH" if method == APPLY else method
         if where == "/db/info":  # K3s's own page, which no certificate opens
-            login = b64encode(f"server:{self._password}".encode()).decode()
-            headers["Authorization"] = f"Basic {login}"
+            credentials = b64encode(f"server:{self._password}".encode()).decode()
+            headers["Authorization"] = f"Basic {credentials}"
         try:
             connection.request(method, where, body and json.dumps(body), headers)
             response = connection.getresponse()
@@ -190,8 +192,8 @@ class Kubernetes:
 
 def _message(answer: Answer) -> str:
     """One line: a webhook may write it, and it must not add a `fix:` line."""
-    said = answer.json["message"] if answer.text.startswith("{") else answer.status
-    return " ".join(str(said).split())
+    message = answer.json["message"] if answer.text.startswith("{") else answer.status
+    return " ".join(str(message).split())
 
 
 def _trust(cluster: Mapping[str, str], user: Mapping[str, str]) -> ssl.SSLContext:
@@ -233,16 +235,16 @@ def dig(value: Any, *keys: str | int) -> Any:
     return value
 
 
-def name_of(thing: Object) -> str:
-    return str(dig(thing, "metadata", "name"))
+def name_of(item: Object) -> str:
+    return str(dig(item, "metadata", "name"))
 
 
-def is_true(thing: Object, kind: str) -> bool:
+def is_true(item: Object, kind: str) -> bool:
     """True when the object's condition of that type (`Ready`, `EtcdIsVoter`) holds."""
-    return bool(condition(thing, kind).get("status") == "True")
+    return bool(condition(item, kind).get("status") == "True")
 
 
-def condition(thing: Object, kind: str) -> Any:
+def condition(item: Object, kind: str) -> Any:
     """The entry of `status.conditions` of that type; {} when there is none."""
-    conditions = dig(thing, "status", "conditions") or ()
+    conditions = dig(item, "status", "conditions") or ()
     return next((entry for entry in conditions if entry.get("type") == kind), {})

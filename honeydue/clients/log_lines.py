@@ -11,7 +11,7 @@ from honeydue.clients.kubernetes import Kubernetes, name_of
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret
-_LOGIN: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
+_CREDENTIALS: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
@@ -20,16 +20,16 @@ def plain(text: str) -> str:
     return _COLORS.sub("", text)
 
 
-def harmless(text: str) -> str:
+def sanitize(text: str) -> str:
     """Text of a pod or a server, without the characters that could draw on the terminal."""
     return "".join(letter if letter.isprintable() else " " for letter in plain(text))
 
 
-def last_words(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) -> tuple[str, ...]:
+def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) -> tuple[str, ...]:
     """The last lines of the container before its last restart, or else of the present one."""
     for previous in ("true", "false"):
-        said = cluster.log(pod, tailLines=100, previous=previous)
-        if lines := [line for line in said.splitlines() if line.strip()]:
+        log = cluster.log(pod, tailLines=100, previous=previous)
+        if lines := [line for line in log.splitlines() if line.strip()]:
             # Go writes the reason of a crash before a long stack trace.
             panics = [
                 n for n, line in enumerate(lines) if line.startswith(("panic:", "fatal error:"))
@@ -55,6 +55,6 @@ def masking(cluster: Kubernetes) -> Mask:
 
     def mask(text: str) -> str:
         text = known.sub("[secret]", text) if values else text
-        return harmless(_LOGIN.sub(r"\1:[secret]", text))
+        return sanitize(_CREDENTIALS.sub(r"\1:[secret]", text))
 
     return mask

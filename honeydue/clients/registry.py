@@ -16,7 +16,7 @@ import httpx
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare
 from honeydue.config.settings import Settings
 
-PATIENCE: Final = 10  # seconds
+TIMEOUT_SECONDS: Final = 10  # seconds
 
 
 class RegistryError(Exception):
@@ -32,13 +32,13 @@ class Credentials:
     server: str  # gitea.treytartt.com
     username: str
     token: str = field(repr=False)
-    timeout: float = PATIENCE
+    timeout: float = TIMEOUT_SECONDS
 
     @staticmethod
     def read(docker_config: str) -> Credentials:
         """Reads the text that `docker_config` makes."""
-        ((server, login),) = json.loads(docker_config)["auths"].items()
-        username, _, token = base64.b64decode(login["auth"]).decode().partition(":")
+        ((server, entry),) = json.loads(docker_config)["auths"].items()
+        username, _, token = base64.b64decode(entry["auth"]).decode().partition(":")
         return Credentials(server, username, token)
 
     @property
@@ -60,9 +60,11 @@ class Credentials:
     def ask(self, method: str, path: str) -> httpx.Response:
         """Raises RegistryError for every error but 404."""
         url = os.environ.get("HONEYDUE_REGISTRY", f"https://{self.server}") + path
-        login = (self.username, self.token)
+        credentials = (self.username, self.token)
         try:
-            answer = httpx.request(method, url, auth=login, headers=HEADERS, timeout=self.timeout)
+            answer = httpx.request(
+                method, url, auth=credentials, headers=HEADERS, timeout=self.timeout
+            )
         except httpx.HTTPError as error:
             raise RegistryError(str(error)) from None
         if answer.status_code == 401:  # Gitea's answer also to a token that lacks a right
@@ -84,12 +86,12 @@ def read_only_credentials(settings: Settings) -> Credentials | None:
     return Credentials(auth.server, auth.username, auth.password.get_secret_value())
 
 
-def may(login: Credentials, namespace: str, right: Literal["read", "write"]) -> bool | None:
+def may(credentials: Credentials, namespace: str, right: Literal["read", "write"]) -> bool | None:
     """True when the token has this right; None without an answer. This changes nothing: Gitea
     knows no such upload, and says so only to those who may write."""
     path = {"read": "token", "write": f"{namespace}/honeydue-api/blobs/uploads/0"}[right]
     try:
-        return login.answers("GET", f"/v2/{path}") or right == "write"
+        return credentials.answers("GET", f"/v2/{path}") or right == "write"
     except CredentialsError:
         return False
     except RegistryError:

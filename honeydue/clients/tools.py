@@ -31,14 +31,14 @@ _EVERY: Final = (
     r"SSL_CERT_\w+|(?i:\w+_PROXY)"
 )
 """The variables that every program gets, besides those that begin with its own name."""
-_LOGIN: Final = r"REGISTRY_AUTH_FILE|DOCKER_CONFIG|GNUPGHOME|PASSWORD_STORE_DIR"
+_CREDENTIALS: Final = r"REGISTRY_AUTH_FILE|DOCKER_CONFIG|GNUPGHOME|PASSWORD_STORE_DIR"
 """Variables that lead to a registry's login. The last two are for docker's helper `pass`."""
 _ALSO: Final = {
-    "docker": rf"{_LOGIN}|BUILDX_\w+|BUILDKIT_\w+|SSH_\w+",
+    "docker": rf"{_CREDENTIALS}|BUILDX_\w+|BUILDKIT_\w+|SSH_\w+",
     "git": r"SSH_\w+",
     "kubectl": "KUBE_EDITOR|EDITOR|VISUAL",
     "pulumi": ".*",  # its backend, its plugins and the program read their own, as in the shell
-    "trivy": _LOGIN,
+    "trivy": _CREDENTIALS,
 }
 _NEVER: Final = r"RESTIC_(PASSWORD|REPOSITORY|KEY_HINT)\w*|TRIVY_(USERNAME|PASSWORD|REGISTRY_TOKEN)"
 """Credentials for something else. These programs would prefer them to those of the settings."""

@@ -39,7 +39,7 @@ class Claim:
             try:
                 cloudflare = Cloudflare(token, self.dns.zone_id, optional=True)
                 others = await _not_in_the_state(await asyncio.to_thread(cloudflare.records))
-            except Exception as error:  # the SDK raises no other
+            except Exception as error:  # Pulumi's invoke raises a bare Exception
                 pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")
                 return
             for warning in self.warnings(others):
@@ -102,5 +102,5 @@ async def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
 
 def _maker(record: Record) -> tuple[str, str] | None:
     """The cluster and the stack that made the record. None when this program did not."""
-    made = re.fullmatch(rf"(.+)-\d+{MADE_BY}(.+)", record.get("comment") or "")
-    return (made[1], made[2]) if made else None
+    match = re.fullmatch(rf"(.+)-\d+{MADE_BY}(.+)", record.get("comment") or "")
+    return (match[1], match[2]) if match else None

@@ -9,7 +9,7 @@ import pulumi
 from pydantic import SecretStr
 
 from honeydue.cloudflare.check_conflicts import Claim
-from honeydue.cloudflare.protection import Guard, GuardArgs
+from honeydue.cloudflare.protection import Protection, ProtectionArgs
 from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
 from honeydue.config.mode import is_rollback
@@ -45,14 +45,14 @@ class Edge(pulumi.ComponentResource):
         zone_args = ZoneArgs(dns=dns, hosts=args.hosts, token=self._token, shared=args.shared)
         self._zone = Zone(name, zone_args, child)
         self.origin = self._zone.origin
-        guard_args = GuardArgs(
+        protection_args = ProtectionArgs(
             dns=dns,
             token=self._token,
             stack=args.stack,
             cluster=args.cluster,
             operator_cidrs=args.operator_cidrs,
         )
-        Guard(name, guard_args, child)
+        Protection(name, protection_args, child)
         self.register_outputs({})
 
     def send_users(

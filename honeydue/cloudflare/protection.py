@@ -14,7 +14,7 @@ from honeydue.config.settings import DnsSettings, OperatorNetwork
 
 
 @dataclass(frozen=True, kw_only=True)
-class GuardArgs:
+class ProtectionArgs:
     dns: DnsSettings
     token: str = field(repr=False)
     stack: str
@@ -22,9 +22,9 @@ class GuardArgs:
     operator_cidrs: Sequence[OperatorNetwork]
 
 
-class Guard(pulumi.ComponentResource):
+class Protection(pulumi.ComponentResource):
     def __init__(
-        self, name: str, args: GuardArgs, opts: pulumi.ResourceOptions | None = None
+        self, name: str, args: ProtectionArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:cloudflare:Guard", name, None, opts)
         self._args, self._child = args, pulumi.ResourceOptions(parent=self)
@@ -33,17 +33,17 @@ class Guard(pulumi.ComponentResource):
             self._limit_clients(f"{name}-client-limit", args.dns.client_limit)
         if args.dns.admin_emails:
             for host in args.dns.admin_hosts:
-                self._hide_admin(f"{name}-admin", host)
+                self._require_access_login(f"{name}-admin", host)
         self.register_outputs({})
 
-    def _hide_admin(self, name: str, host: str) -> None:
+    def _require_access_login(self, name: str, host: str) -> None:
         """Cloudflare sends a code to these addresses, and lets nobody else see the panel.
 
-        From where the operator's verbs run, nothing is asked: they look whether the panel itself
+        From where the operator's commands run, nothing is asked: they look whether the panel itself
         answers.
         """
         args = self._args
-        verbs = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
+        operator = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
         people = [{"email": {"email": email}} for email in args.dns.admin_emails]
         # Version 1.0 protected one host, by a resource without the host in its name.
         aliases = [pulumi.Alias(name=name)] if host == args.dns.admin_hosts[0] else []
@@ -55,7 +55,7 @@ class Guard(pulumi.ComponentResource):
             domain=host,
             type="self_hosted",
             policies=[
-                {"name": "verbs", "decision": "bypass", "precedence": 1, "includes": verbs},
+                {"name": "verbs", "decision": "bypass", "precedence": 1, "includes": operator},
                 {"name": "people", "decision": "allow", "precedence": 2, "includes": people},
             ],
             opts=pulumi.ResourceOptions(parent=self, aliases=aliases),

@@ -61,10 +61,10 @@ def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> dict[Place,
     """Every setting by its place, without the numbers of lists."""
     by_place: dict[Place, FieldInfo] = {}
     for field in section.model_fields.values():
-        here = (*place, str(field.alias))
-        by_place[here] = field
+        path = (*place, str(field.alias))
+        by_place[path] = field
         for inner in _sections_in(field.annotation):
-            by_place |= fields(inner, here)
+            by_place |= fields(inner, path)
     return by_place
 
 

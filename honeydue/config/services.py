@@ -274,7 +274,7 @@ class Service(Row):
         return self.replicas if once else 2 * self.replicas
 
     @property
-    def gate(self) -> Service | None:
+    def pre_deploy_job(self) -> Service | None:
         """The Job of its `preDeploy`: the same pod with another command, which serves nobody."""
         if not self.pre_deploy:
             return None
@@ -293,13 +293,15 @@ Table = Mapping[str, Service]
 """The rows by their names. The primary comes first, and the others in alphabetical order."""
 
 
-def gates(table: Table) -> list[Service]:
-    return [gate for service in table.values() if (gate := service.gate)]
+def pre_deploy_jobs(table: Table) -> list[Service]:
+    return [
+        pre_deploy_job for service in table.values() if (pre_deploy_job := service.pre_deploy_job)
+    ]
 
 
-def with_gates(table: Table) -> list[Service]:
+def with_pre_deploy_jobs(table: Table) -> list[Service]:
     """Everything that has pods."""
-    return [*table.values(), *gates(table)]
+    return [*table.values(), *pre_deploy_jobs(table)]
 
 
 def built(table: Table) -> list[Service]:

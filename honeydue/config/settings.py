@@ -133,12 +133,17 @@ class Operator(Section):
         return cidrs
 
 
+def current_role(role: object) -> object:
+    """Version 1.0 called an agent a worker. Its servers' labels and its history still do."""
+    return "agent" if role == "worker" else role
+
+
 class NodeSettings(Section):
     """One server. Its number (`honeydue-2` → 2) gives its private address: host 10 + number."""
 
     name: NodeName
-    # A manager has a member of etcd and an API server, and runs pods too. A worker only runs pods.
-    role: Literal["manager", "worker"] = "manager"
+    # A manager has a member of etcd and an API server, and runs pods too. An agent only runs pods.
+    role: Annotated[Literal["manager", "agent"], BeforeValidator(current_role)] = "manager"
     # A server keeps both. For another one, the node leaves, and a new number joins.
     server_type: ServerType = "cx33"
     location: Location | None = None  # None: the cluster's
@@ -293,7 +298,7 @@ class DatabaseSettings(Section):
 
 
 def _database_pods(rows: Table) -> int:
-    return sum(pod.most_pods for pod in services.with_gates(rows) if pod.secrets == ALL)
+    return sum(pod.most_pods for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL)
 
 
 class RedisSettings(Section):
@@ -384,7 +389,7 @@ class Settings(Section):
     )
     # Written by `ops deploy`: these images are not built again (digests.py).
     images: Annotated[dict[str, Digest], BeforeValidator(_digests)] = {}
-    # Written by a rollback: fingerprints of the `preDeploy` that must not run (`gate_fingerprint`).
+    # Written by a rollback: the `pre_deploy_fingerprint` of each `preDeploy` that must not run.
     skip_pre_deploy: SecretStr = SecretStr("")
     # Who has a kubeconfig. Another number makes a new one, and the old one opens nothing any more.
     kubeconfigs: dict[Person, WholeNumber] = {}  # the operator always has one
@@ -481,7 +486,7 @@ class Settings(Section):
             if "-pooler." in host:
                 cause = "must name the direct host: no backup goes through a pooler"
                 yield ("database", "backups", "host"), cause, host.replace("-pooler.", ".")
-        for service in services.with_gates(self.services):
+        for service in services.with_pre_deploy_jobs(self.services):
             known = {*self.variables_of(service), *self.secret_variables_of(service)}
             known |= {*service.environment, *(["PORT"] if service.port else ())}
             named = {
@@ -528,16 +533,18 @@ class Settings(Section):
         secrets = {name: value for name, value in self.secret_values.items() if name in names}
         return self.variables_of(service) | secrets | service.environment
 
-    def gate_fingerprint(self, gate: Service) -> str:
+    def pre_deploy_fingerprint(self, pre_deploy_job: Service) -> str:
         """Stands for a `preDeploy` with its pod, variables and secrets. It is a plain hash of
         secrets, and so a secret itself."""
-        build = self.builds.get(gate.image_row)
-        image = digests.key(gate.image_row, build) if build else gate.image
-        fields = gate.model_dump(
+        build = self.builds.get(pre_deploy_job.image_row)
+        image = digests.key(pre_deploy_job.image_row, build) if build else pre_deploy_job.image
+        fields = pre_deploy_job.model_dump(
             mode="json", exclude={"build", "calls", "healthcheck", "middlewares", "start_seconds"}
         )
-        pod = json.dumps([image, fields, self.secrets_of(gate), self.database.ca], sort_keys=True)
-        return content_hash({**self.values_of(gate), "": pod})
+        pod = json.dumps(
+            [image, fields, self.secrets_of(pre_deploy_job), self.database.ca], sort_keys=True
+        )
+        return content_hash({**self.values_of(pre_deploy_job), "": pod})
 
     @property
     def builds(self) -> dict[str, Build]:
@@ -584,7 +591,7 @@ def _builds_the_application(rows: Table) -> bool:
 def _new(
     errors: Iterable[Error], values: Mapping[Any, object], inherited: SecretStr | None
 ) -> list[Error]:
-    """Keeps the errors of new values. A value that ran in the old cluster is right."""
+    """Drops errors about values imported from the old cluster."""
     known = inherited.get_secret_value() if inherited else ""
     return [
         (place, cause, right)

@@ -14,7 +14,7 @@ from honeydue.config.base import REMOVE, Advice, Error, Place, errors_of
 from honeydue.config.services import IMAGE, PRE_DEPLOY, REDIS, ROW_NAME, Row, Service, Table
 
 BOOK: Final = "docs/book/06-services.md"
-TAKEN: Final = (
+RESERVED: Final = (
     *(REDIS, "traefik", "database"),
     *("database-backup", "database-verify", "database-restore"),
 )
@@ -65,7 +65,7 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
         if not re.fullmatch(ROW_NAME, str(name)):
             cause = "is no name of a row: up to 40 lower-case letters, digits and -"
             errors.append(((str(name),), cause, Advice("rename the row")))
-        elif name in TAKEN or name.endswith(PRE_DEPLOY):
+        elif name in RESERVED or name.endswith(PRE_DEPLOY):
             errors.append(((name,), "is a name that this program uses", Advice("rename the row")))
         else:
             rows[name], wrong = _row(fields)
@@ -219,7 +219,7 @@ def _files(service: Service) -> Iterator[Error]:
 
 def _variables(service: Service) -> Iterator[Error]:
     try:
-        in_order((service.gate or service).environment)
+        in_order((service.pre_deploy_job or service).environment)
     except CycleError as error:
         cause = f"has variables that name each other: {', '.join(error.args[1][1:])}"
         yield ("environment",), cause, Advice("write one of their values out")

@@ -16,7 +16,7 @@ GRACE_SECONDS: Final = UPLOAD_SECONDS + 60
 once."""
 TRAEFIK_DRAIN_SECONDS: Final = 60
 """How long Traefik may finish its requests when it ends. Keep it short: its port is closed
-meanwhile. Long uploads have ended before, while `ops nodes` emptied the node."""
+meanwhile. Long uploads have ended before, while `ops nodes` drained the node."""
 
 TRAEFIK_IDLE_SECONDS: Final = 960
 """Cloudflare closes after 900:

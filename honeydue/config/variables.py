@@ -196,9 +196,9 @@ def secret_errors(values: Mapping[str, object], table: Table) -> Iterator[Error]
             yield (name,), "belongs into honeydue:environment", REMOVE
     yield from _errors(SECRETS if is_honeydue(table) else (), values, table)
     for service in sorted(table.values(), key=lambda row: bool(row.extends)):
-        made = OF_REDIS if services.REDIS in service.calls else ()
+        generated = OF_REDIS if services.REDIS in service.calls else ()
         needed = service.build_secrets | service.middleware_secrets
-        for name in (needed | service.pod_secrets.difference(made)) - {*values}:
+        for name in (needed | service.pod_secrets.difference(generated)) - {*values}:
             yield (name,), f"is missing: the row {service.name} names it", ""
         yield from middlewares.user_errors(service, values)
 

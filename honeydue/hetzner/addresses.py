@@ -55,8 +55,8 @@ class Addresses(pulumi.ComponentResource):
                 labels=args.labels,
                 opts=pulumi.ResourceOptions(
                     parent=self,
-                    # It cannot move. Hetzner protects it until its node has left (leaving.py): a
-                    # lost address is never given back.
+                    # It cannot move. Hetzner protects it until its node has left, because a
+                    # deleted IP cannot be recovered (leave_cluster.py).
                     ignore_changes=["location"],
                 ),
             )

@@ -14,9 +14,9 @@ import pulumi
 from pydantic import SecretStr
 
 from honeydue.clients import state
-from honeydue.clients.hetzner import Hetzner, Thing
+from honeydue.clients.hetzner import Hetzner, Resource
 from honeydue.config.mode import is_rollback
-from honeydue.config.settings import ClusterSettings
+from honeydue.config.settings import ClusterSettings, current_role
 from honeydue.errors import NodeError, OpsError
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import ended
@@ -29,7 +29,7 @@ class Project:
     """The servers in Hetzner's project: the `names` of all, and this stack's own by name."""
 
     names: frozenset[str]
-    ours: Mapping[str, Thing]
+    ours: Mapping[str, Resource]
 
     @staticmethod
     def read(hetzner: Hetzner, labels: Mapping[str, str]) -> Project:
@@ -42,7 +42,7 @@ class Project:
         return Project(frozenset(server["name"] for server in servers), ours)
 
     @property
-    def managers(self) -> Mapping[str, Thing]:
+    def managers(self) -> Mapping[str, Resource]:
         ours = self.ours.items()
         return {name: server for name, server in ours if server["labels"]["role"] == "manager"}
 
@@ -97,7 +97,7 @@ def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
     for node in cluster.nodes:
         if server := project.ours.get(node.name):
             now = {
-                "role": (server["labels"]["role"], node.role),
+                "role": (current_role(server["labels"]["role"]), node.role),
                 "serverType": (server["server_type"]["name"], node.server_type),
                 "location": (server["location"]["name"], cluster.location_of(node)),
             }
@@ -137,15 +137,15 @@ async def describe_new(
             )
 
 
-def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> Iterator[str]:
+def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Resource]) -> Iterator[str]:
     """Names the server types that are sold out, and the alternatives. `wanted`: node → its server
     type and location."""
     for name, (server_type, location) in wanted.items():
-        there = _available(types, location)
-        if server_type not in there:
+        available = _available(types, location)
+        if server_type not in available:
             fit = [
                 f"{type_name} ({kind['cores']} vCPU, {kind['memory']:g} GB)"
-                for type_name, kind in there.items()
+                for type_name, kind in available.items()
                 if kind["architecture"] == "x86"
                 and kind["cores"] >= CORES
                 and kind["memory"] >= MEMORY
@@ -157,7 +157,7 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Thing]) -> I
             )
 
 
-def cost(wanted: Mapping[str, tuple[str, str]], pricing: Thing) -> float:
+def cost(wanted: Mapping[str, tuple[str, str]], pricing: Resource) -> float:
     """The price of a month for these servers and their IPv4 addresses."""
     return sum(
         _price(product, location)
@@ -167,16 +167,16 @@ def cost(wanted: Mapping[str, tuple[str, str]], pricing: Thing) -> float:
     )
 
 
-def _offer(kind: Thing, location: str) -> Any:
+def _offer(kind: Resource, location: str) -> Any:
     return next((place for place in kind["locations"] if place["name"] == location), {})
 
 
-def _price(kind: Thing, location: str) -> float:
+def _price(kind: Resource, location: str) -> float:
     prices = [price for price in kind["prices"] if price["location"] == location]
     return float(prices[0]["price_monthly"]["net"]) if prices else float("inf")
 
 
-def _available(types: Sequence[Thing], location: str) -> dict[str, Any]:
+def _available(types: Sequence[Resource], location: str) -> dict[str, Any]:
     """The names of the available types, the cheapest first."""
     by_price = sorted(types, key=lambda kind: _price(kind, location))
     return {kind["name"]: kind for kind in by_price if _offer(kind, location).get("available")}

@@ -12,7 +12,7 @@ import pulumi
 
 from honeydue.clients import state
 from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
-from honeydue.clients.hetzner import Hetzner, Thing
+from honeydue.clients.hetzner import Hetzner, Resource
 from honeydue.clients.waiting import wait_until
 from honeydue.config.mode import is_rollback
 from honeydue.config.settings import ClusterSettings
@@ -94,7 +94,7 @@ def _say(line: str) -> None:
 
 
 def refuse_to_drop(
-    cluster: ClusterSettings, servers: Mapping[str, Thing], nodes: Mapping[str, Node]
+    cluster: ClusterSettings, servers: Mapping[str, Resource], nodes: Mapping[str, Node]
 ) -> None:
     """Only a server that was protected has the hook by which its node leaves the cluster.
     `nodes` is empty when the cluster does not answer. Then every server counts as a node."""
@@ -103,10 +103,10 @@ def refuse_to_drop(
         is_node = name in nodes or not nodes
         if name not in stay and is_node and not server["protection"]["delete"]:
             raise NodeError(
-                f"{name} has no line any more, and would be deleted before it has left the "
-                "cluster, because honeydue:protect is false\n"
-                "  fix: write its line again. Then: pulumi config set honeydue:protect true; "
-                "pulumi up. Then delete the line"
+                f"{name} was removed from honeydue:cluster.nodes, and would be deleted before it "
+                "has left the cluster, because honeydue:protect is false\n"
+                "  fix: add its entry again. Then: pulumi config set honeydue:protect true; "
+                "pulumi up. Then remove the entry"
             )
 
 
@@ -115,7 +115,7 @@ async def wait(
     project: Project | None,
     ids: Mapping[str, str],
     api: Cluster,
-    workers_key: str,
+    agent_key: str,
 ) -> Mapping[str, str]:
     """Returns `ids` (node → its server's id) when each new server is a node that users can be sent
     to. A node that has joined once, or is old, stops no `up`, even when it is unhealthy.
@@ -134,18 +134,18 @@ async def wait(
     ages = {server["name"]: _age(server) for server in servers}
     if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
         left = BOOT_SECONDS - min(new.values())
-        await asyncio.to_thread(_wait, api, [*new], left, workers_key)
+        await asyncio.to_thread(_wait, api, [*new], left, agent_key)
     return ids
 
 
-def _age(server: Thing) -> float:
+def _age(server: Resource) -> float:
     """In seconds."""
     return (datetime.now(UTC) - datetime.fromisoformat(server["created"])).total_seconds()
 
 
-def _wait(api: Cluster, new: Sequence[str], seconds: float, workers_key: str) -> None:
+def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> None:
     def problems() -> list[str]:
-        api.invite(workers_key)
+        api.create_bootstrap_token(agent_key)
         return api.missing(new)
 
     def pods() -> list[str]:

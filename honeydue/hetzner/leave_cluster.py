@@ -1,4 +1,4 @@
-"""A node whose line is gone from the settings: before Pulumi deletes its server, it leaves.
+"""A node that was removed from honeydue:cluster.nodes leaves before Pulumi deletes its server.
 
     its DNS records are deleted → its pods start on other nodes → it leaves etcd
     → its server and its addresses lose their protection, and are deleted
@@ -19,7 +19,7 @@ from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
 
 
-class Leaving:
+class NodeRemoval:
     """`running`: the cluster's nodes when this run began."""
 
     def __init__(
@@ -52,7 +52,7 @@ class Leaving:
             else:
                 cluster = await self._api.future()
                 assert cluster  # `up` knows its own keys and addresses
-                await asyncio.to_thread(self._take_out, name, cluster)
+                await asyncio.to_thread(self._drain_and_remove, name, cluster)
             self._gone.add(name)
 
     def _refuse(self, name: str, nodes: Mapping[str, Node]) -> None:
@@ -65,19 +65,19 @@ class Leaving:
         if why := quorum_problem(then, name, leaves=True):
             raise NodeError(f"{name} cannot leave: {why}\n  fix: ops status")
 
-    def _take_out(self, name: str, cluster: Cluster) -> None:
+    def _drain_and_remove(self, name: str, cluster: Cluster) -> None:
         def say(line: str) -> None:
             pulumi.log.info(f"{name} leaves: {line}", ephemeral=True)
 
-        cluster.must_do_without(name, say, leaves=True)
+        cluster.require_quorum_without(name, say, leaves=True)
         if name in (nodes := cluster.nodes()):
             if nodes[name].ready:
-                cluster.empty(name, say)
+                cluster.drain(name, say)
             cluster.remove(name, say)
         if server := self._hetzner.named("servers", name):
             # At once: K3s starts again after five seconds, and would join as a new member.
             self._hetzner.act("servers", server, "poweroff")
         addresses = [("primary_ips", f"{name}-{family}") for family in ("ipv4", "ipv6")]
         for kind, named in [("servers", name), *addresses]:
-            if thing := self._hetzner.named(kind, named):
-                self._hetzner.protect(kind, thing, on=False)
+            if resource := self._hetzner.named(kind, named):
+                self._hetzner.protect(kind, resource, on=False)

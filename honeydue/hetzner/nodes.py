@@ -18,7 +18,7 @@ from honeydue.config.settings import ClusterSettings, Operator
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.firewall import Firewall, FirewallArgs
-from honeydue.hetzner.leave_cluster import Leaving
+from honeydue.hetzner.leave_cluster import NodeRemoval
 from honeydue.hetzner.network import Network, NetworkArgs
 from honeydue.hetzner.servers import Servers, ServersArgs
 from honeydue.k3s.pki import Pki
@@ -66,7 +66,7 @@ class Nodes(pulumi.ComponentResource):
             labels=args.labels,
         )
         firewall = Firewall(name, firewall_args, child)
-        leaving = Leaving(cluster, hetzner, args.api, args.running)
+        leaving = NodeRemoval(cluster, hetzner, args.api, args.running)
         servers_args = ServersArgs(
             cluster=cluster,
             labels=args.labels,
@@ -104,7 +104,7 @@ class Nodes(pulumi.ComponentResource):
                 )
             )
         else:
-            created = pulumi.Output.all(project, ids, args.api, args.pki.workers_key)
+            created = pulumi.Output.all(project, ids, args.api, args.pki.agent_key)
             joined = created.apply(lambda known: join_cluster.wait(hetzner, *known))
             self.ready = joined.apply(lambda _: servers)
         self.register_outputs({"joined": joined})

@@ -1,4 +1,4 @@
-"""The servers. Managers are the control plane and etcd, and run pods; workers only run pods."""
+"""The servers. Managers are the control plane and etcd, and run pods; agents only run pods."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ class Servers(pulumi.ComponentResource):
                         alias_ips=[],
                     )
                 ],
-                # Only a node that has left loses this protection (leaving.py).
+                # Only a node that has left loses this protection (leave_cluster.py).
                 delete_protection=args.protect,
                 rebuild_protection=args.protect,
                 # A dead node never shuts down. etcd and pods must survive a power cut anyway.
@@ -116,7 +116,7 @@ class Servers(pulumi.ComponentResource):
                     parent=self,
                     depends_on=args.after.apply(lambda first: [*first, args.network.subnet, key]),
                     hooks=args.hooks,
-                    # A server stays what it was made as. A preview says so (preflight.py).
+                    # A server stays what it was made as. A preview says so (check_plan.py).
                     ignore_changes=["image", "location", "serverType", "sshKeys", "userData"],
                 ),
             )
@@ -137,10 +137,10 @@ def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> p
     It has this node's public addresses only. With those of all nodes, replacing one address would
     replace every server, as with the ssh key above.
     """
-    pki, worker = args.pki, node.role == "worker"
+    pki, agent = args.pki, node.role == "agent"
     known: Mapping[str, pulumi.Input[object]] = {
-        "files": {"server-ca.crt": pki.server_ca} if worker else dict(pki.files),
-        "token": pki.workers_token if worker else pki.token,
+        "files": {"server-ca.crt": pki.server_ca} if agent else dict(pki.files),
+        "token": pki.agent_token if agent else pki.token,
         "password": pki.password.apply(lambda password: node_password(password, node.name)),
         "ipv4": address.ipv4,
         "ipv6": address.ipv6,
@@ -171,7 +171,7 @@ def _boot(
     return cloud_init.NodeBoot(
         name=node.name,
         k3s=args.k3s,
-        worker=node.role == "worker",
+        agent=node.role == "agent",
         founder=node == cluster.founder and not cluster_exists,
         private_ip=cluster.private_ip(node),
         public_ipv4=ipv4,

@@ -150,7 +150,7 @@ def credentials(
     }
 
 
-class Failed(Exception):  # noqa: N818 - reads as what it says
+class BuildError(Exception):
     """The last lines of the program that failed, then what is wrong and how to fix it."""
 
     def __init__(self, cause: str, fix: str, output: str = "", *, program: str = "") -> None:
@@ -168,7 +168,7 @@ class Failed(Exception):  # noqa: N818 - reads as what it says
 
 def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
     """Returns `images`: row → `<prefix>-<row>@sha256:…`, all of them ready to run. `pushed`: the
-    rows whose images were built now. `built`: when, in Unix time, or 0. Raises Failed.
+    rows whose images were built now. `built`: when, in Unix time, or 0. Raises BuildError.
 
     `must_answer`: raises RegistryError when the registry does not answer.
     """
@@ -179,7 +179,7 @@ def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
     if not missing:
         return {"images": names, "pushed": [], "built": 0}
     if request.commit == INHERITED:
-        raise Failed(
+        raise BuildError(
             f"the old cluster's images name no commit, so that of {missing[0].row} cannot be "
             "built. The registry has lost it, or the row's build has changed",
             "release a commit: ops deploy",
@@ -188,7 +188,7 @@ def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
         rows = ", ".join(image.row for image in missing)
         warnings = left_out(request.checkout)
         print(f"building {rows} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
-        with alone():
+        with build_lock():
             pushed = build_and_scan(request, missing)
     return {"images": names | pushed, "pushed": [*pushed], "built": time.time()}
 
@@ -198,11 +198,11 @@ def explained(request: BuildRequest) -> Iterator[None]:
     """Gives the failure of a program its cause, if that is one of CAUSES."""
     try:
         yield
-    except Failed as failed:
+    except BuildError as failed:
         for program, words, *texts in CAUSES:
             if program == failed.program and re.search(words, failed.last_error.lower()):
                 cause, fix = (text.format_map(vars(request)) for text in texts)
-                raise Failed(cause, fix, failed.output) from None
+                raise BuildError(cause, fix, failed.output) from None
         raise
 
 
@@ -211,10 +211,10 @@ def naming_the_step(image: Image) -> Iterator[None]:
     """A step of the Dockerfile that fails is the cause, whatever it prints."""
     try:
         yield
-    except Failed as failed:
+    except BuildError as failed:
         if not (step := re.search(FAILED_STEP, failed.output)):
             raise
-        raise Failed(
+        raise BuildError(
             f"the build of {image.row} failed in {image.dockerfile}, at {shorten(step[1], 200)}",
             "correct what that step says above, and deploy again: "
             "docs/book/08-registry-and-images.md",
@@ -223,7 +223,7 @@ def naming_the_step(image: Image) -> Iterator[None]:
 
 
 @contextmanager
-def alone() -> Iterator[None]:
+def build_lock() -> Iterator[None]:
     """One build at a time on this machine. The build of a killed `pulumi up` may still run."""
     with Path(tempfile.gettempdir(), f"honeydue-build-{os.getuid()}.lock").open("a") as lock:
         try:
@@ -261,7 +261,7 @@ def in_registry(images: Sequence[str], *, must_answer: bool) -> Sequence[str]:
         return [image for image in images if registry.has(image)]
     except RegistryError as error:
         if isinstance(error, CredentialsError) and not is_rollback():
-            raise Failed(
+            raise BuildError(
                 f"{registry.server} refuses the token with read:package",
                 "pulumi config set --secret --path 'docker:registryAuth[0].password'",
             ) from None
@@ -276,7 +276,7 @@ def choose_builder() -> None:
     if not os.environ.get("BUILDX_BUILDER"):
         try:
             buildx("inspect", BUILDER)
-        except Failed:
+        except BuildError:
             buildx("create", "--name", BUILDER, "--driver", "docker-container")
         os.environ["BUILDX_BUILDER"] = BUILDER
 
@@ -292,7 +292,7 @@ def export(app: str, release: str, folder: Path) -> Path:
     for name, mode, content in committed(app, release):
         path = context / name
         if os.path.lexists(path) or path.resolve() != path:
-            raise Failed(
+            raise BuildError(
                 f"this disk cannot hold {name} beside the commit's other files",
                 "rename one of two files that differ only in case, and deploy that commit",
             )
@@ -322,7 +322,7 @@ def committed(app: str, release: str) -> Iterator[tuple[str, str, bytes]]:
         elif (size := blobs.readline().split()[-1]).isdigit():
             yield name, mode, blobs.read(int(size) + 1)[:-1]
         else:
-            raise Failed(f"the checkout {app} has lost {name} of {release}", "clone it again")
+            raise BuildError(f"the checkout {app} has lost {name} of {release}", "clone it again")
 
 
 def from_lfs(app: str, name: str, content: bytes) -> bytes:
@@ -332,10 +332,10 @@ def from_lfs(app: str, name: str, content: bytes) -> bytes:
     output = ""
     try:
         content = run_binary(["git", "-C", app, "lfs", "smudge", "--", name], stdin=content)
-    except Failed as failed:
+    except BuildError as failed:
         output = failed.output
     if hashlib.sha256(content).hexdigest() != pointer[1].decode():
-        raise Failed(
+        raise BuildError(
             f"{name} is stored in Git LFS, and the checkout {app} has only its pointer",
             f"install git-lfs ({install('git-lfs')}), then: git -C {app} lfs fetch --all",
             output,
@@ -369,7 +369,7 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
     dropped: dict[str, list[str]] = {}
     for image in request.images:
         if not (file := context / image.dockerfile).is_file():
-            raise Failed(
+            raise BuildError(
                 f"the commit has no file {image.dockerfile}, from which {image.row} is built",
                 f"pulumi config set --path honeydue:services.{image.row}.build.dockerfile FILE",
             )
@@ -383,13 +383,15 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
             fix = f"write `ARG {name}` in the stage that uses it, after FROM; deploy that commit"
             if name not in image.shared:
                 setting = f"honeydue:services.{image.row}.build.args"
-                raise Failed(
+                raise BuildError(
                     f"{name} of {setting} {cause}",
                     f"{fix}. If nothing uses it: pulumi config rm --path '{setting}[\"{name}\"]'",
                 )
             reaches_no_page = all(name in dropped[other.row] for other in with_pages)
             if image.has_pages and reaches_no_page and is_read(context, name):
-                raise Failed(f"the application reads honeydue:environment.{name}. It {cause}", fix)
+                raise BuildError(
+                    f"the application reads honeydue:environment.{name}. It {cause}", fix
+                )
 
 
 def is_read(context: Path, variable: str) -> bool:
@@ -448,7 +450,7 @@ def buildx(*arguments: str, **secret: str) -> None:
 
 
 def run(*command: str, **secret: str) -> str:
-    """Returns its output. `secret`: variables that this program alone gets. Raises Failed."""
+    """Returns its output. `secret`: variables that this program alone gets. Raises BuildError."""
     return run_binary(command, secret).decode(errors="replace")
 
 
@@ -459,18 +461,18 @@ def run_binary(
         variables = environment(command[0], **secret or {})
         done = subprocess.run(command, input=stdin, env=variables, capture_output=True, check=False)
     except FileNotFoundError:
-        raise Failed(f"{command[0]} is not on the PATH", install(command[0])) from None
+        raise BuildError(f"{command[0]} is not on the PATH", install(command[0])) from None
     if done.returncode == 0:
         return done.stdout
     output = masked((done.stdout + done.stderr).decode(errors="replace"), secret or {})
     if command[0] == "trivy" and done.returncode == VULNERABLE:
-        raise Failed(
+        raise BuildError(
             f"{command[-1]} has critical vulnerabilities, and is not released",
             "update the package; or ignore it, with an expiry date, in honeydue/trivyignore.yaml",
             output,
         )
     what = " ".join(command[:3])
-    raise Failed(f"{what} failed", "read what it says above", output, program=command[0])
+    raise BuildError(f"{what} failed", "read what it says above", output, program=command[0])
 
 
 def masked(output: str, secret: Mapping[str, str]) -> str:
@@ -488,5 +490,5 @@ if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
         print(json.dumps(main(BuildRequest.read(sys.argv[1]))))
-    except Failed as failed:
+    except BuildError as failed:
         sys.exit(str(failed))

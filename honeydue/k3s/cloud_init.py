@@ -44,12 +44,12 @@ class NodeBoot:
     """The values of one node. Addresses have no prefix length; `tls_files` is PEM by path below
     K3s's `server/tls`; `peers` are the other managers' private addresses, all of them.
 
-    A worker gets no key of the cluster: of `tls_files` the CA's certificate alone.
+    An agent gets no key of the cluster: of `tls_files` the CA's certificate alone.
     """
 
     name: str
     k3s: K3s
-    worker: bool = False
+    agent: bool = False
     founder: bool  # of a new cluster; a first node that is replaced joins like the others
     private_ip: IPv4Address
     public_ipv4: str
@@ -113,7 +113,7 @@ def files(node: NodeBoot) -> list[File]:
     return [
         File(path=SCRIPT, content=_script(), mode="0755"),
         File(path="/etc/honeydue/node.env", content=node_env(node)),
-        *([] if node.worker else managers),
+        *([] if node.agent else managers),
         File(
             path="/etc/rancher/k3s/config.yaml",
             content=_yaml(k3s_config(node)),
@@ -134,7 +134,7 @@ def files(node: NodeBoot) -> list[File]:
         File(path="/etc/sysctl.d/90-kubelet.conf", content=SYSCTLS),
         File(path="/etc/ssh/sshd_config.d/10-honeydue.conf", content=SSHD),
         File(path="/etc/apt/apt.conf.d/52-honeydue", content=UPGRADES),
-        File(path="/etc/systemd/system/k3s.service", content=k3s_unit(worker=node.worker)),
+        File(path="/etc/systemd/system/k3s.service", content=k3s_unit(agent=node.agent)),
     ]
 
 
@@ -142,7 +142,7 @@ def node_env(node: NodeBoot) -> str:
     """`node.sh`'s settings, as shell assignments. No secret."""
     values = {
         "NODE_NAME": node.name,
-        "WORKER": "true" if node.worker else "false",
+        "AGENT": "true" if node.agent else "false",
         "FOUNDER": "true" if node.founder else "false",
         "PRIVATE_IP": str(node.private_ip),
         "PEERS": " ".join(str(peer) for peer in node.peers),
@@ -158,8 +158,8 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
 
     `flannel-iface` and, when a peer answers, `server` come from `node.sh` as drop-ins beside it.
     """
-    # A worker has K3s's agent alone, which takes 275 MB (docs.k3s.io/reference/resource-profiling).
-    k3s = "cpu=250m,memory=512Mi" if node.worker else "cpu=750m,memory=2048Mi"
+    # An agent has no control plane, and takes 275 MB (docs.k3s.io/reference/resource-profiling).
+    k3s = "cpu=250m,memory=512Mi" if node.agent else "cpu=750m,memory=2048Mi"
     config: dict[str, Any] = {
         "node-name": node.name,
         "token": node.token,
@@ -170,7 +170,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
         "protect-kernel-defaults": True,
         "kubelet-arg": [
             # For K3s, etcd, Ubuntu, and what evictions keep free: 2560 MiB on a manager. Otherwise
-            # the pods of a full node starve its control plane. A test counts with it.
+            # the pods of a full node starve its control plane. A test assumes these numbers.
             f"kube-reserved={k3s}",
             "system-reserved=cpu=250m,memory=256Mi",
             # The flag replaces all defaults. K3s's own has no limit for memory, and then the
@@ -179,7 +179,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
             "imagefs.available<15%,imagefs.inodesFree<5%",
         ],
     }
-    if node.worker:
+    if node.agent:
         return config  # `k3s agent` does not start with a key that only a server has
     config |= {
         "advertise-address": str(node.private_ip),
@@ -338,7 +338,7 @@ Unattended-Upgrade::Automatic-Reboot "false";
 FOUNDED: Final = "ExecStartPost=-/bin/sed -i s/FOUNDER=true/FOUNDER=false/ /etc/honeydue/node.env"
 
 
-def k3s_unit(*, worker: bool) -> str:
+def k3s_unit(*, agent: bool) -> str:
     """The unit of K3s's own installer, with the steps of node.sh.
 
     Those before the start may take long, and systemd repeats a failed one for ever. `metadata`
@@ -348,7 +348,7 @@ def k3s_unit(*, worker: bool) -> str:
     (default: after 45 s) before it counts as lost itself.
     """
     start = "ExecStart=/usr/local/bin/k3s agent"
-    if not worker:
+    if not agent:
         start = "ExecStart=/usr/local/bin/k3s server\n" + FOUNDED
     return f"""\
 [Unit]
@@ -359,7 +359,7 @@ After=network-online.target
 StartLimitIntervalSec=0
 
 [Service]
-Type={"exec" if worker else "notify"}
+Type={"exec" if agent else "notify"}
 KillMode=process
 Delegate=yes
 LimitNOFILE=1048576

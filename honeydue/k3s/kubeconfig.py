@@ -18,8 +18,8 @@ def group(person: str, public_key: str) -> str:
 def kubeconfig(
     *,
     servers: Mapping[str, str],
-    opens: str = "",
-    alone: bool = False,
+    current: str = "",
+    only_this_node: bool = False,
     server_ca: str,
     user: str,
     certificate: str,
@@ -32,12 +32,12 @@ def kubeconfig(
     `servers`: node → public address. `opens`: the node of the current context. `password`: of K3s's
     token, which shows etcd's members. `alone`: it names no other node.
     """
-    opens = opens or next(iter(servers))
-    servers = {opens: servers[opens]} if alone else servers
+    current = current or next(iter(servers))
+    servers = {current: servers[current]} if only_this_node else servers
     authority = {"certificate-authority-data": _base64(server_ca)}
-    login = {"client-certificate-data": _base64(certificate), "client-key-data": _base64(key)}
+    credentials = {"client-certificate-data": _base64(certificate), "client-key-data": _base64(key)}
     if password:
-        login |= {"username": "server", "password": password}
+        credentials |= {"username": "server", "password": password}
     context = {"user": user, **({"namespace": namespace} if namespace else {})}
     document: dict[str, Any] = {
         "apiVersion": "v1",
@@ -47,8 +47,8 @@ def kubeconfig(
             for node, address in servers.items()
         ],
         "contexts": [{"name": node, "context": {"cluster": node, **context}} for node in servers],
-        "current-context": opens,
-        "users": [{"name": user, "user": login}],
+        "current-context": current,
+        "users": [{"name": user, "user": credentials}],
     }
     return yaml.safe_dump(document, sort_keys=False)
 

@@ -120,7 +120,7 @@ join_or_found() {
 
 # `k3s agent` asks this manager for the others, and keeps a list of them. It uses that list only with
 # the same `server` as before (K3s, pkg/agent/loadbalancer/config.go).
-join_as_worker() {
+join_as_agent() {
   until join_any || [ -e "$drop_ins/20-join.yaml" ]; do pause 5; done
 }
 
@@ -130,7 +130,7 @@ join_any() {
   for peer in $PEERS; do
     if [ "$(curl --silent --max-time 10 --cacert "$ca" "https://$peer:6443/ping")" = pong ]; then
       printf 'server: https://%s:6443\n' "$peer" >"$drop_ins/20-join.yaml"
-      if [ "$WORKER" = false ]; then echo 'cluster-init: false' >>"$drop_ins/20-join.yaml"; fi
+      if [ "$AGENT" = false ]; then echo 'cluster-init: false' >>"$drop_ins/20-join.yaml"; fi
       log "joining the cluster through $peer"
       return 0
     fi
@@ -147,6 +147,6 @@ case "${1:-}" in
   metadata) block_metadata ;;
   install) install_k3s ;;
   network) find_private_interface ;;
-  join) if [ "$WORKER" = true ]; then join_as_worker; else join_or_found; fi ;;
+  join) if [ "$AGENT" = true ]; then join_as_agent; else join_or_found; fi ;;
   *) die "usage: node.sh metadata|install|network|join" ;;
 esac

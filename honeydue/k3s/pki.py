@@ -35,7 +35,7 @@ AUTHORITIES: Final = (
 
 
 def join_token(server_ca: str, credentials: str) -> str:
-    """K3s's secure token: `K10<hash>::server:<password>`, for workers `K10<hash>::<id>.<secret>`.
+    """K3s's secure token: `K10<hash>::server:<password>`, for agents `K10<hash>::<id>.<secret>`.
 
     With one self-signed certificate the hash is the sha256 of the file's literal bytes, its last
     newline included; only a chain is hashed by its root's DER (K3s, pkg/clientaccess/token.go). The
@@ -45,7 +45,7 @@ def join_token(server_ca: str, credentials: str) -> str:
     return f"K10{digest}::{credentials}"
 
 
-def workers_key(password: str) -> str:
+def agent_key(password: str) -> str:
     """A bootstrap token of Kubernetes, `<id>.<secret>`. Who has it may join as `k3s agent`, and
     gets no key of the cluster. It is made of the cluster's password. The password cannot be
     computed from it.
@@ -53,6 +53,7 @@ def workers_key(password: str) -> str:
     Not K3s's `agent-token`: a manager that was made without one and gets it later does not start a
     second time ("newer than datastore" in K3s's pkg/cluster/bootstrap.go).
     """
+    # Another text here would be another key, which no running agent has.
     digest = hmac.digest(password.encode(), b"honeydue workers", "sha256")
     letters = base64.b32encode(digest).decode().lower()
     return f"{letters[:6]}.{letters[6:22]}"
@@ -102,9 +103,9 @@ class Pki(pulumi.ComponentResource):
     password: pulumi.Output[str]
     """The password in the token, by itself: what K3s's supervisor API takes."""
     token: pulumi.Output[str]
-    workers_key: pulumi.Output[str]
-    """The key in `workers_token`, by itself: the cluster must know it."""
-    workers_token: pulumi.Output[str]
+    agent_key: pulumi.Output[str]
+    """The key in `agent_token`, by itself: the cluster must know it."""
+    agent_token: pulumi.Output[str]
 
     def __init__(
         self, name: str, *, protect: bool, opts: pulumi.ResourceOptions | None = None
@@ -134,8 +135,8 @@ class Pki(pulumi.ComponentResource):
         self.token = pulumi.Output.all(self.server_ca, self.password).apply(
             lambda parts: join_token(parts[0], f"server:{parts[1]}")
         )
-        self.workers_key = self.password.apply(workers_key)
-        self.workers_token = pulumi.Output.all(self.server_ca, self.workers_key).apply(
+        self.agent_key = self.password.apply(agent_key)
+        self.agent_token = pulumi.Output.all(self.server_ca, self.agent_key).apply(
             lambda parts: join_token(parts[0], parts[1])
         )
         self.register_outputs({"serverCa": self.server_ca})
@@ -160,7 +161,7 @@ class Pki(pulumi.ComponentResource):
     def _admin(
         self, ca_key: pulumi.Output[str], ca: pulumi.Output[str]
     ) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
-        """Key and client certificate of Pulumi and the verbs: `system:masters`, as K3s's own admin.
+        """Key and client certificate of Pulumi and `ops`: `system:masters`, as K3s's own admin.
         People have others (honeydue/kubernetes/kubeconfigs.py)."""
         key = tls.PrivateKey(
             f"{self._name}-admin-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child

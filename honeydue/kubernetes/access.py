@@ -53,11 +53,11 @@ class Access:
         self.nodes = self.api.apply(_nodes_or_none)
         choices = pulumi.Output.all(managers=self._managers, nodes=self.nodes)
         self._entry = choices.apply(lambda known: first_healthy(**known))
-        self.provider_kubeconfig = self._kubeconfig(admin, opens=self._entry, alone=True)
+        self.provider_kubeconfig = self._kubeconfig(admin, current=self._entry, only_this_node=True)
 
     def kubeconfig(self, user: User) -> pulumi.Output[str]:
         """A person's kubeconfig. It opens a healthy manager."""
-        return self._kubeconfig(user, opens=self._entry, namespace=NAMESPACE)
+        return self._kubeconfig(user, current=self._entry, namespace=NAMESPACE)
 
     def _kubeconfig(self, user: User, **options: Any) -> pulumi.Output[str]:
         arguments = pulumi.Output.all(

@@ -40,7 +40,7 @@ def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Repor
         answer = cluster.ask("GET", TRAEFIK)
         traefik = answer.json if answer.ok else {"metadata": {}}
         if traefik["metadata"].get("annotations", {}).get(VALUES) != values:
-            return [last_words(cluster)]
+            return [last_log_lines(cluster)]
         changed, status = traefik["metadata"]["generation"], traefik["status"]
         runs = status.get("observedGeneration") == changed and status["numberReady"]
         return [] if runs else ["Traefik is not ready on any node"]
@@ -55,7 +55,7 @@ def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Repor
         pulumi.log.info("Traefik's new settings wait for: ops nodes upgrade")
 
 
-def last_words(cluster: Cluster) -> str:
+def last_log_lines(cluster: Cluster) -> str:
     """The end of the log of the job's newest pod."""
     answer = cluster.ask("GET", PODS)
     pods = answer.json["items"] if answer.ok else []
@@ -64,7 +64,7 @@ def last_words(cluster: Cluster) -> str:
     newest = max(pods, key=lambda pod: str(pod["metadata"]["creationTimestamp"]))
     log = f"{SYSTEM}/pods/{newest['metadata']['name']}/log?tailLines=20"
     # Its second try may have just begun.
-    said = [cluster.ask("GET", f"{log}{which}").text for which in ("&previous=true", "")]
-    _, error, words = "".join(said).rpartition("Error: ")
+    logs = [cluster.ask("GET", f"{log}{which}").text for which in ("&previous=true", "")]
+    _, error, words = "".join(logs).rpartition("Error: ")
     words = " ".join(line for line in words.splitlines() if not line.startswith("+ "))
     return f"K3s's chart job says: {words}" if error else "K3s's chart job has not ended"

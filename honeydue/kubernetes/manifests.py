@@ -54,7 +54,7 @@ def metadata(
 
 def name_of(resource: core.ConfigMap | core.Secret) -> pulumi.Output[str]:
     """Whatever uses this name comes after the resource."""
-    return resource.metadata.apply(lambda made: str(made.name))
+    return resource.metadata.apply(lambda metadata: str(metadata.name))
 
 
 def pod_security(*, user: int, group: int) -> core.PodSecurityContextArgsDict:

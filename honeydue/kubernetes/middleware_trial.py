@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, dig, is_true, name_of
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.errors import OpsError
 
@@ -30,8 +30,8 @@ def check_schema(cluster: Kubernetes, setting: str, name: str, spec: Mapping[str
     body = {"apiVersion": VERSION, "kind": "Middleware", "metadata": {"name": name}, "spec": spec}
     answer = cluster.ask("POST", f"{_PATH}/middlewares?dryRun=All&fieldValidation=Strict", body)
     if answer.status in (400, 422):
-        said = re.sub(r".*?(strict decoding error|is invalid): ", "", answer.json["message"])
-        raise _wrong(setting, said.replace('"spec.', '"').replace("spec.", ""))
+        message = re.sub(r".*?(strict decoding error|is invalid): ", "", answer.json["message"])
+        raise _wrong(setting, message.replace('"spec.', '"').replace("spec.", ""))
 
 
 def try_out(cluster: Kubernetes, settings: Mapping[str, str], report: Report) -> None:
@@ -39,12 +39,12 @@ def try_out(cluster: Kubernetes, settings: Mapping[str, str], report: Report) ->
     for _ in range(2):  # At the first time, a Traefik may have seen a route before its middleware.
         if not (errors := _trial(cluster, [*settings], report)):
             return
-    name, said = errors[0]
-    raise _wrong(settings[name], said)
+    name, message = errors[0]
+    raise _wrong(settings[name], message)
 
 
-def _wrong(setting: str, said: str) -> OpsError:
-    what = f"Traefik does not take {setting}: {harmless(said)[:300]}"
+def _wrong(setting: str, message: str) -> OpsError:
+    what = f"Traefik does not take {setting}: {sanitize(message)[:300]}"
     return OpsError(what, f"correct it in the settings ({BOOK})")
 
 
@@ -69,7 +69,7 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
         problems()
     finally:
         cluster.ask("DELETE", _TRIALS)
-    lines = [harmless(line) for log in logs.values() for line in log.splitlines()]
+    lines = [sanitize(line) for log in logs.values() for line in log.splitlines()]
     return [
         (name, _reason(line))
         for number, name in enumerate(names)

@@ -70,7 +70,7 @@ def inside(
     *others: pulumi.ProviderResource,
     deleted_with: pulumi.Resource | None = None,
 ) -> pulumi.ResourceOptions:
-    """Options of every component in the cluster: its providers, and whose its objects' fields are.
+    """Options of every component in the cluster: its providers, and the objects' field manager.
 
     `deleted_with` are the nodes. `pulumi destroy` deletes them, and need not delete the objects one
     by one before. That would also wait for ever for the pods of a lost node.

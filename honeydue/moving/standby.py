@@ -95,12 +95,12 @@ def check_users(move: Move | None, actual: str | None) -> None:
 
 def check_progress(move: Move | None, written: Mapping[str, Any]) -> None:
     """Raises OpsError unless the settings say what the last `ops move` has written."""
-    said = (move.users, move.worker) if move else ("new", "new")
-    if written and said != (written["users"], written["worker"]):
+    expected = (move.users, move.worker) if move else ("new", "new")
+    if written and expected != (written["users"], written["worker"]):
         where = (
             f"the last `ops move` has left users: {written['users']}, worker: {written['worker']}"
         )
-        raise _outdated(where, written["users"] if said[0] == said[1] else said[0])
+        raise _outdated(where, written["users"] if expected[0] == expected[1] else expected[0])
 
 
 def command(to: str | None) -> str:

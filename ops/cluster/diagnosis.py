@@ -27,16 +27,16 @@ _CRASHES: Final = 3  # then no further restart helps
 class Finding:
     """One problem of a service, node or URL.
 
-    `symptom`: Kubernetes' own word. `said`: its own sentence. `grave`: users or data are in danger,
-    so somebody should wake up. `permanent`: waiting does not help. `log`: the last lines of the
-    first pod."""
+    `symptom` and `message`: Kubernetes' own word and sentence. `critical`: users or data are in
+    danger, so somebody should wake up. `permanent`: waiting does not help. `log`: the last lines
+    of the first pod."""
 
     about: str
     symptom: str
-    said: str
+    message: str
     cause: str
     fix: str
-    grave: bool = True
+    critical: bool = True
     permanent: bool = False
     unknown: bool = False  # the check itself got no answer
     pods: tuple[str, ...] = ()
@@ -123,7 +123,7 @@ _CREATE: Final = (
 
 
 def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = None) -> list[Finding]:
-    """`objects`: `cluster.get(*KINDS)`. Grave findings come first."""
+    """`objects`: `cluster.get(*KINDS)`. Critical findings come first."""
     now = now or datetime.now(UTC)
     events = sorted(objects.get("Event", ()), key=lambda event: event.get("lastTimestamp") or "")
     lost = {name_of(node) for node in objects.get("Node", ()) if not is_true(node, "Ready")}
@@ -133,7 +133,9 @@ def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = Non
         *map(_deployment, objects.get("Deployment", ())),
     ]
     merged = _merged(finding for finding in findings if finding)
-    return sorted(merged, key=lambda finding: (not finding.grave, finding.about, finding.symptom))
+    return sorted(
+        merged, key=lambda finding: (not finding.critical, finding.about, finding.symptom)
+    )
 
 
 def diagnose_pod(pod: Object, events: Sequence[Object]) -> Finding | None:
@@ -172,8 +174,8 @@ class _Pod:
     def diagnose(self) -> Finding | None:
         placed = condition(self.pod, "PodScheduled")
         if placed.get("status") == "False":
-            said = placed.get("message", "")
-            return self._by(_SCHEDULE, "Pending", said, "")
+            message = placed.get("message", "")
+            return self._by(_SCHEDULE, "Pending", message, "")
         first = dig(self.pod, "status", "initContainerStatuses") or ()
         statuses = [*first, *(dig(self.pod, "status", "containerStatuses") or ())]
         for status in statuses:
@@ -186,20 +188,20 @@ class _Pod:
     def _container(self, status: Object) -> Finding | None:
         """Diagnoses a container that is not ready."""
         reason = dig(status, "state", "waiting", "reason") or ""
-        said = dig(status, "state", "waiting", "message") or ""
+        message = dig(status, "state", "waiting", "message") or ""
         if "Image" in reason:
-            said = self._event("Failed", "ailed to pull") or said
-            return self._by(_PULL, reason, said, "its image cannot be pulled")
+            message = self._event("Failed", "ailed to pull") or message
+            return self._by(_PULL, reason, message, "its image cannot be pulled")
         if dig(status, "state", "running"):
             return self._running(status)
         if reason == "CrashLoopBackOff" or dig(status, "state", "terminated"):
             is_job = dig(self.pod, "spec", "restartPolicy") == "Never"  # its Job says how it ended
             return None if is_job else self._crashed(status)
         if "Error" in reason:
-            return self._by(_START, reason, said, "its container cannot be started")
+            return self._by(_START, reason, message, "its container cannot be started")
         for reason in ("FailedMount", "FailedCreatePodSandBox"):
-            if said := self._event(reason):
-                return self._by(_START, reason, said, "its node cannot start it")
+            if message := self._event(reason):
+                return self._by(_START, reason, message, "its node cannot start it")
         return None  # it is being created
 
     def _running(self, status: Object) -> Finding | None:
@@ -211,42 +213,44 @@ class _Pod:
             if age < _USUAL_START:
                 return None
             cause = "it takes more than a minute"
-            return self._finding("starting", "", cause, LOGS, grave=False)
+            return self._finding("starting", "", cause, LOGS, critical=False)
         if age < _SETTLING:
             return None
-        said = self._event("Unhealthy", "Readiness probe")
-        return self._finding("not ready", said, "it runs, but fails its health check", ROLL_BACK)
+        message = self._event("Unhealthy", "Readiness probe")
+        return self._finding("not ready", message, "it runs, but fails its health check", ROLL_BACK)
 
     def _crashed(self, status: Object) -> Finding:
         ended = dig(status, "state", "terminated") or dig(status, "lastState", "terminated") or {}
         began, over = moment(ended.get("startedAt")), moment(ended.get("finishedAt"))
         lived = duration((over - began).total_seconds()) if began and over else "some time"
         count = status.get("restartCount", 0)
-        said = f"exit code {ended.get('exitCode')} after {lived}, restarts: {count}"
+        message = f"exit code {ended.get('exitCode')} after {lived}, restarts: {count}"
         if "startup probe" in self._event("Killing"):
             cause = "it did not start in time, and its last lines say what it waited for"
-            return self._finding("startup probe failed", said, cause, ROLL_BACK)
+            return self._finding("startup probe failed", message, cause, ROLL_BACK)
         symptom = "CrashLoopBackOff"
         cause = "it crashes, and its last lines say why"
         if ended.get("reason") == "OOMKilled":
             symptom = "OOMKilled"
             cause = "it needs more than the memory of its row in honeydue:services"
-        return self._finding(symptom, said, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
+        return self._finding(symptom, message, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
 
-    def _by(self, rules: Sequence[Explanation], symptom: str, said: str, otherwise: str) -> Finding:
+    def _by(
+        self, rules: Sequence[Explanation], symptom: str, message: str, otherwise: str
+    ) -> Finding:
         """Applies the first rule that matches."""
         describe = Explanation("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
-        rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, said))
-        return self._finding(symptom, said, rule.cause, rule.fix, permanent=rule.permanent)
+        rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, message))
+        return self._finding(symptom, message, rule.cause, rule.fix, permanent=rule.permanent)
 
     def _finding(
         self,
         symptom: str,
-        said: str,
+        message: str,
         cause: str,
         fix: str,
         *,
-        grave: bool = True,
+        critical: bool = True,
         permanent: bool = False,
     ) -> Finding:
         name, namespace = name_of(self.pod), dig(self.pod, "metadata", "namespace")
@@ -254,15 +258,20 @@ class _Pod:
         fix = fix.format(node=dig(self.pod, "spec", "nodeName"), service=service)
         if namespace not in (None, NAMESPACE):  # K3s's own: no release of ours changes them
             fix = f"kubectl -n {namespace} describe pod {name}"
-        return Finding(service, symptom, short(said), cause, fix, grave, permanent, pods=(name,))
+        return Finding(
+            service, symptom, short(message), cause, fix, critical, permanent, pods=(name,)
+        )
 
     def _event(self, reason: str, containing: str = "") -> str:
         """The newest message; "" when there is none."""
         for event in reversed(self.events):
-            said = str(event.get("message") or "")
+            message = str(event.get("message") or "")
             about = dig(event, "involvedObject", "name")
-            if (about, event.get("reason")) == (name_of(self.pod), reason) and containing in said:
-                return said
+            if (about, event.get("reason")) == (
+                name_of(self.pod),
+                reason,
+            ) and containing in message:
+                return message
         return ""
 
 
@@ -270,12 +279,12 @@ def _replicaset(replicaset: Object) -> Finding | None:
     failure = condition(replicaset, "ReplicaFailure")
     if failure.get("status") != "True" or dig(replicaset, "spec", "replicas") == 0:
         return None
-    said = failure.get("message", "")
+    message = failure.get("message", "")
     otherwise = Explanation("", "Kubernetes refuses its pods", ROLL_BACK)
-    rule = next(rule for rule in (*_CREATE, otherwise) if re.search(rule.pattern, said))
+    rule = next(rule for rule in (*_CREATE, otherwise) if re.search(rule.pattern, message))
     service = dig(replicaset, "metadata", "labels", NAME) or name_of(replicaset)
     return Finding(
-        service, "FailedCreate", short(said), rule.cause, rule.fix, permanent=rule.permanent
+        service, "FailedCreate", short(message), rule.cause, rule.fix, permanent=rule.permanent
     )
 
 
@@ -303,9 +312,9 @@ _REPEATED: Final = re.compile(
 )
 
 
-def short(said: str) -> str:
+def short(message: str) -> str:
     """One line without the repetitions of container runtimes. A long one loses its middle, because
     its cause is at the end."""
-    line = re.sub(r"(sha256:[0-9a-f]{12})[0-9a-f]{52}", r"\1…", _REPEATED.sub("", said))
+    line = re.sub(r"(sha256:[0-9a-f]{12})[0-9a-f]{52}", r"\1…", _REPEATED.sub("", message))
     line = " ".join(line.split())
     return line if len(line) <= 300 else f"{line[:150]} … {line[-150:]}"

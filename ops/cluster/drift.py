@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Object, dig, name_of, path
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from ops.moving.progress import Scaling
 from ops.pulumi.stack import Stack
 
@@ -65,7 +65,7 @@ class Drift:
             return "an unfinished run has left it over"
         fields = [field for field in self.fields if not field.startswith("object.")] or self.fields
         names = [re.sub(r"^(spec|object)\.|template\.spec\.", "", field) for field in fields]
-        return harmless(f"it differs in {', '.join(names[:3])}{' …' * (len(names) > 3)}")
+        return sanitize(f"it differs in {', '.join(names[:3])}{' …' * (len(names) > 3)}")
 
 
 def compare(stack: Stack, cluster: Cluster) -> list[Drift]:
@@ -160,8 +160,8 @@ def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iter
     if isinstance(expected or {}, dict) and isinstance(live or {}, dict):
         expected, live = expected or {}, live or {}
         for key in {**expected, **live} if whole else expected:
-            here = f"{at}.{key}" if at else key
-            yield from _differences(expected.get(key), live.get(key), whole=whole, at=here)
+            field = f"{at}.{key}" if at else key
+            yield from _differences(expected.get(key), live.get(key), whole=whole, at=field)
     elif isinstance(expected, list) and isinstance(live, list) and len(expected) == len(live):
         for number, pair in enumerate(zip(expected, live, strict=True)):
             yield from _differences(*pair, whole=whole, at=f"{at}[{number}]")
@@ -228,5 +228,5 @@ def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
     cluster.must("PATCH", drift.path, {"metadata": {"managedFields": [ours, *others]}})
 
 
-def _union(one: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
-    return {key: _union(one.get(key, {}), other.get(key, {})) for key in one | other}
+def _union(first: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
+    return {key: _union(first.get(key, {}), other.get(key, {})) for key in first | other}

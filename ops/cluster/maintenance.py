@@ -28,7 +28,7 @@ _WORK: Final = {
 class MaintenancePlan:
     """`steps`: node → what is done to it, and the boot that it ends: `reboot 3f2a…`."""
 
-    verb: str
+    command: str
     began: datetime
     steps: Mapping[str, str]
     k3s: str = ""  # of an upgrade: honeydue:k3s, so that another machine goes on with the same one
@@ -49,26 +49,26 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     if config_map is None:
         return None
     steps = dict(config_map.get("data") or {})
-    verb, k3s = steps.pop("verb", ""), steps.pop("k3s", "")
-    command, _, node = verb.partition(" ")
+    command, k3s = steps.pop("verb", ""), steps.pop("k3s", "")
+    action, _, node = command.partition(" ")
     is_valid = (
-        re.fullmatch(rf"upgrade|restart|(restart|replace) {_NODE}", verb)
+        re.fullmatch(rf"upgrade|restart|(restart|replace) {_NODE}", command)
         and re.fullmatch(rf"({K3S_PATTERN}@sha256:[0-9a-f]{{64}})?", k3s)
         and all(re.fullmatch(re.escape(node) or _NODE, name) for name in steps)
-        and all(step.partition(" ")[0] in _WORK[command] for step in steps.values())
+        and all(step.partition(" ")[0] in _WORK[action] for step in steps.values())
     )
     if not is_valid:
         raise ForgedPlanError
     began = datetime.fromisoformat(config_map["metadata"]["creationTimestamp"])
-    return MaintenancePlan(verb, began, steps, k3s)
+    return MaintenancePlan(command, began, steps, k3s)
 
 
-def refuse_second(plan: MaintenancePlan | None, verb: str = "") -> None:
-    """One maintenance at a time. `verb` may go on with its own."""
-    if plan and plan.verb != verb:
+def refuse_second(plan: MaintenancePlan | None, command: str = "") -> None:
+    """One maintenance at a time. `command` may go on with its own."""
+    if plan and plan.command != command:
         raise OpsError(
-            f"`nodes {plan.verb}`, begun {ago(plan.began)}, has not ended",
-            f"finish it first: ops nodes {plan.verb}",
+            f"`nodes {plan.command}`, begun {ago(plan.began)}, has not ended",
+            f"finish it first: ops nodes {plan.command}",
         )
 
 
@@ -81,9 +81,11 @@ def refuse_during_maintenance(stack: Stack) -> None:
     refuse_second(plan)
 
 
-def begin(cluster: Cluster, verb: str, steps: Mapping[str, str], k3s: str = "") -> MaintenancePlan:
+def begin(
+    cluster: Cluster, command: str, steps: Mapping[str, str], k3s: str = ""
+) -> MaintenancePlan:
     """Fails when another operator was faster."""
-    cluster.create(*PLAN, data={"verb": verb, "k3s": k3s, **steps})
+    cluster.create(*PLAN, data={"verb": command, "k3s": k3s, **steps})
     plan = unfinished(cluster)
     assert plan  # just made
     return plan

@@ -23,7 +23,7 @@ from threading import Thread, Timer
 from typing import Final
 
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, name_of, path
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog
@@ -113,7 +113,7 @@ class OneOff:
                     "Event", fieldSelector=f"involvedObject.name={self._name}"
                 )
                 if problem := diagnose_pod(pod, events):
-                    what = harmless(f"its pod does not start: {problem.cause}: {problem.said}")
+                    what = sanitize(f"its pod does not start: {problem.cause}: {problem.message}")
                     if problem.permanent:
                         raise OpsError(what, "ops status")
                     self._note_once(f"{what}\nCtrl-C gives up.")
@@ -123,14 +123,16 @@ class OneOff:
         with ExitStack() as stack:
             if with_input:
                 command = started_kubectl(self._cluster, *self._attach, stdout=subprocess.DEVNULL)
-                guard = Thread(target=self._guard, args=[stack.enter_context(command)], daemon=True)
-                guard.start()
+                watcher = Thread(
+                    target=self._watch_input, args=[stack.enter_context(command)], daemon=True
+                )
+                watcher.start()
             while "terminated" not in _state(self._pod()):
                 self._copy_log(follow="true")
             if not any(self._copy_log() for _ in range(_TRIES)):
                 note("The log of its pod cannot be read, so a part of the output may be missing.")
             if with_input:
-                guard.join(5)
+                watcher.join(5)
             if self._input_error:
                 raise OpsError(f"its input has broken off: {self._input_error}", _UNKNOWN_END)
 
@@ -145,24 +147,24 @@ class OneOff:
         time.sleep(_EVERY * bool(options))
         return True
 
-    def _guard(self, kubectl: subprocess.Popen[bytes]) -> None:
+    def _watch_input(self, kubectl: subprocess.Popen[bytes]) -> None:
         """The command takes a lost connection for the end of its input, and may well succeed.
         Without any connection it would wait for ever, unless it needs no input."""
         with suppress(OpsError, ValueError):
-            said = harmless(
+            errors = sanitize(
                 kubectl.stderr.read().decode(errors="replace") if kubectl.stderr else ""
             )
-            if kubectl.wait() and not re.search(_NEVER_CONNECTED, said):
-                self._input_error = said.strip() or "kubectl was killed"
-            if kubectl.returncode and not self._ends_soon():
-                note(f"Its input does not reach it: {said}")
+            if kubectl.wait() and not re.search(_NEVER_CONNECTED, errors):
+                self._input_error = errors.strip() or "kubectl was killed"
+            if kubectl.returncode and not self._terminates_soon():
+                note(f"Its input does not reach it: {errors}")
                 self._cluster.delete("Pod", self._name)
 
     def attach_the_terminal(self) -> None:
         """Kubernetes repeats nothing for a terminal that comes late, so the log fills the gap."""
         before = self._new_lines()
         _write(before)
-        said, is_first = b"", True
+        errors, is_first = b"", True
         if "running" in _state(self._pod()):
             with _pseudoterminal() as (ours, theirs), ExitStack() as stack:
                 words = (*self._attach, "--tty")
@@ -180,9 +182,9 @@ class OneOff:
                         data += _read(ours, only_if_ready=True)
                         data, is_first = without_overlap(lines, data) + data, False
                     _write(data)
-                said = kubectl.stderr.read() if kubectl.stderr else b""
-        if not self._ends_soon():
-            why = harmless(said.decode(errors="replace")).strip()
+                errors = kubectl.stderr.read() if kubectl.stderr else b""
+        if not self._terminates_soon():
+            why = sanitize(errors.decode(errors="replace")).strip()
             raise OpsError(f"the terminal has lost the pod: {why}", _UNKNOWN_END)
         if is_first:
             _write(self._new_lines())
@@ -190,7 +192,7 @@ class OneOff:
     def exit_code(self) -> int:
         ended = _state(self._pod())["terminated"]
         if ended.get("reason") in ("StartError", "ContainerCannotRun"):
-            what = f"the command cannot be started: {harmless(short(ended.get('message', '')))}"
+            what = f"the command cannot be started: {sanitize(short(ended.get('message', '')))}"
             raise OpsError(what, "name a program that the image has, by its whole path")
         if ended.get("reason") == "OOMKilled":
             note("The command was killed: it needed more than the memory of its row.")
@@ -211,11 +213,11 @@ class OneOff:
                     f"the pod {self._name} was deleted, or its node is lost", _UNKNOWN_END
                 )
             if dig(pod, "status", "phase") == "Failed":
-                why = harmless(dig(pod, "status", "message") or "an init container has failed")
+                why = sanitize(dig(pod, "status", "message") or "an init container has failed")
                 raise OpsError(f"the pod {self._name} has failed: {why}", _UNKNOWN_END)
         return pod
 
-    def _ends_soon(self) -> bool:
+    def _terminates_soon(self) -> bool:
         """The kubelet reports the end of a container some seconds later."""
         limit = time.monotonic() + 20
         while "terminated" not in _state(self._pod()) and time.monotonic() < limit:

@@ -21,7 +21,9 @@ from ops.terminal import aligned, paint
 
 Statuses = Mapping[str, Sequence[int]]
 
-PATIENCE: Final = 30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
+TIMEOUT_SECONDS: Final = (
+    30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
+)
 _PAUSE: Final = 3.0
 
 _ERRORS: Final[Mapping[int, str]] = {
@@ -57,13 +59,13 @@ class UrlAnswer:
 
 
 def check(
-    urls: Mapping[str, Sequence[str]], expected: Statuses | None = None, *, patience: float = 0
+    urls: Mapping[str, Sequence[str]], expected: Statuses | None = None, *, timeout: float = 0
 ) -> list[UrlAnswer]:
-    """Asks each URL of the stack's output `urls`, all at once, for at most `patience` seconds.
+    """Asks each URL of the stack's output `urls`, all at once, for at most `timeout` seconds.
     `expected`: its output `expectedStatuses`."""
 
     def one(row: str, url: str) -> UrlAnswer:
-        limit, meant = time.monotonic() + patience, (expected or {}).get(url, ())
+        limit, meant = time.monotonic() + timeout, (expected or {}).get(url, ())
         while (answer := _ask(row, url, meant)).wrong and time.monotonic() < limit:
             time.sleep(_PAUSE)
         return answer
@@ -74,8 +76,8 @@ def check(
         return sorted((answer.result() for answer in answers), key=lambda answer: answer.row)
 
 
-def check_outputs(outputs: Mapping[str, Any], *, patience: float = 0) -> list[UrlAnswer]:
-    return check(outputs["urls"], outputs.get("expectedStatuses"), patience=patience)
+def check_outputs(outputs: Mapping[str, Any], *, timeout: float = 0) -> list[UrlAnswer]:
+    return check(outputs["urls"], outputs.get("expectedStatuses"), timeout=timeout)
 
 
 def by_row(urls: Mapping[str, Sequence[str]]) -> dict[str, Sequence[str]]:
@@ -126,7 +128,7 @@ def as_table(answers: Iterable[UrlAnswer]) -> str:
 
 
 def _said(answer: UrlAnswer) -> str:
-    said = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
+    text = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
     if answer.by_middleware:
-        return f"{said}, by its middleware"
-    return paint(said, "red") if answer.wrong else said
+        return f"{text}, by its middleware"
+    return paint(text, "red") if answer.wrong else text

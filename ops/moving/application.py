@@ -15,7 +15,7 @@ from urllib.parse import unquote
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE, Object, dig, name_of
 from honeydue.config.services import REDIS
-from honeydue.config.table import TAKEN
+from honeydue.config.table import RESERVED
 from honeydue.errors import OpsError
 from ops.moving import routes, workloads
 from ops.moving.redis import RedisServer
@@ -154,7 +154,7 @@ class OldApplication:
             name = name[:34].strip("-") or "row"
             stage = self.stage_of(workload) if workload.kind == "Deployment" else ""
             names = (stage, name, f"{name}-{len(rows)}")
-            rows[next(n for n in names if n and n not in (*rows, *TAKEN))] = workload
+            rows[next(n for n in names if n and n not in (*rows, *RESERVED))] = workload
         return rows
 
     def row_behind(self, service: str) -> str:
@@ -280,14 +280,14 @@ class OldApplication:
         if self.primary.running:
             values += self.primary.running.variables("1").items()
         urls = [url for _, text in values if (url := re.match(_REDIS_URL, text.strip()))]
-        logins = [(unquote(url[1] or ""), unquote(url[2] or "")) for url in urls]
-        logins += [
+        credentials = [(unquote(url[1] or ""), unquote(url[2] or "")) for url in urls]
+        credentials += [
             ("", text.strip()) for n, text in values if re.search("(?i)REDIS.*(PASS|AUTH)", n)
         ]
         of_the_url = [int(url[4] or 0) for url in urls[:1]]
         numbers = [int(text) for name, text in values if name == "REDIS_DB" and text.isdigit()]
         about = self.redis_service["metadata"]
-        server = RedisServer.behind(self.cluster, about["namespace"], about["name"], logins)
+        server = RedisServer.behind(self.cluster, about["namespace"], about["name"], credentials)
         server.find_the_main_database(of_the_url, numbers)
         return server
 

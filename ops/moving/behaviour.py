@@ -145,7 +145,7 @@ def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
             )
             return [] if is_final else [str(_reply(response).status or "nothing")]
 
-        if wrong := wait_until(is_unmarked, urls.PATIENCE):
+        if wrong := wait_until(is_unmarked, urls.TIMEOUT_SECONDS):
             what = f"the new cluster is not reached: https://{standby} answers {wrong[0]}"
             raise OpsError(what, "pulumi up; then: ops status")
         return _reply(responses[-1])

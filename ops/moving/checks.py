@@ -9,20 +9,20 @@ from honeydue.moving import standby
 from ops.cluster.diagnosis import Fact, Finding
 from ops.moving import progress
 from ops.moving.sides import ClusterSide, NewSide, OldSide
-from ops.status.snapshot import World
+from ops.status.snapshot import Snapshot
 
 
-def check(world: World) -> Iterator[Fact | Finding]:
-    if not (move := progress.of(world.stack)):
+def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
+    if not (move := progress.of(snapshot.stack)):
         return
-    written = standby.progress(world.cluster) if world.cluster else {}
+    written = standby.progress(snapshot.cluster) if snapshot.cluster else {}
     users, worker = written.get("users", move.users), written.get("worker", move.worker)
     yield Fact("move", f"users: {users} cluster, worker: {worker}")
     try:
         standby.check_progress(move, written)
     except OpsError as error:
         cause = "it is not what the last `ops move` has written, so no deploy works from here"
-        yield Finding(progress.MOVE, "not up to date", "", cause, error.fix, grave=False)
+        yield Finding(progress.MOVE, "not up to date", "", cause, error.fix, critical=False)
     if users != worker or move.users != move.worker:
         cause = "it still runs, or it was killed. Mails and push messages wait until it ends"
         yield Finding(
@@ -30,10 +30,13 @@ def check(world: World) -> Iterator[Fact | Finding]:
             "unfinished",
             "",
             cause,
-            progress.unfinished(world.stack) or standby.command(users),
+            progress.unfinished(snapshot.stack) or standby.command(users),
         )
-    elif world.cluster:
-        old, new = OldSide(world.stack, move, world.table), NewSide(world.stack, move, world.table)
+    elif snapshot.cluster:
+        old, new = (
+            OldSide(snapshot.stack, move, snapshot.table),
+            NewSide(snapshot.stack, move, snapshot.table),
+        )
         if not old.identity:
             fix = "if its servers are deleted, end the move: docs/moving-in.md"
             cause = "nobody knows whether a worker runs there, or tasks wait"
@@ -43,7 +46,7 @@ def check(world: World) -> Iterator[Fact | Finding]:
                 old.problems[0],
                 cause,
                 fix,
-                grave=users == "old",
+                critical=users == "old",
                 unknown=True,
             )
         yield from _workers(*((old, new) if users == "old" else (new, old)))

@@ -18,15 +18,15 @@ from typing import Annotated, Final
 import typer
 
 from honeydue.clients.cloudflare import Cloudflare
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, side_of, users_of
 from ops.cluster import urls
-from ops.command import BreakLock, Commands, Here, Yes
-from ops.lock import alone_if_possible, break_locks
+from ops.command import BreakLock, Commands, StackOption, Yes
+from ops.lock import acquire_lock_if_possible, break_locks
 from ops.moving import behaviour, progress, routes
 from ops.moving.behaviour import Reply
 from ops.moving.progress import MOVE
@@ -44,7 +44,7 @@ app = Commands()
 
 @app.add
 def move(
-    stack: Here,
+    stack: StackOption,
     kubeconfig: Annotated[str, typer.Argument(show_default="that of `init --from`")] = "",
     *,
     back: Annotated[bool, typer.Option("--back", help="Go back to the old cluster.")] = False,
@@ -69,7 +69,7 @@ def move(
     if not confirmed(f"Move users and workers to the {mover.target.name} cluster?", yes=yes):
         return Outcome.UNCHANGED
     break_locks(stack, force=break_lock)
-    with alone_if_possible(stack, "move"):
+    with acquire_lock_if_possible(stack, "move"):
         mover.wait_for_a_quiet_minute()
         mover.send_users()
         mover.hand_over()
@@ -286,12 +286,12 @@ class Mover:
         if self.target is self._new and not self._is_repeated:
             with phase("every host is asked again"):
                 differences = behaviour.compare(
-                    self._replies, behaviour.as_a_user, self._accepted, seconds=urls.PATIENCE
+                    self._replies, behaviour.as_a_user, self._accepted, seconds=urls.TIMEOUT_SECONDS
                 )
-        answers = urls.check_outputs(self._stack.outputs(), patience=urls.PATIENCE)
+        answers = urls.check_outputs(self._stack.outputs(), timeout=urls.TIMEOUT_SECONDS)
         print(f"\n{urls.as_table(answers)}\n")
         left_out = self._redis.left_out if self._redis else {}
-        keys = harmless(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)
+        keys = sanitize(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)
         if left_out:
             print(paint(f"Not copied; Redis has them or cannot take them: {keys}", "yellow"))
         print(

@@ -78,10 +78,10 @@ class ImageSources:
             text = b64decode(
                 dig(objects, "Secret", named.get("name"), "data", ".dockerconfigjson") or ""
             )
-            for server, login in json.loads(text or "{}").get("auths", {}).items():
+            for server, entry in json.loads(text or "{}").get("auths", {}).items():
                 if primary.image.partition("/")[0] in server:
-                    user, _, token = b64decode(login.get("auth", "")).decode().partition(":")
-                    return login.get("username") or user, login.get("password") or token
+                    user, _, token = b64decode(entry.get("auth", "")).decode().partition(":")
+                    return entry.get("username") or user, entry.get("password") or token
         return None
 
     def _find(self, configured: str) -> str:

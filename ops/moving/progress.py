@@ -45,11 +45,11 @@ class Scaling:
         move = of(stack)
         rows = standby.workers(move, table_of(stack.config())) if move else []
         self._replicas = {row.name: row.replicas for row in rows}
-        said = {"users": move.users, "worker": move.worker} if move else {}
+        expected = {"users": move.users, "worker": move.worker} if move else {}
         with suppress(OpsError):
-            said |= standby.progress(cluster) if move else {}
-        self._is_under_way = said.get("users") != said.get("worker")
-        self._is_here = said.get("worker") == "new"
+            expected |= standby.progress(cluster) if move else {}
+        self._is_under_way = expected.get("users") != expected.get("worker")
+        self._is_here = expected.get("worker") == "new"
 
     def expected(self, manifest: Object, live: Object) -> Object:
         """The manifest, as the move has changed it."""

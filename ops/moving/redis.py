@@ -17,7 +17,7 @@ _CLI: Final = 'IFS= read -r word; [ "$word" ] && export REDISCLI_AUTH="$word"; e
 _QUEUES: Final = ("list", "zset", "stream")
 """Other libraries keep tasks in these. They are copied only while no worker runs."""
 
-Login = tuple[str, str]
+Credentials = tuple[str, str]
 """A user and a password. Both may be empty."""
 
 
@@ -26,12 +26,12 @@ class RedisServer:
     database 0, so that exchanges its number with the one that the application has here."""
 
     def __init__(
-        self, container: RunningContainer, logins: Sequence[Login] = (), port: int = 6379
+        self, container: RunningContainer, credentials: Sequence[Credentials] = (), port: int = 6379
     ) -> None:
         """Takes the first login that works. Raises OpsError."""
         self._container, self._main, self.ignores_its_url = container, 0, False
         self._port = port
-        for self._user, self.password in dict.fromkeys([*logins, ("", "")]):
+        for self._user, self.password in dict.fromkeys([*credentials, ("", "")]):
             if (answer := self._ask("PING")) == b"PONG":
                 return
         what = f"Redis takes none of the application's passwords: {_shortened(answer)}"
@@ -39,7 +39,7 @@ class RedisServer:
 
     @classmethod
     def behind(
-        cls, cluster: Cluster, namespace: str, service: str, logins: Sequence[Login] = ()
+        cls, cluster: Cluster, namespace: str, service: str, credentials: Sequence[Credentials] = ()
     ) -> Self:
         if not (pods := pods_of(cluster, "Service", namespace, service)):
             raise OpsError(f"the Service {service} has no pod", f"kubectl -n {namespace} get pods")
@@ -50,7 +50,7 @@ class RedisServer:
             for entry in cluster.find("Service", service, namespace)["spec"]["ports"]
         ]
         port = ports[0] if isinstance(ports[0], int) and 6379 not in ports else 6379
-        return cls(RunningContainer(cluster, pods[-1], name), logins, port)
+        return cls(RunningContainer(cluster, pods[-1], name), credentials, port)
 
     def find_the_main_database(self, of_the_url: Sequence[int], others: Sequence[int]) -> None:
         """Of those that the application's variables name, it is the one with a queue or keys."""

@@ -8,7 +8,7 @@ from itertools import count
 from typing import Any
 
 from honeydue.clients.hetzner import Hetzner
-from honeydue.config.services import gates
+from honeydue.config.services import pre_deploy_jobs
 from honeydue.config.settings import RedisSettings, Settings
 from honeydue.errors import OpsError
 from honeydue.moving import standby
@@ -56,24 +56,27 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
         raise OpsError(
             what, "push it to a registry, let the old cluster pull it, and run this again"
         )
-    taken = TakeOver(
+    imported = TakeOver(
         old, sources, routes.hosts_of(cluster, host, records, zone), config, stack.name
     )
     plain: dict[str, Any] = _names(old, config, known.hetzner()) | {
-        SERVICES: taken.table,
-        ENVIRONMENT: taken.environment,
+        SERVICES: imported.table,
+        ENVIRONMENT: imported.environment,
     }
-    secret = {f"{SECRETS}.{name}": text for name, text in taken.secrets.items()}
-    secret["honeydue:inherited"] = taken.fingerprints
+    secret = {f"{SECRETS}.{name}": text for name, text in imported.secrets.items()}
+    secret["honeydue:inherited"] = imported.fingerprints
     if sources.checkout:
         plain |= {"honeydue:app.path": sources.checkout, RELEASE: sources.release}
     if old.redis:
         memory, policy = old.redis.limits()
         memory = max(memory, RedisSettings().mebibytes)
         plain["honeydue:redis"] = {"memory": f"{memory}Mi", "evictionPolicy": policy}
-    plain[IMAGES] = taken.digests or None
+    plain[IMAGES] = imported.digests or None
     address, *owner, _ = old.primary.image.split("/") if "/" in old.primary.image else ("", "")
-    credentials, builds = sources.credentials(), any("build" in row for row in taken.table.values())
+    credentials, builds = (
+        sources.credentials(),
+        any("build" in row for row in imported.table.values()),
+    )
     if owner and (credentials or builds):
         user = credentials[0] if credentials else owner[0]
         plain["docker:registryAuth"] = [{"address": address, "username": user}]
@@ -101,7 +104,8 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
         kubeconfig = os.path.relpath(kubeconfig, stack.folder)
     # Last, because it says that all others are there.
     stack.set(
-        MOVE, {"users": "old", "worker": "old", "kubeconfig": kubeconfig, "workers": taken.workers}
+        MOVE,
+        {"users": "old", "worker": "old", "kubeconfig": kubeconfig, "workers": imported.workers},
     )
 
 
@@ -117,8 +121,8 @@ def report(settings: Settings, kubeconfig: str) -> str:
         ("In both clusters", ", ".join(others)),
         ("In one at a time", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
         *(
-            ("Before the first pod", f"{gate.row}: {shlex.join(gate.command)}")
-            for gate in gates(table)
+            ("Before the first pod", f"{pre_deploy_job.row}: {shlex.join(pre_deploy_job.command)}")
+            for pre_deploy_job in pre_deploy_jobs(table)
         ),
     ]
     running = "\n    ".join(["What will run:", *aligned(lines)])

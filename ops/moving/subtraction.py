@@ -15,7 +15,7 @@ from pydantic.alias_generators import to_snake
 from honeydue.application.network_rules import external_ports
 from honeydue.application.pods import PodConfiguration, pod_spec
 from honeydue.clients.kubernetes import Object, dig, name_of
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import middlewares, services
 from honeydue.config.services import Service
@@ -55,7 +55,7 @@ Line = tuple[str, str]
 
 def as_text(lines: list[Line]) -> str:
     """Empty when nothing is left."""
-    rows = aligned([(harmless(title), harmless(rest)) for title, rest in lines])
+    rows = aligned([(sanitize(title), sanitize(rest)) for title, rest in lines])
     return (
         "\n    ".join(["The old cluster has this, and the new one does not:", *rows])
         if rows
@@ -116,9 +116,13 @@ class Subtraction:
     def _counterpart(self, name: str, workload: Workload) -> Service | None:
         if workload.kind != "Job":
             return self._table.get(name)
-        gates = services.gates(self._table)
+        pre_deploy_jobs = services.pre_deploy_jobs(self._table)
         last = self._old.translated("".join(workload.command[-1:]))
-        own = (g for g in gates if g.row == name or g.command[-1] == last or "$(" in g.command[-1])
+        own = (
+            g
+            for g in pre_deploy_jobs
+            if g.row == name or g.command[-1] == last or "$(" in g.command[-1]
+        )
         return next(own, None)
 
     # Workloads
@@ -363,7 +367,7 @@ class Subtraction:
 
     def _middlewares_of(self, rule: IngressRule, row: str, title: str) -> Iterator[str]:
         chains, secrets = middlewares.chains(self._table), self._settings.secret_values
-        here = [
+        matching = [
             r
             for r in chains
             if (r.host, r.row) == (rule.host, row) and rule.path.startswith(r.path)
@@ -373,7 +377,7 @@ class Subtraction:
                 entry.kind: entry.options
                 | ({"secret": secrets[entry.secret]} if entry.secret else {})
             }
-            for entry in chains[max(here, key=lambda route: len(route.path))]
+            for entry in chains[max(matching, key=lambda route: len(route.path))]
             if entry != middlewares.NO_OP
         ]
         for name, item in self._middlewares.chain(rule.middlewares):

@@ -25,7 +25,7 @@ _HARMLESS_WORD: Final = (
     r"|\d{1,8}(?:[a-z]{0,2}|[KMG]i?B?)|[a-z]\d[a-z]"
 )
 """A word of a language or a small number. A generated secret is neither."""
-_LOGIN: Final = (
+_CREDENTIALS: Final = (
     r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] [A-Za-z]|\"\w+\" \""
     r"|\s-p[A-Za-z]|\$\w+\$|(?i:bearer|basic) \S"
     rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
@@ -38,7 +38,9 @@ def is_harmless(text: str) -> bool:
     """True for a text that may stand in the repository in clear."""
     text = re.sub(rf"[\w.-]*[:= ][\"']?(?:{_REFERENCE})@?|{_REFERENCE}", " ", text)
     words = re.findall(r"[^\W_]+", text)
-    return all(re.fullmatch(_HARMLESS_WORD, word) for word in words) and not re.search(_LOGIN, text)
+    return all(re.fullmatch(_HARMLESS_WORD, word) for word in words) and not re.search(
+        _CREDENTIALS, text
+    )
 
 
 def is_plain(name: str, value: Value, workload: Workload) -> bool:

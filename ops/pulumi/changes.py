@@ -112,7 +112,7 @@ def is_variable(path: str) -> bool:
     return bool(re.fullmatch(rf"{ENVIRONMENT}\..+|{SERVICES}\.[^.]+\.environment", path))
 
 
-def is_login(path: str) -> bool:
+def is_credential(path: str) -> bool:
     """True for secrets and the database's address. Their old values may not work any more."""
     return path.startswith(SECRETS) or path.removeprefix(f"{ENVIRONMENT}.") in _DATABASE
 

@@ -14,7 +14,7 @@ from honeydue.clients.tools import install
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi import passphrase
 
-# Older ones do not know `replacement_trigger`, or could replace a server by mistake.
+# Older ones lack the resource hooks and options of this program, or could replace a server.
 OLDEST_CLI: Final = VersionInfo(3, 226, 0)
 IF_KILLED: Final = "wait until it ends; if it was killed, run the same with --break-lock"
 
@@ -83,11 +83,11 @@ def explain(stack: str, stderr: str) -> OpsError:
     ):
         if sign in stderr:
             return OpsError(what, fix)
-    said = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no reason"
+    message = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no reason"
     if re.search(r"dial tcp|timeout|EOF|unable to open (bucket|state)|\b50[0234]\b", stderr):
-        what = f"Pulumi's backend does not answer: {said}"
+        what = f"Pulumi's backend does not answer: {message}"
         return NoAnswerError(what, "check your network, then: pulumi whoami --verbose")
-    return OpsError(f"Pulumi failed: {said}", f"try it by hand: pulumi stack --stack {stack}")
+    return OpsError(f"Pulumi failed: {message}", f"try it by hand: pulumi stack --stack {stack}")
 
 
 def without_marks(message: str) -> str:

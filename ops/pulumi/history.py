@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import FIELD_OWNER, TAG_ANNOTATION, Object, dig
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.config import digests
 from honeydue.errors import OpsError
 from ops.pulumi.changes import IMAGES, RELEASE, SERVICES, Change, Config, applied, table_of
@@ -71,7 +71,7 @@ def updates(stack: Stack, limit: int = 30, *, secrets: bool = False) -> list[Pas
         config = {key: _value(setting.value) for key, setting in update.config.items()}
         if update.kind == "update" and config.keys() & {RELEASE, SERVICES}:
             at = update.start_time.replace(tzinfo=UTC)
-            message = harmless(update.message.partition("\n")[0])
+            message = sanitize(update.message.partition("\n")[0])
             by_ops = update.environment.get("exec.kind", "").startswith("auto.")
             release = PastRelease("", at, update.result, message, config, by_ops=by_ops)
             recorded.insert(0, _with_errors(release, recorded[:1], tags))

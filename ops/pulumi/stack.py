@@ -102,7 +102,7 @@ class Stack:
         """The warnings that quiet runs did not print."""
         self.changes: list[str] = []
         """What this command has changed in production. Its drafts share the list."""
-        # Each costs a process of Pulumi that decrypts for a second, and the verbs ask these often.
+        # Each costs a process of Pulumi that decrypts for a second, and they are read often.
         self._config: dict[str, Any] | None = None
         self._state: dict[str, Any] | None = None
         self._outputs: dict[str, Any] = {}

@@ -16,7 +16,7 @@ from honeydue.clients.kubernetes import dig
 from honeydue.errors import OpsError
 from ops.pulumi.stack import SECRET, Exported, Stack
 from ops.terminal import say
-from ops.vendors.inventory import VENDORS, Found, Vendors
+from ops.vendors.inventory import VENDORS, Existing, Vendors
 
 Resource = dict[str, Any]
 """An entry of the state."""
@@ -111,7 +111,7 @@ def _parents(planned: Resources) -> Iterator[Resource]:
             yield {**resource, "id": str(uuid.uuid4())}
 
 
-def _somebody_elses(resource: Resource, existing: Found) -> OpsError:
+def _somebody_elses(resource: Resource, existing: Existing) -> OpsError:
     kind = resource["type"].rpartition(":")[2]
     return OpsError(
         f"{kind} {_name(resource)} cannot be created: {existing.id} has that name already, and "

@@ -16,11 +16,11 @@ from urllib.parse import urlsplit
 
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.config import digests
 from honeydue.errors import OpsError
 from ops.cluster import drift, traffic, urls
-from ops.lock import Lock, Operation, alone, break_cluster_lock, break_pulumi_lock
+from ops.lock import Lock, Operation, acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, RECORDED, RETAINED_HOSTS, Change, Config, take_back, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.history import (
@@ -54,7 +54,7 @@ class Outcome(IntEnum):
 
 
 @dataclass(frozen=True)
-class Order:
+class ReleaseRequest:
     title: str  # "deploy 237c6b8", which stays in Pulumi's history
     command: str  # "deploy 237c6b8 --canary", which goes on with it after a kill
     change: Change  # of the settings
@@ -82,86 +82,90 @@ def begin(stack: Stack, *, dry_run: bool, break_lock: bool) -> Operation | None:
     return killed
 
 
-def apply(stack: Stack, order: Order, recorded: Sequence[PastRelease]) -> Outcome:
+def apply(stack: Stack, request: ReleaseRequest, recorded: Sequence[PastRelease]) -> Outcome:
     """`recorded`: the stack's `updates`, with their secrets."""
     cluster = stack.connect()
-    if not order.dry_run:
-        _wait_for_an_earlier_gate(stack, cluster, order)
-    say(f"{order.title}, on the stack {stack.name}", "bold")
-    if order.postponed:
-        names = ", ".join(path.removeprefix("honeydue:") for path in order.postponed)
+    if not request.dry_run:
+        _wait_for_an_earlier_pre_deploy(stack, cluster, request)
+    say(f"{request.title}, on the stack {stack.name}", "bold")
+    if request.postponed:
+        names = ", ".join(path.removeprefix("honeydue:") for path in request.postponed)
         say(f"These edits are no part of it, and wait for a deploy: {names}", "yellow")
     with stack.draft() as draft:
-        write(draft, {**order.postponed, **order.change})
-        if order.target:
+        write(draft, {**request.postponed, **request.change})
+        if request.target:
             notes = precautions.of_a_rollback(draft, cluster)
         else:
             notes = precautions.of_a_deploy(draft)
         write(draft, notes)
-        complete = replace(order, change={**order.change, **notes})
-        plan = _plan(draft, cluster, order, recorded)
-        if plan.is_empty and not (order.target and exclusions.missing_records(draft)):
+        complete = replace(request, change={**request.change, **notes})
+        plan = _plan(draft, cluster, request, recorded)
+        if plan.is_empty and not (request.target and exclusions.missing_records(draft)):
             return _nothing_to_do(stack, complete, plan)
         plan.show()
-        if order.target and (hosts := notes[RETAINED_HOSTS]):
+        if request.target and (hosts := notes[RETAINED_HOSTS]):
             say(f"  {'records':<8} of {', '.join(hosts)} stay, by {RETAINED_HOSTS}")
-        if not order.dry_run:
+        if not request.dry_run:
             require_vendors(draft, [step.type for step in plan.steps or ()])
-        if order.dry_run or not plan.agreed(f"{order.title}?", yes=order.yes):
+        if request.dry_run or not plan.agreed(f"{request.title}?", yes=request.yes):
             say("Nothing was changed.")
-            return Outcome.DONE if order.dry_run else Outcome.UNCHANGED
-        back = order.target or plan.good
-        with alone(stack, order.command, back.at.isoformat() if back else "") as lock:
+            return Outcome.DONE if request.dry_run else Outcome.UNCHANGED
+        back = request.target or plan.good
+        with acquire_lock(stack, request.command, back.at.isoformat() if back else "") as lock:
             if plan.is_current():
                 return Attempt(stack, lock, complete, plan).run()
     say("Somebody else has changed production meanwhile, so you are asked again.\n", "yellow")
     stack.forget()
-    return apply(stack, replace(order, yes=False), updates(stack, secrets=True))
+    return apply(stack, replace(request, yes=False), updates(stack, secrets=True))
 
 
-def _plan(draft: Stack, cluster: Cluster, order: Order, recorded: Sequence[PastRelease]) -> Plan:
+def _plan(
+    draft: Stack, cluster: Cluster, request: ReleaseRequest, recorded: Sequence[PastRelease]
+) -> Plan:
     """A rollback to another release has no preview: that release has run before, no vendor's
     resource can change, and users wait."""
     config, steps = draft.config(secrets=True), None
     with ThreadPoolExecutor() as pool:
         drifts = pool.submit(drift.compare, draft, cluster)
-        if not order.target:
+        if not request.target:
             steps = changing(draft.preview(quiet=True))
-        elif order.dry_run or recorded[0].is_like(config):
+        elif request.dry_run or recorded[0].is_like(config):
             with exclusions.without_vendors(draft) as excluded:
                 steps = changing(draft.preview(quiet=True, exclude=excluded))
-    return Plan(draft, config, steps, drifts.result(), recorded, order.scope)
+    return Plan(draft, config, steps, drifts.result(), recorded, request.scope)
 
 
-def _wait_for_an_earlier_gate(stack: Stack, cluster: Cluster, order: Order) -> None:
+def _wait_for_an_earlier_pre_deploy(
+    stack: Stack, cluster: Cluster, request: ReleaseRequest
+) -> None:
     """The `preDeploy` of a killed run may still run. Pulumi does not know how it ends."""
     entries = stack.state()["resources"]
     gave_up = any(entry["type"] == JOB and entry.get("initErrors") for entry in entries)
-    if gave_up or not all(map(jobs.has_ended, jobs.gates(cluster))):
-        with alone(stack, f"{order.command.split()[0]} that waits for a preDeploy"):
+    if gave_up or not all(map(jobs.has_ended, jobs.pre_deploy_jobs(cluster))):
+        with acquire_lock(stack, f"{request.command.split()[0]} that waits for a preDeploy"):
             break_pulumi_lock(stack, force=False)
-            jobs.wait_for_gates(cluster, say)
+            jobs.wait_for_pre_deploy(cluster, say)
             refresh_jobs(stack)
 
 
-def _complete_a_killed_run(stack: Stack, order: Order) -> None:
+def _complete_a_killed_run(stack: Stack, request: ReleaseRequest) -> None:
     """Clears Pulumi's pending operations. The plugin takes over what they have left in the
     cluster. A rollback leaves those at a vendor to `repair`."""
     pending = pending_types(stack.state())
     if not any(type_.startswith(VENDORS) for type_ in pending):
         if pending:
             stack.replace_state(stack.export())
-    elif not order.target:
+    elif not request.target:
         complete_state(stack)
 
 
-def _nothing_to_do(stack: Stack, order: Order, plan: Plan) -> Outcome:
+def _nothing_to_do(stack: Stack, request: ReleaseRequest, plan: Plan) -> Outcome:
     failing = _failing(stack)
-    if not order.dry_run:
-        with alone(stack, order.command) as lock:
+    if not request.dry_run:
+        with acquire_lock(stack, request.command) as lock:
             lock.killed = None  # Nothing of it is left to do.
-            _complete_a_killed_run(stack, order)
-            write(stack, {**order.change, **_digests(stack)})  # a killed run has not written them
+            _complete_a_killed_run(stack, request)
+            write(stack, {**request.change, **_digests(stack)})  # a killed run has not written them
             if plan.updates and not failing:
                 forget_errors(stack, plan.updates[0])
     if failing:
@@ -172,21 +176,21 @@ def _nothing_to_do(stack: Stack, order: Order, plan: Plan) -> Outcome:
 
 
 @dataclass(frozen=True)
-class Trouble:
+class Failure:
     reason: str
     by_release: bool = False  # then a rollback helps
     reached_services: bool = True
-    by_gate: bool = False  # a `preDeploy` has failed
+    by_pre_deploy: bool = False  # a `preDeploy` has failed
 
 
 class Attempt:
     """Everything that happens under the lock."""
 
-    def __init__(self, stack: Stack, lock: Lock, order: Order, plan: Plan) -> None:
-        self._stack, self._lock, self._order, self._plan = stack, lock, order, plan
+    def __init__(self, stack: Stack, lock: Lock, request: ReleaseRequest, plan: Plan) -> None:
+        self._stack, self._lock, self._request, self._plan = stack, lock, request, plan
         self._cluster, self._draft, self._clock = lock.cluster, plan.draft, Clock()
         # The URLs that fail before this release, too. A rollback does not wait to be sure.
-        self._errors_before = _failing(stack, patience=0 if order.target else None)
+        self._errors_before = _failing(stack, timeout=0 if request.target else None)
         self._known_errors = {answer.url for answer in self._errors_before}
         self._failing_rows: set[str] = set()  # after it
         self._without_records: set[str] = set()  # hosts
@@ -200,27 +204,27 @@ class Attempt:
             raise
 
     def _run(self) -> Outcome:
-        order, last = self._order, self._plan.updates[:1]
+        request, last = self._request, self._plan.updates[:1]
         refuse_beside_a_lost_singleton(self._cluster)
         if last and last[0].tag and not self._known_errors and not self._plan.drifts:
             forget_errors(self._stack, last[0])
             self._plan = replace(self._plan, updates=updates(self._stack, secrets=True))
-        good = self._plan.good if order.roll_back else None
-        _complete_a_killed_run(self._draft, order)
-        order.first(self._plan)
+        good = self._plan.good if request.roll_back else None
+        _complete_a_killed_run(self._draft, request)
+        request.first(self._plan)
         # Pulumi's history keeps the digests that run now, for a rollback.
-        known = digests.of_setting(self._plan.config.get(IMAGES)) if order.target else {}
+        known = digests.of_setting(self._plan.config.get(IMAGES)) if request.target else {}
         write(self._draft, {IMAGES: known | _digests(self._stack).get(IMAGES, {}) or None})
-        trouble = self._roll_out(
-            order.title, self._plan.drifts, back=bool(order.target), end_early=bool(good)
+        failure = self._roll_out(
+            request.title, self._plan.drifts, back=bool(request.target), end_early=bool(good)
         )
-        self._record_errors(trouble)
-        if not trouble:
+        self._record_errors(failure)
+        if not failure:
             return self._keep()
-        self._clock.say_once(f"{order.title} failed: {trouble.reason}", "red")
-        if trouble.by_release and good:
-            return self._roll_back(good, trouble)
-        if not trouble.reached_services:
+        self._clock.say_once(f"{request.title} failed: {failure.reason}", "red")
+        if failure.by_release and good:
+            return self._roll_back(good, failure)
+        if not failure.reached_services:
             if changes := ", ".join(dict.fromkeys(self._stack.changes)):
                 return self._end(Outcome.FAILED, f"No service was changed, but these: {changes}.")
             return self._end(Outcome.UNCHANGED, "No service was changed.")
@@ -229,7 +233,7 @@ class Attempt:
 
     def _roll_out(
         self, title: str, drifts: Sequence[drift.Drift], *, back: bool, end_early: bool = False
-    ) -> Trouble | None:
+    ) -> Failure | None:
         """Runs `pulumi up`, which waits for the pods. Then it checks that the cluster has what
         was declared, and asks the public URLs. `back`: this is a rollback."""
         draft = self._draft
@@ -238,7 +242,7 @@ class Attempt:
         )
         rollout = Rollout(draft, self._cluster, self._clock, end_early=end_early)
         try:
-            with rollout.watched(canary_of="" if back else self._order.canary):
+            with rollout.watched(canary_of="" if back else self._request.canary):
                 rollout.prepare(drifts)
                 with mode as excluded:
                     draft.up(message=title, exclude=excluded, on_event=rollout.note, quiet=True)
@@ -246,7 +250,7 @@ class Attempt:
         except OpsError as error:
             return _cause(rollout, error)
         except KeyboardInterrupt:
-            other = f"ops rollback{self._order.scope.option}"
+            other = f"ops rollback{self._request.scope.option}"
             say(f"Stopped half way. Run the same again, or: {other}")
             raise
         finally:
@@ -262,18 +266,18 @@ class Attempt:
                 exclusions.create_records(self._draft, [*missing])
             except OpsError as error:
                 self._without_records = {*missing.values()}
-                hosts, why = ", ".join(sorted(self._without_records)), harmless(error.what)
+                hosts, why = ", ".join(sorted(self._without_records)), sanitize(error.what)
                 self._clock.say_once(f"the DNS records of {hosts} are missing: {why}", "yellow")
 
-    def _record_errors(self, trouble: Trouble | None) -> None:
+    def _record_errors(self, failure: Failure | None) -> None:
         """Pulumi's history knows only whether `up` has succeeded. This adds what users got."""
         last = self._plan.updates[0] if self._plan.updates else None
         try:
-            if (trouble and trouble.by_release) or (self._known_errors and last and last.tag):
+            if (failure and failure.by_release) or (self._known_errors and last and last.tag):
                 for release in updates(self._draft, 1):
                     if not last or release.at != last.at:
                         record_errors(self._draft, release, self._failing_rows)
-            elif last and not trouble and not self._known_errors:
+            elif last and not failure and not self._known_errors:
                 # The errors have ended with this release, so they were those of the last one.
                 rows = {answer.row for answer in self._errors_before if answer.by_application}
                 if last.is_like(self._plan.config):
@@ -283,13 +287,13 @@ class Attempt:
         except OpsError as error:
             say(f"How this release has ended could not be recorded: {error.what}", "yellow")
 
-    def _ask_urls(self) -> Trouble | None:
+    def _ask_urls(self) -> Failure | None:
         reachable = {
             row: [url for url in own if urlsplit(url).hostname not in self._without_records]
             for row, own in urls.by_row(self._draft.outputs()["urls"]).items()
         }
         answers = urls.check_outputs(
-            {**self._draft.outputs(), "urls": reachable}, patience=urls.PATIENCE
+            {**self._draft.outputs(), "urls": reachable}, timeout=urls.TIMEOUT_SECONDS
         )
         for reply in answers:
             if reply.blocked:
@@ -302,62 +306,64 @@ class Attempt:
         if not new:
             return None
         by_release = any(answer.by_application for answer in new)
-        return Trouble(f"{new[0].url}: {new[0].wrong}", by_release=by_release)
+        return Failure(f"{new[0].url}: {new[0].wrong}", by_release=by_release)
 
     def _keep(self) -> Outcome:
         runs, self._lock.killed = f"Production runs {self._name(self._plan.config)}", None
         with suppress(OpsError):
-            pruning.forget_gates(self._draft, self._cluster)
+            pruning.delete_old_pre_deploy_jobs(self._draft, self._cluster)
         if not self._save():
             return self._end(Outcome.FAILED, f"{runs}.")
         if self._known_errors:
             return self._end(Outcome.STILL_FAILING, f"{runs}, and users get an error, as before.")
         if self._without_records:
             return self._end(Outcome.STILL_FAILING, f"{runs}.")
-        if not self._order.target:
+        if not self._request.target:
             with suppress(OpsError):  # the next release tries it again
                 pruning.prune(self._draft, self._cluster)
                 images.prune(self._draft, self._cluster)
         return self._end(Outcome.DONE, f"{runs}.")
 
-    def _roll_back(self, good: PastRelease, trouble: Trouble) -> Outcome:
+    def _roll_back(self, good: PastRelease, failure: Failure) -> Outcome:
         old, tried = self._name(good.config, "the previous settings"), self._plan.config
         self._clock.say_once(f"going back to {old}")
-        self._lock.rename(f"rollback{self._order.scope.option}", good.at.isoformat())
+        self._lock.rename(f"rollback{self._request.scope.option}", good.at.isoformat())
         try:
-            jobs.wait_for_gates(self._cluster, say)
+            jobs.wait_for_pre_deploy(self._cluster, say)
             back = way_back(self._plan.history, good, self._draft.config(secrets=True))
             write(self._draft, {**exclusions.waiting_edits(self._draft, None), **back})
             notes = precautions.of_a_rollback(self._draft, self._cluster)
             write(self._draft, notes)
-            reason = trouble.reason.partition("\n")[0]
+            reason = failure.reason.partition("\n")[0]
             drifts = drift.compare(self._draft, self._cluster)
-            again = self._roll_out(f"{UNDO}{self._order.title}: {reason}", drifts, back=True)
+            again = self._roll_out(f"{UNDO}{self._request.title}: {reason}", drifts, back=True)
             back = {**back, **notes, **({} if again else _digests(self._draft))}
-            if trouble.by_gate:  # The operator's edits stay, so the same deploy tries it again.
+            if (
+                failure.by_pre_deploy
+            ):  # The operator's edits stay, so the same deploy tries it again.
                 back = {path: back[path] for path in back if path in RECORDED}
             take_back(self._stack, tried, back)
-            pruning.forget_gates(self._draft, self._cluster)
+            pruning.delete_old_pre_deploy_jobs(self._draft, self._cluster)
         except OpsError as error:
-            again = Trouble(str(error))
+            again = Failure(str(error))
         if again:
             self._lock.stays = True
             self._clock.say_once(f"the rollback failed too: {again.reason}", "red")
             return self._end(Outcome.FAILED, f"Production may still run {self._name(tried)}.")
-        if trouble.by_gate:
+        if failure.by_pre_deploy:
             return self._end(Outcome.ROLLED_BACK, f"No service was changed. Production runs {old}.")
         return self._end(Outcome.ROLLED_BACK, f"Production runs {old} again.")
 
     def _name(self, config: Config, without_commit: str = "these settings") -> str:
         """`237c6b8`, or `9f3c2ab of web`."""
-        scope = self._order.scope
+        scope = self._request.scope
         commit = scope.commit(config)
         return " of ".join(filter(None, (commit, scope.row))) if commit else without_commit
 
     def _save(self) -> bool:
         """Writes the release into the operator's own settings."""
         try:
-            write(self._stack, {**self._order.change, **_digests(self._draft)})
+            write(self._stack, {**self._request.change, **_digests(self._draft)})
         except OpsError as error:
             say(f"{self._stack.file.name} was not written: {error}\n  Then run this again.", "red")
             return False
@@ -367,7 +373,7 @@ class Attempt:
         """The last line says what runs now, and what users have noticed."""
         with suppress(OpsError):
             if requests := traffic.requests(self._cluster, self._clock.began):
-                failed = sum(request.failed for request in requests)
+                failed = sum(logged.failed for logged in requests)
                 line += f" Meanwhile {failed} of {len(requests)} requests failed."
         if self._stopped:
             line += f" For a while, no pod of {self._stopped} ran."
@@ -380,29 +386,32 @@ class Attempt:
         return outcome
 
 
-def _cause(rollout: Rollout, error: OpsError) -> Trouble:
+def _cause(rollout: Rollout, error: OpsError) -> Failure:
     errors = error.errors if isinstance(error, UpdateError) else []
-    by_gate = rollout.began_gate and not rollout.begun
+    by_pre_deploy = rollout.began_pre_deploy and not rollout.begun
     if rollout.failed:
-        return Trouble(
-            rollout.failed, by_release=True, reached_services=not by_gate, by_gate=by_gate
+        return Failure(
+            rollout.failed,
+            by_release=True,
+            reached_services=not by_pre_deploy,
+            by_pre_deploy=by_pre_deploy,
         )
     for urn, text in errors:
         if DEPLOYMENT in urn:
-            return Trouble(harmless(" ".join(text.split()))[:300], by_release=True)
+            return Failure(sanitize(" ".join(text.split()))[:300], by_release=True)
         if f"{JOB}::" in urn:  # The program has logged its last lines (pre_deploy.py).
-            said = next((text for _, text in errors if text.startswith("preDeploy")), text)
-            lines = "\n      ".join(map(harmless, said.splitlines()))
-            return Trouble(lines, by_release=True, reached_services=False, by_gate=True)
-    last_lines = map(harmless, str(error).splitlines()[-10:])
-    return Trouble("\n        ".join(last_lines), reached_services=bool(rollout.begun))
+            message = next((text for _, text in errors if text.startswith("preDeploy")), text)
+            lines = "\n      ".join(map(sanitize, message.splitlines()))
+            return Failure(lines, by_release=True, reached_services=False, by_pre_deploy=True)
+    last_lines = map(sanitize, str(error).splitlines()[-10:])
+    return Failure("\n        ".join(last_lines), reached_services=bool(rollout.begun))
 
 
-def _failing(stack: Stack, patience: float | None = None) -> list[urls.UrlAnswer]:
+def _failing(stack: Stack, timeout: float | None = None) -> list[urls.UrlAnswer]:
     """One error may be an accident, so each URL gets some time to answer well."""
-    patience = urls.PATIENCE / 3 if patience is None else patience
+    timeout = urls.TIMEOUT_SECONDS / 3 if timeout is None else timeout
     return [
-        answer for answer in urls.check_outputs(stack.outputs(), patience=patience) if answer.wrong
+        answer for answer in urls.check_outputs(stack.outputs(), timeout=timeout) if answer.wrong
     ]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.config.base import INHERITED
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
@@ -46,7 +46,7 @@ class Checkout:
         ways = zip(map(int, counts.split()), ("older", "newer"), strict=True)
         distance = " and ".join(f"{n} commit{'s' * (n > 1)} {way}" for n, way in ways if n)
         return (
-            f"{distance} than {old}: {harmless(self._git('log', '-1', '--format=%s', new) or '')}"
+            f"{distance} than {old}: {sanitize(self._git('log', '-1', '--format=%s', new) or '')}"
         )
 
     def may_migrate(self, old: str, new: str) -> bool:

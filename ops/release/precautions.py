@@ -46,10 +46,13 @@ def _notes(draft: Stack, hosts: list[str], skipped: list[str]) -> Change:
 
 
 def _fingerprints(draft: Stack) -> list[str]:
-    if not services.gates(table_of(draft.config())):
+    if not services.pre_deploy_jobs(table_of(draft.config())):
         return []
     settings = draft.settings()
-    return [settings.gate_fingerprint(gate) for gate in services.gates(settings.services)]
+    return [
+        settings.pre_deploy_fingerprint(pre_deploy_job)
+        for pre_deploy_job in services.pre_deploy_jobs(settings.services)
+    ]
 
 
 def _hosts_with_records(stack: Stack) -> list[str]:

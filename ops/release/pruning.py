@@ -41,11 +41,11 @@ def prune(stack: Stack, cluster: Cluster) -> None:
             cluster.delete(kind, name)
 
 
-def forget_gates(stack: Stack, cluster: Cluster) -> None:
+def delete_old_pre_deploy_jobs(stack: Stack, cluster: Cluster) -> None:
     """Deletes the ended Jobs of each `preDeploy` that does not belong to the running release. It
     has to run again when its release comes again."""
     current = (stack.outputs().get("preDeploy") or {}).values()
-    for job in jobs.gates(cluster):
+    for job in jobs.pre_deploy_jobs(cluster):
         if jobs.has_ended(job) and name_of(job) not in current:
             if is_true(job, "Failed"):  # Its log goes with it.
                 mask, pods = masking(cluster), jobs.pods_of(cluster, name_of(job))

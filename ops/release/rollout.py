@@ -1,4 +1,4 @@
-"""Prints a line for each new pod that gets ready or ill, while `pulumi up` waits for them."""
+"""Reports each new pod that becomes ready or unhealthy, while `pulumi up` waits for them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pulumi.automation.events import EngineEvent
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.jobs import label_of
 from honeydue.clients.kubernetes import NAME, Object, condition, dig, is_true, name_of
-from honeydue.clients.log_lines import last_words, masking
+from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError
 from ops.cluster import drift
@@ -32,7 +32,7 @@ class Rollout:
     def __init__(self, stack: Stack, cluster: Cluster, clock: Clock, *, end_early: bool) -> None:
         self.begun: set[str] = set()
         """The Deployments that Pulumi has begun to change."""
-        self.began_gate = False
+        self.began_pre_deploy = False
         self.failed = ""
         """Why `up` was ended early."""
         self.failed_singleton = ""
@@ -50,7 +50,7 @@ class Rollout:
             if step.type == DEPLOYMENT:
                 self.begun.add(step.urn.rpartition("::")[2])
             elif step.type == JOB and step.op.value in ("create", "create-replacement"):
-                self.began_gate = True
+                self.began_pre_deploy = True
                 row = step.urn.rpartition("::workloads-")[2].removesuffix(PRE_DEPLOY)
                 self._clock.say_once(f"preDeploy of {row} runs")
             elif "Command::release" in step.urn and step.op.value != "delete":
@@ -75,10 +75,10 @@ class Rollout:
         """After `pulumi up`, which changes only what differs from its state: restores the other
         objects that differ in the cluster, and waits for their pods. Raises OpsError."""
         drifts = drift.compare(self._stack, self._cluster)
-        for one in drifts:
-            self._clock.say_once(f"{one.name} is {'restored' if one.manifest else 'deleted'}")
-            self._stack.changes.append(one.name)
-            drift.restore(self._cluster, one)
+        for item in drifts:
+            self._clock.say_once(f"{item.name} is {'restored' if item.manifest else 'deleted'}")
+            self._stack.changes.append(item.name)
+            drift.restore(self._cluster, item)
         self._wait_for({one.name for one in drifts if one.kind == "Deployment" and one.manifest})
         if drifts and (left := drift.compare(self._stack, self._cluster)):
             what = f"something in the cluster changes {left[0].name} again: {left[0]}"
@@ -86,8 +86,10 @@ class Rollout:
 
     def prepare(self, drifts: Sequence[drift.Drift]) -> None:
         """Before `pulumi up`."""
-        self._stack.changes += [one.name for one in drifts]
-        self._restored |= {one.name for one in drifts if one.kind == "Deployment" and one.manifest}
+        self._stack.changes += [item.name for item in drifts]
+        self._restored |= {
+            item.name for item in drifts if item.kind == "Deployment" and item.manifest
+        }
         drift.prepare(self._cluster, drifts)
 
     def _wait_for(self, names: set[str]) -> None:
@@ -114,7 +116,7 @@ class Rollout:
 
     def _watch(self) -> None:
         while not self._over.wait(_EVERY):
-            if (self.begun or self.began_gate) and not self.failed:
+            if (self.begun or self.began_pre_deploy) and not self.failed:
                 with suppress(OpsError):  # an API server may restart, and Pulumi waits for it too
                     self._look()
 
@@ -140,7 +142,9 @@ class Rollout:
         who = (problem.pods or [problem.about])[0]
         if self._clock.say_once(f"{who}: {problem.symptom}: {problem.cause}", "yellow"):
             mask = masking(self._cluster)
-            for line in filter(None, last_words(self._cluster, who, mask) or [mask(problem.said)]):
+            for line in filter(
+                None, last_log_lines(self._cluster, who, mask) or [mask(problem.message)]
+            ):
                 say(f"        | {line}")
 
     def _ask(self, name: str) -> None:

@@ -1,4 +1,4 @@
-"""Certificates that end soon. The cluster's own authorities last ten years, and are not asked."""
+"""Certificates that expire soon. The cluster's own authorities last ten years."""
 
 from __future__ import annotations
 
@@ -20,21 +20,23 @@ URGENT: Final = timedelta(days=14)
 
 def check(cluster: Cluster) -> Iterator[Finding]:
     # K3s renews its certificates when it starts, in the last 120 days of their year.
-    ends = {f"{node}'s API server": end(server) for node, server in cluster.servers.items()}
-    fixes = dict.fromkeys(ends, "ops nodes restart")
+    expiries = {f"{node}'s API server": expiry(server) for node, server in cluster.servers.items()}
+    fixes = dict.fromkeys(expiries, "ops nodes restart")
     # Traefik answers only Cloudflare, which it knows by this one.
     cloudflare = "the CA of Cloudflare's client certificate"
-    ends[cloudflare] = x509.load_pem_x509_certificate(ORIGIN_PULL_CA.encode()).not_valid_after_utc
+    expiries[cloudflare] = x509.load_pem_x509_certificate(
+        ORIGIN_PULL_CA.encode()
+    ).not_valid_after_utc
     file = "honeydue/cloudflare/origin_pull_ca.pem"
     fixes[cloudflare] = f"curl -o {file} {ORIGIN_PULL_CA_URL} && pulumi up"
-    for name, day in ends.items():
+    for name, day in expiries.items():
         if day and (left := day - datetime.now(UTC)) < SOON:
-            cause = f"it ends on {day:%Y-%m-%d}"
-            yield Finding(name, "certificate", "", cause, fixes[name], grave=left < URGENT)
+            cause = f"it expires on {day:%Y-%m-%d}"
+            yield Finding(name, "certificate", "", cause, fixes[name], critical=left < URGENT)
 
 
-def end(server: str) -> datetime | None:
-    """The end date of this server's certificate. None when the server does not answer."""
+def expiry(server: str) -> datetime | None:
+    """The expiry date of this server's certificate. None when the server does not answer."""
     address = urlsplit(server)
     try:
         shown = ssl.get_server_certificate((address.hostname or "", address.port or 443), timeout=3)

@@ -1,4 +1,4 @@
-"""The checks of `status`. No other verb gives advice about production's health.
+"""The checks of `status`. No other command gives advice about production's health.
 
 To add one, write a function that yields findings, and name it in a table at the end.
 """
@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAME, NAMESPACE, dig, name_of
-from honeydue.clients.log_lines import last_words, masking
+from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config import messages, settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import ended, minor, numbers
@@ -37,7 +37,7 @@ from ops.pulumi.settings import PartialSettings
 from ops.pulumi.state import pending_types
 from ops.release.unfinished import Command
 from ops.status import certificates, schedules, usage
-from ops.status.snapshot import World
+from ops.status.snapshot import Snapshot
 from ops.terminal import ago
 from ops.vendors import backups, images
 
@@ -58,28 +58,28 @@ class Traffic(NamedTuple):
 Line = Fact | Finding | Traffic
 
 
-def no_answer(whom: str, error: OpsError, *, grave: bool = True) -> Finding:
-    return Finding(whom, "no answer", "", error.what, error.fix, grave=grave, unknown=True)
+def no_answer(whom: str, error: OpsError, *, critical: bool = True) -> Finding:
+    return Finding(whom, "no answer", "", error.what, error.fix, critical=critical, unknown=True)
 
 
 # Without the cluster
 
 
-def _silent(world: World) -> Iterator[Line]:
-    for whom, error in world.silent.items():
+def _silent(snapshot: Snapshot) -> Iterator[Line]:
+    for whom, error in snapshot.silent.items():
         if whom != "the cluster":
-            yield no_answer(whom, error, grave=whom != "Hetzner")
+            yield no_answer(whom, error, critical=whom != "Hetzner")
 
 
-def _servers(world: World) -> Iterator[Line]:
-    losses, silence = world.losses, world.silent.get("the cluster")
+def _servers(snapshot: Snapshot) -> Iterator[Line]:
+    losses, silence = snapshot.losses, snapshot.silent.get("the cluster")
     if losses and losses.keys_missing and losses.servers:
-        cause = f"{losses}. It is in {world.stack.backend()}"
+        cause = f"{losses}. It is in {snapshot.stack.backend()}"
         fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"
         yield Finding("Pulumi's state", "empty", "", cause, fix)
     elif losses and (gone := [*losses.lost, *losses.off]):
         yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), REBUILD)
-    elif silence and not world.stack.outputs():
+    elif silence and not snapshot.stack.outputs():
         yield Finding("the cluster", "missing", "", "no `pulumi up` has completed it", REBUILD)
     elif silence:
         cause = "its servers run; this machine may have a new address" if losses else ""
@@ -87,17 +87,17 @@ def _servers(world: World) -> Iterator[Line]:
         yield Finding("the cluster", "no answer", silence.what, cause, fix, unknown=True)
 
 
-def _updates(world: World) -> Iterator[Line]:
-    last = world.history[0] if world.history else None
+def _updates(snapshot: Snapshot) -> Iterator[Line]:
+    last = snapshot.history[0] if snapshot.history else None
     if last:
         yield Fact(
             "last update", f"{last.result} {ago(last.at)}: {last.message}".removesuffix(": ")
         )
-    operation, pending = world.operation, pending_types(world.state)
+    operation, pending = snapshot.operation, pending_types(snapshot.state)
     if operation and not operation.killed:
         yield Fact("under way", str(operation))
-    elif operation and (command := world.unfinished_release):
-        yield _unfinished(command, operation, world)
+    elif operation and (command := snapshot.unfinished_release):
+        yield _unfinished(command, operation, snapshot)
     elif pending or (last and last.result == "failed"):
         if operation and pending:
             run = f"`{operation.title}`"
@@ -106,75 +106,75 @@ def _updates(world: World) -> Iterator[Line]:
         else:
             run = "a run of Pulumi"
         cause = "it has done only a part of its work"
-        yield Finding(run, "unfinished", "", cause, "ops repair", grave=False)
+        yield Finding(run, "unfinished", "", cause, "ops repair", critical=False)
     elif last and last.was_refreshed:
         cause = "it has read changes into the state, which no longer says what was declared"
         yield Finding("`pulumi refresh`", "not applied", "", cause, "pulumi up", unknown=True)
 
 
-def _unfinished(command: Command, operation: Operation, world: World) -> Finding:
+def _unfinished(command: Command, operation: Operation, snapshot: Snapshot) -> Finding:
     cause = f"it began {ago(operation.since)}, and was killed or has stopped half way"
-    is_failing = any(answer.wrong and answer.by_application for answer in world.answers)
-    is_failing |= any(finding.grave for finding in diagnose(world.objects))
+    is_failing = any(answer.wrong and answer.by_application for answer in snapshot.answers)
+    is_failing |= any(finding.critical for finding in diagnose(snapshot.objects))
     line = command.rollback if is_failing else command.line
     if line != command.rollback:
         cause += f". `{command.rollback}` takes it back"
-    fix, grave = f"ops {line}", bool(world.drifts)
-    return Finding(f"`{command.line}`", "unfinished", "", cause, fix, grave=grave)
+    fix, critical = f"ops {line}", bool(snapshot.drifts)
+    return Finding(f"`{command.line}`", "unfinished", "", cause, fix, critical=critical)
 
 
-def _secrets(world: World) -> Iterator[Line]:
-    for error in settings.wrongly_encrypted(world.stack.config()):
-        problem = messages.explain(error, messages.fields(settings.Settings), world.stack.name)
+def _secrets(snapshot: Snapshot) -> Iterator[Line]:
+    for error in settings.wrongly_encrypted(snapshot.stack.config()):
+        problem = messages.explain(error, messages.fields(settings.Settings), snapshot.stack.name)
         yield Finding(
             problem.setting, "do not commit", "", f"it {problem.cause}", problem.fix, False
         )
 
 
-def _database(world: World) -> Iterator[Line]:
+def _database(snapshot: Snapshot) -> Iterator[Line]:
     try:
-        saved, findings = backups.check(world.stack, dig(world.state, "resources") or ())
+        saved, findings = backups.check(snapshot.stack, dig(snapshot.state, "resources") or ())
     except NoAnswerError as error:
-        jobs = [job for job in world.objects["CronJob"] if name_of(job) == "database-backup"]
+        jobs = [job for job in snapshot.objects["CronJob"] if name_of(job) == "database-backup"]
         is_recent = any(map(backups.is_recent, filter(is_ours, jobs)))
-        yield no_answer("the database's backups", error, grave=not is_recent)
+        yield no_answer("the database's backups", error, critical=not is_recent)
         return
     if saved:
         yield Fact("database", saved)
     yield from findings
 
 
-def broken_urls(world: World) -> Iterator[Finding]:
-    for answer in world.answers:
+def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
+    for answer in snapshot.answers:
         if answer.blocked:
-            yield Finding(answer.url, "not checked", "", answer.blocked, "", grave=False)
+            yield Finding(answer.url, "not checked", "", answer.blocked, "", critical=False)
         elif answer.wrong and not answer.status:
             cause = "Cloudflare is down, or this machine has no network"
             yield Finding(answer.url, "no answer", answer.wrong, cause, "open it on your phone")
         elif answer.wrong:
             by_pod = answer.by_application and answer.status != 404
-            fix = _for_a_broken(answer.row, world) if by_pod else REFRESH
+            fix = _for_a_broken(answer.row, snapshot) if by_pod else REFRESH
             yield Finding(answer.url, "fails", "", answer.wrong, fix)
 
 
-def _for_a_broken(service: str, world: World) -> str:
-    if service in world.table and world.updates:
+def _for_a_broken(service: str, snapshot: Snapshot) -> str:
+    if service in snapshot.table and snapshot.updates:
         scope = Scope.of_the_application()
-        if not scope.has(source_of(world.table[service])):
-            scope = Scope.of_row(service, [world.updates[0].config, world.stack.config()])
-        if _is_the_release_new(world, scope):
+        if not scope.has(source_of(snapshot.table[service])):
+            scope = Scope.of_row(service, [snapshot.updates[0].config, snapshot.stack.config()])
+        if _is_the_release_new(snapshot, scope):
             return ROLL_BACK + scope.option
     return LOGS.format(service=service)
 
 
-def _is_the_release_new(world: World, scope: Scope) -> bool:
+def _is_the_release_new(snapshot: Snapshot, scope: Scope) -> bool:
     """True for one that is unfinished, or came in the last day and is no rollback itself."""
-    history = timeline(world.updates, scope)
+    history = timeline(snapshot.updates, scope)
     if not last_good(history):
         return False
-    if pending_types(world.state) or history[0].result != "succeeded":
+    if pending_types(snapshot.state) or history[0].result != "succeeded":
         return True
-    if any(not drift.by_hand for drift in world.drifts):
+    if any(not drift.by_hand for drift in snapshot.drifts):
         return True
     before = good_before(history, history[0].config)
     since = history[: history.index(before)] if before else []
@@ -186,14 +186,16 @@ def _is_the_release_new(world: World, scope: Scope) -> bool:
 # With the cluster
 
 
-def _nodes(world: World, _: Cluster) -> Iterator[Line]:
-    plan, losses = world.maintenance, world.losses
-    if error := world.forged:
+def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    plan, losses = snapshot.maintenance, snapshot.losses
+    if error := snapshot.forged:
         yield Finding("ConfigMap node-maintenance", "invalid", "", error.what, error.fix, False)
-    if plan and not at_work(world):
+    if plan and not at_work(snapshot):
         cause = f"it began {ago(plan.began)}, and has not ended"
-        yield Finding(f"`nodes {plan.verb}`", "unfinished", "", cause, f"ops nodes {plan.verb}")
-    for node in world.nodes:
+        yield Finding(
+            f"`nodes {plan.command}`", "unfinished", "", cause, f"ops nodes {plan.command}"
+        )
+    for node in snapshot.nodes:
         if node.name in (plan.steps if plan else ()):
             continue
         if node.problem and not losses:
@@ -205,79 +207,79 @@ def _nodes(world: World, _: Cluster) -> Iterator[Line]:
             yield Finding(node.name, "not healthy", node.problem, cause, fix)
         elif node.cordoned:
             fix = f"kubectl uncordon {node.name}"
-            yield Finding(node.name, "cordoned", "", "no pod starts there", fix, grave=False)
+            yield Finding(node.name, "cordoned", "", "no pod starts there", fix, critical=False)
 
 
-def at_work(world: World) -> bool:
+def at_work(snapshot: Snapshot) -> bool:
     """True while `ops nodes` takes nodes away on purpose: for an hour at most."""
-    operation = world.operation
-    if not world.maintenance or not operation or operation.killed:
+    operation = snapshot.operation
+    if not snapshot.maintenance or not operation or operation.killed:
         return False
     return datetime.now(UTC) - operation.since < timedelta(hours=1)
 
 
-def _pods(world: World, cluster: Cluster) -> Iterator[Line]:
-    for pod in filter(is_one_off, world.objects["Pod"]):
+def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
+    for pod in filter(is_one_off, snapshot.objects["Pod"]):
         if dig(pod, "status", "phase") in ("Pending", "Running"):
             began = datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
             yield Fact("under way", f"the pod {name_of(pod)}, begun {ago(began)}")
             if datetime.now(UTC) - began > timedelta(hours=12):
                 cause = "its terminal may be gone, and its node cannot be drained meanwhile"
                 fix = f"kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
-                yield Finding(name_of(pod), "still runs", "", cause, fix, grave=False)
-    findings = diagnose(world.objects)
+                yield Finding(name_of(pod), "still runs", "", cause, fix, critical=False)
+    findings = diagnose(snapshot.objects)
     mask = masking(cluster) if findings else str
     for finding in findings:
         yield replace(
             finding,
-            said=mask(finding.said),
-            log=last_words(cluster, finding.pods[0], mask)
-            if finding.grave and finding.pods
+            message=mask(finding.message),
+            log=last_log_lines(cluster, finding.pods[0], mask)
+            if finding.critical and finding.pods
             else (),
-            fix=_for_a_broken(finding.about, world) if finding.fix == ROLL_BACK else finding.fix,
-            grave=finding.grave and not at_work(world),
+            fix=_for_a_broken(finding.about, snapshot) if finding.fix == ROLL_BACK else finding.fix,
+            critical=finding.critical and not at_work(snapshot),
         )
 
 
-def _requests(world: World, cluster: Cluster) -> Iterator[Line]:
+def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """An application can be broken behind its health check."""
     logged = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
     at_least = "+" * (len(logged) >= traffic.MOST)
-    for row, own in traffic.by_row(logged, world.table).items():
+    for row, own in traffic.by_row(logged, snapshot.table).items():
         errors = sum(request.failed for request in own)
         yield Traffic(row, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
-    living = [pod for pod in world.objects["Pod"] if "deletionTimestamp" not in pod["metadata"]]
-    for service in (name for name, row in world.table.items() if row.hosts):
+    living = [pod for pod in snapshot.objects["Pod"] if "deletionTimestamp" not in pod["metadata"]]
+    for service in (name for name, row in snapshot.table.items() if row.hosts):
         pods = [pod for pod in living if dig(pod, "metadata", "labels", NAME) == service]
         requests = traffic.answered_by(pods, logged)
         failed = sum(request.failed for request in requests)
         if failed >= max(5, len(requests) / 20):
             cause = f"{failed} of {len(requests)} requests failed in the last five minutes"
-            yield Finding(service, "users get errors", "", cause, _for_a_broken(service, world))
+            yield Finding(service, "users get errors", "", cause, _for_a_broken(service, snapshot))
 
 
-def _drift(world: World, _: Cluster) -> Iterator[Line]:
+def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """A plain `pulumi up` leaves it: Pulumi compares the settings with its state alone."""
-    operation = world.operation
+    operation = snapshot.operation
     runs = operation if operation and not operation.killed else None
     if runs and runs.is_here:
         return
-    fix = f"ops deploy {EVERYTHING.commit(world.stack.config())}".strip()
+    fix = f"ops deploy {EVERYTHING.commit(snapshot.stack.config())}".strip()
     if command := Command.of(runs):
         fix = f"wait; if it was killed: ops {command.line} --break-lock"
     # Nobody here knows whether another machine's command, or a run of Pulumi, still works on it.
-    is_unsure = bool(runs or (pending_types(world.state) and not operation))
+    is_unsure = bool(runs or (pending_types(snapshot.state) and not operation))
     # A paused Deployment has a finding of its own.
-    drifts = [drift for drift in world.drifts if drift.fields != ["spec.paused"]]
+    drifts = [drift for drift in snapshot.drifts if drift.fields != ["spec.paused"]]
     for drift in drifts[:_MOST_DRIFTS]:
         symptom = _symptom(drift)
-        grave = symptom != "scaled by hand" or not drift.live["spec"]["replicas"]
-        own_fix = "" if world.unfinished_release else fix
+        critical = symptom != "scaled by hand" or not drift.live["spec"]["replicas"]
+        own_fix = "" if snapshot.unfinished_release else fix
         cause = str(drift)
         if symptom == "changed by hand" and drift.kind == "Deployment":
             cause += ". If you have undone a bad release, run `rollback` instead"
-        yield Finding(drift.name, symptom, "", cause, own_fix, grave, unknown=is_unsure)
-        fix = "" if grave else fix
+        yield Finding(drift.name, symptom, "", cause, own_fix, critical, unknown=is_unsure)
+        fix = "" if critical else fix
     if more := drifts[_MOST_DRIFTS:]:
         yield Finding(f"{len(more)} more objects", "not as declared", "", "", "", unknown=is_unsure)
 
@@ -293,61 +295,61 @@ def _symptom(drift: Drift) -> str:
     return "changed by hand" if drift.by_hand else "not as declared"
 
 
-def _records(world: World, _: Cluster) -> Iterator[Line]:
+def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """`nodes` and `move` rename records. An error may have left some with their waiting names."""
     planned = [
-        entry for entry in dig(world.state, "resources") if entry["type"].endswith("DnsRecord")
+        entry for entry in dig(snapshot.state, "resources") if entry["type"].endswith("DnsRecord")
     ]
-    if not planned or world.maintenance or progress.unfinished(world.stack):
+    if not planned or snapshot.maintenance or progress.unfinished(snapshot.stack):
         return
-    zone = PartialSettings(world.stack).cloudflare(optional=True)
+    zone = PartialSettings(snapshot.stack).cloudflare(optional=True)
     try:
         names = {record["id"]: record["name"] for record in zone.records()}
     except OpsError as error:
-        yield no_answer("Cloudflare's API", error, grave=False)
+        yield no_answer("Cloudflare's API", error, critical=False)
         return
     if wrong := [entry for entry in planned if names.get(entry["id"]) != entry["inputs"]["name"]]:
         cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
         yield Finding("DNS", "changed", "", cause, REFRESH)
 
 
-def _usage(world: World, cluster: Cluster) -> Iterator[Line]:
-    policy = PartialSettings(world.stack).redis.eviction_policy
-    return usage.check(cluster, world.nodes, redis_evicts=policy.startswith("allkeys"))
+def _usage(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
+    policy = PartialSettings(snapshot.stack).redis.eviction_policy
+    return usage.check(cluster, snapshot.nodes, redis_evicts=policy.startswith("allkeys"))
 
 
-def _missing_images(world: World, cluster: Cluster) -> Iterator[Line]:
+def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     try:
-        gone = images.missing(world.stack, cluster)
+        gone = images.missing(snapshot.stack, cluster)
     except OpsError as error:
-        yield no_answer("the registry", error, grave=False)
+        yield no_answer("the registry", error, critical=False)
         return
     for image in gone:
         name = image.rpartition("/")[2].partition("@")[0]
         cause = "the registry has lost this image, so no new node can run it"
-        yield Finding(name, "image is gone", "", cause, BUILD_AGAIN, grave=False)
+        yield Finding(name, "image is gone", "", cause, BUILD_AGAIN, critical=False)
 
 
-def _old_k3s(world: World, _: Cluster) -> Iterator[Line]:
-    oldest = min((node.k3s for node in world.nodes if node.k3s), key=numbers, default="")
+def _old_k3s(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    oldest = min((node.k3s for node in snapshot.nodes if node.k3s), key=numbers, default="")
     if oldest and (cause := ended(oldest)):
         fix = f"ops nodes upgrade v1.{minor(oldest) + 1}"
-        yield Finding("K3s", "old", "", cause, fix, grave=False)
+        yield Finding("K3s", "old", "", cause, fix, critical=False)
 
 
-def _old_traefik(world: World, _: Cluster) -> Iterator[Line]:
+def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """Its DaemonSet replaces no pod by itself (honeydue/kubernetes/traefik_values.py)."""
-    for daemon_set in world.objects["DaemonSet"]:
+    for daemon_set in snapshot.objects["DaemonSet"]:
         status = daemon_set.get("status") or {}
         old = status.get("desiredNumberScheduled", 0) - status.get("updatedNumberScheduled", 0)
         if name_of(daemon_set) == "traefik" and old > 0:
             cause = f"{old} nodes get the new ones while Cloudflare sends users to the others"
             fix = "ops nodes upgrade"
-            yield Finding("Traefik", "old settings", "", cause, fix, grave=False)
+            yield Finding("Traefik", "old settings", "", cause, fix, critical=False)
 
 
 # In the order in which their fixes are tried: a lost server explains a pod that does not start.
-OF_THE_STACK: Final[Mapping[str, Callable[[World], Iterable[Line]]]] = {
+OF_THE_STACK: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the vendors": _silent,
     "the servers": _servers,
     "Pulumi's history": _updates,
@@ -355,15 +357,15 @@ OF_THE_STACK: Final[Mapping[str, Callable[[World], Iterable[Line]]]] = {
     "the settings": _secrets,
     "the database's backups": _database,
 }
-OF_THE_CLUSTER: Final[Mapping[str, Callable[[World, Cluster], Iterable[Line]]]] = {
+OF_THE_CLUSTER: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
     "nodes": _nodes,
     "DNS": _records,
     "objects": _drift,
     "pods": _pods,
-    "jobs": lambda world, cluster: schedules.check(world.table, world.objects, cluster),
+    "jobs": lambda snapshot, cluster: schedules.check(snapshot.table, snapshot.objects, cluster),
     "requests": _requests,
     "disks and memory": _usage,
-    "Redis' file": lambda world, cluster: usage.damaged_redis(cluster, world.objects["Pod"]),
+    "Redis' file": lambda snapshot, cluster: usage.damaged_redis(cluster, snapshot.objects["Pod"]),
     "certificates": lambda _, cluster: certificates.check(cluster),
     "images": _missing_images,
     "K3s": _old_k3s,

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from ops.command import Commands, Here, check_this_machine
+from ops.command import Commands, StackOption, check_this_machine
 from ops.status.health import read, screen
 
 app = Commands(first=check_this_machine)
 
 
 @app.add
-def status(stack: Here) -> bool:
+def status(stack: StackOption) -> bool:
     """Is production well? If not: the cause, and the line that fixes it. Exit code 1: not well."""
     result = read(stack)
     print(screen(result))

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final, Literal
 
 from honeydue.clients.kubernetes import Object, dig, name_of
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.errors import OpsError
 from ops.cluster import urls
 from ops.cluster.diagnosis import Fact, Finding, is_ours
@@ -17,7 +17,7 @@ from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic
-from ops.status.snapshot import World, look
+from ops.status.snapshot import Snapshot, take_snapshot
 from ops.terminal import aligned, paint, table
 
 _BESIDE_THE_TABLE: Final = ("redis", "traefik")
@@ -34,25 +34,26 @@ class Status:
     @property
     def verdict(self) -> Literal["well", "not well", "unknown"]:
         """unknown: users get answers, but the cluster or a vendor gives none."""
-        grave = [finding for finding in self.findings if finding.grave]
-        if not all(finding.unknown for finding in grave):
+        critical = [finding for finding in self.findings if finding.critical]
+        if not all(finding.unknown for finding in critical):
             return "not well"
-        return "unknown" if grave else "well"
+        return "unknown" if critical else "well"
 
 
 def read(stack: Stack) -> Status:
-    world = look(stack)
-    lines = [*_run_checks(world), *checks.broken_urls(world)]
+    snapshot = take_snapshot(stack)
+    lines = [*_run_checks(snapshot), *checks.broken_urls(snapshot)]
     findings = sorted((line for line in lines if isinstance(line, Finding)), key=_urgency)
     findings = [
-        replace(finding, fix=stack.addressed(finding.fix)) for finding in _one_fix(findings, world)
+        replace(finding, fix=stack.addressed(finding.fix))
+        for finding in _one_fix(findings, snapshot)
     ]
     facts = [line for line in lines if isinstance(line, Fact)]
     traffic = [line for line in lines if isinstance(line, Traffic)]
-    return Status(stack.name, findings, [*facts, *_overview(world)], world.answers, traffic)
+    return Status(stack.name, findings, [*facts, *_overview(snapshot)], snapshot.answers, traffic)
 
 
-def _run_checks(world: World) -> list[Line]:
+def _run_checks(snapshot: Snapshot) -> list[Line]:
     """Runs all at once. A check that gets no answer becomes a finding."""
 
     def run(name: str, check: Callable[[], Iterable[Line]]) -> list[Line]:
@@ -61,53 +62,62 @@ def _run_checks(world: World) -> list[Line]:
         except OpsError as error:
             return [checks.no_answer(name, error)]
 
-    ready = {name: partial(check, world) for name, check in checks.OF_THE_STACK.items()}
-    if cluster := world.cluster:
+    ready = {name: partial(check, snapshot) for name, check in checks.OF_THE_STACK.items()}
+    if cluster := snapshot.cluster:
         ready |= {
-            name: partial(check, world, cluster) for name, check in checks.OF_THE_CLUSTER.items()
+            name: partial(check, snapshot, cluster) for name, check in checks.OF_THE_CLUSTER.items()
         }
     with ThreadPoolExecutor(len(ready)) as pool:
         return [line for lines in pool.map(run, ready, ready.values()) for line in lines]
 
 
 def _urgency(finding: Finding) -> tuple[bool, bool]:
-    return not finding.grave, finding.unknown
+    return not finding.critical, finding.unknown
 
 
-def _one_fix(findings: Sequence[Finding], world: World) -> list[Finding]:
+def _one_fix(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
     """Errors of pods and URLs follow from a broken node or service, and then get no fix of their
     own. Nor does an unfinished `up`: to complete it could complete a bad release."""
-    services = {*_services(world), *(name for name, row in world.table.items() if not row.schedule)}
-    effects = {*services, *(answer.url for answer in world.answers)}
-    causes = {"DNS", *services, *(node.name for node in world.nodes)}
-    causes |= {drift.name for drift in world.drifts}
-    explained = not world.cluster or any(node.problem for node in world.nodes)
+    services = {
+        *_services(snapshot),
+        *(name for name, row in snapshot.table.items() if not row.schedule),
+    }
+    effects = {*services, *(answer.url for answer in snapshot.answers)}
+    causes = {"DNS", *services, *(node.name for node in snapshot.nodes)}
+    causes |= {drift.name for drift in snapshot.drifts}
+    explained = not snapshot.cluster or any(node.problem for node in snapshot.nodes)
     result = []
     for finding in findings:
-        is_a_run = finding.symptom == "unfinished" and not finding.grave
+        is_a_run = finding.symptom == "unfinished" and not finding.critical
         result.append(
             replace(finding, fix="")
             if explained and (finding.about in effects or is_a_run)
             else finding
         )
-        explained |= finding.grave and finding.about in causes
+        explained |= finding.critical and finding.about in causes
     return result
 
 
-def _overview(world: World) -> list[Fact]:
-    nodes = [Fact(n.name, paint(n.problem, "red") if n.problem else "Ready") for n in world.nodes]
-    services = [Fact(name, _pods(workload)) for name, workload in _services(world).items()]
-    return [*nodes, *services, *map(Fact._make, schedules.overview(world.table, world.objects))]
+def _overview(snapshot: Snapshot) -> list[Fact]:
+    nodes = [
+        Fact(n.name, paint(n.problem, "red") if n.problem else "Ready") for n in snapshot.nodes
+    ]
+    services = [Fact(name, _pods(workload)) for name, workload in _services(snapshot).items()]
+    return [
+        *nodes,
+        *services,
+        *map(Fact._make, schedules.overview(snapshot.table, snapshot.objects)),
+    ]
 
 
-def _services(world: World) -> dict[str, Object]:
+def _services(snapshot: Snapshot) -> dict[str, Object]:
     """Name → Deployment or DaemonSet, in the order of the table."""
     workloads = {
         name_of(workload): workload
-        for workload in (*world.objects["Deployment"], *world.objects["DaemonSet"])
+        for workload in (*snapshot.objects["Deployment"], *snapshot.objects["DaemonSet"])
         if name_of(workload) == "traefik" or is_ours(workload)
     }
-    order = [*world.table, *sorted(workloads.keys() - {*_BESIDE_THE_TABLE}), *_BESIDE_THE_TABLE]
+    order = [*snapshot.table, *sorted(workloads.keys() - {*_BESIDE_THE_TABLE}), *_BESIDE_THE_TABLE]
     return {name: workloads[name] for name in order if name in workloads}
 
 
@@ -135,9 +145,9 @@ def screen(status: Status) -> str:
 
 def explain(finding: Finding) -> str:
     """Formats a finding: the problem, its cause and its fix."""
-    lines = [("said", finding.said), *(("log", f"| {line}") for line in finding.log)]
+    lines = [("said", finding.message), *(("log", f"| {line}") for line in finding.log)]
     lines += [("cause", finding.cause), ("fix", finding.fix)]
-    indented = [f"    {name:<6} {harmless(text)}" for name, text in lines if text]
+    indented = [f"    {name:<6} {sanitize(text)}" for name, text in lines if text]
     return "\n".join(
-        [paint(harmless(finding.title), "red" if finding.grave else "yellow"), *indented]
+        [paint(sanitize(finding.title), "red" if finding.critical else "yellow"), *indented]
     )

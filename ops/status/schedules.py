@@ -11,7 +11,7 @@ from cronsim import CronSim, CronSimError
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE, Object, dig, is_true, name_of
-from honeydue.clients.log_lines import last_words, masking
+from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config.services import Table
 from ops.cluster.diagnosis import Finding, is_ours, moment
 from ops.terminal import ago
@@ -68,7 +68,7 @@ def _failed(name: str, job: Object, cluster: Cluster) -> Finding:
     began = datetime.fromisoformat(job["metadata"]["creationTimestamp"])
     cause = f"its last run, {ago(began)}, {jobs.outcome(pods, mask)}"
     again = f"{_KUBECTL} create job --from=cronjob/{name} {name}-{datetime.now(UTC):%m%d-%H%M%S}"
-    log = tuple(line for pod in pods for line in last_words(cluster, name_of(pod), mask))
+    log = tuple(line for pod in pods for line in last_log_lines(cluster, name_of(pod), mask))
     return Finding(name, "job failed", "", cause, again, log=log)
 
 

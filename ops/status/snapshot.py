@@ -1,4 +1,4 @@
-"""One look at production, for all checks of `status`."""
+"""The state of production at one moment, for all checks of `status`."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ from ops.release.unfinished import Command, unfinished_release
 
 
 @dataclass
-class World:
-    """A part stays empty when nobody tells it, and `silent` says why."""
+class Snapshot:
+    """A field stays empty if its source failed; `silent` has the error."""
 
     stack: Stack
     silent: dict[str, OpsError] = field(default_factory=dict)
@@ -51,8 +51,8 @@ class World:
     @cached_property
     def table(self) -> services.Table:
         """That of the last update, or else that of the settings."""
-        deployed = table_of(self.updates[0].config, self.stack.name) if self.updates else {}
-        return deployed or table_of(self.stack.config(), self.stack.name)
+        of_the_update = table_of(self.updates[0].config, self.stack.name) if self.updates else {}
+        return of_the_update or table_of(self.stack.config(), self.stack.name)
 
     @cached_property
     def unfinished_release(self) -> Command | None:
@@ -66,39 +66,39 @@ class World:
             self.silent[whom] = error
 
 
-def look(stack: Stack) -> World:
-    world, outputs = World(stack), {}
+def take_snapshot(stack: Stack) -> Snapshot:
+    snapshot, outputs = Snapshot(stack), {}
     with ThreadPoolExecutor() as pool:
-        with world.asking("Pulumi's state"):
+        with snapshot.asking("Pulumi's state"):
             history = pool.submit(updates, stack, secrets=True)
             outputs = stack.outputs()
-            world.state, world.updates = stack.state(), history.result()
+            snapshot.state, snapshot.updates = stack.state(), history.result()
         if not outputs.get("urls"):
-            meant = expected_statuses(world.table)
-            outputs = {"urls": services.urls(world.table), "expectedStatuses": meant}
+            meant = expected_statuses(snapshot.table)
+            outputs = {"urls": services.urls(snapshot.table), "expectedStatuses": meant}
         answers = pool.submit(urls.check_outputs, outputs)
-        if world.state:
+        if snapshot.state:
             losses = pool.submit(Losses.of, stack)
-            with world.asking("the cluster"):
-                _look_into(world, stack.connect())
-            with world.asking("Hetzner"):
-                world.losses = losses.result()
-        world.answers = answers.result()
-    return world
+            with snapshot.asking("the cluster"):
+                _read_cluster(snapshot, stack.connect())
+            with snapshot.asking("Hetzner"):
+                snapshot.losses = losses.result()
+        snapshot.answers = answers.result()
+    return snapshot
 
 
-def _look_into(world: World, cluster: Cluster) -> None:
+def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     missing = {
         name: Node(name, name in cluster.servers, ready=False, problem="it has not joined")
-        for name in world.stack.outputs()["nodes"]
+        for name in snapshot.stack.outputs()["nodes"]
     }
-    world.nodes = [*(missing | cluster.nodes()).values()]
-    world.objects = cluster.get(*KINDS, "DaemonSet", "CronJob", "Job", namespace="")
-    world.operation = current(cluster)
+    snapshot.nodes = [*(missing | cluster.nodes()).values()]
+    snapshot.objects = cluster.get(*KINDS, "DaemonSet", "CronJob", "Job", namespace="")
+    snapshot.operation = current(cluster)
     try:
-        world.maintenance = unfinished(cluster)
+        snapshot.maintenance = unfinished(cluster)
     except ForgedPlanError as error:
-        world.forged = error
-    world.cluster = cluster
-    with world.asking("the comparison with the cluster"):
-        world.drifts = drift.compare(world.stack, cluster)
+        snapshot.forged = error
+    snapshot.cluster = cluster
+    with snapshot.asking("the comparison with the cluster"):
+        snapshot.drifts = drift.compare(snapshot.stack, cluster)

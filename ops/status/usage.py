@@ -71,7 +71,7 @@ def damaged_redis(cluster: Cluster, pods: Iterable[Object]) -> Iterator[Finding]
             for line in re.findall(r"(?m)^damaged file: (.*)", log):
                 cause = f"at its start {ago(started)}, {line}. A power cut does that"
                 fix = "nothing brings those writes back; look for tasks that are missing"
-                yield Finding("Redis", "damaged file", "", cause, fix, grave=False)
+                yield Finding("Redis", "damaged file", "", cause, fix, critical=False)
 
 
 def _memory(of: Any) -> tuple[int, int]:
@@ -85,4 +85,4 @@ def _warning(
 ) -> Iterator[Finding]:
     """Warns when the share `early` of the limit is used."""
     if used >= early * limit > 0:
-        yield Finding(about, f"{used / limit:.0%} full", "", cause, fix, grave=False)
+        yield Finding(about, f"{used / limit:.0%} full", "", cause, fix, critical=False)

@@ -14,7 +14,7 @@ from typing import Any, Final
 import httpx
 
 from honeydue.clients.kubernetes import Object, dig
-from honeydue.clients.log_lines import harmless
+from honeydue.clients.log_lines import sanitize
 from honeydue.clients.tools import environment, install
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
@@ -24,7 +24,7 @@ from ops.pulumi.stack import Stack
 from ops.terminal import ago
 
 BOOK: Final = "docs/book/14-the-data.md"
-PATIENCE: Final = 20  # seconds until the bucket answers
+TIMEOUT_SECONDS: Final = 20  # seconds until the bucket answers
 BACKUP, TEST = "/database", "/rows"  # what restic calls them (database.sh)
 _PURPOSE: Final = "purpose="
 # The limits expire at noon UTC, so that no alert comes at night.
@@ -32,7 +32,7 @@ BACKUP_LIMIT, TEST_LIMIT = timedelta(hours=34), timedelta(hours=200)
 
 
 @dataclass(frozen=True)
-class Snapshot:
+class ResticSnapshot:
     """`note`: the size of the backed-up database; of a test, what had vanished since the last."""
 
     id: str
@@ -42,21 +42,23 @@ class Snapshot:
     """Of a backup: "nightly", "by hand", or "before deploy 237c6b8"."""
 
 
-def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
+def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
     """BACKUP and TEST → their snapshots in the bucket, newest first."""
     settings = PartialSettings(stack).backups
     if not settings:
         raise OpsError("no backups are set up", f"set honeydue:database.backups ({BOOK})")
-    login = settings.restic(f"{stack.cluster}-{stack.name}")
+    credentials = settings.restic(f"{stack.cluster}-{stack.name}")
     if s3 := os.environ.get("HONEYDUE_S3"):  # another address of the vendor
-        login["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, login["RESTIC_REPOSITORY"])
+        credentials["RESTIC_REPOSITORY"] = re.sub(
+            "https://[^/]+", s3, credentials["RESTIC_REPOSITORY"]
+        )
     fix = "check honeydue:database.backups"
-    _must_answer(login["RESTIC_REPOSITORY"].removeprefix("s3:"))
+    _must_answer(credentials["RESTIC_REPOSITORY"].removeprefix("s3:"))
     try:
         done = subprocess.run(
             ["restic", "snapshots", "--json", "--no-lock"],
-            env=environment("restic", **login), timeout=PATIENCE, capture_output=True, text=True,
-            check=False,
+            env=environment("restic", **credentials), timeout=TIMEOUT_SECONDS,
+            capture_output=True, text=True, check=False,
         )  # fmt: skip
     except FileNotFoundError:
         raise OpsError("the program `restic` is not on the PATH", install("restic")) from None
@@ -64,16 +66,16 @@ def snapshots(stack: Stack) -> dict[str, list[Snapshot]]:
         raise _silence() from None
     if done.returncode not in (0, 10):  # 10: nothing has been saved yet
         raise OpsError(f"restic: {done.stderr.strip()}", fix)
-    by_path: dict[str, list[Snapshot]] = {BACKUP: [], TEST: []}
+    by_path: dict[str, list[ResticSnapshot]] = {BACKUP: [], TEST: []}
     for entry in reversed(json.loads(done.stdout or "[]")):
-        tags = [harmless(tag) for tag in entry.get("tags") or ()]
+        tags = [sanitize(tag) for tag in entry.get("tags") or ()]
         note = ", ".join(tag for tag in tags if not tag.startswith(_PURPOSE))
         purpose = next(
             (t.removeprefix(_PURPOSE) for t in tags if t.startswith(_PURPOSE)), "unknown"
         )
         at = datetime.fromisoformat(entry["time"])
         by_path.setdefault(entry["paths"][0], []).append(
-            Snapshot(entry["short_id"], at, note, purpose)
+            ResticSnapshot(entry["short_id"], at, note, purpose)
         )
     return by_path
 
@@ -110,12 +112,12 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
     now, since = datetime.now(UTC), datetime.fromisoformat(jobs[0]["created"])
     by_path = snapshots(stack)
     findings, line = [], []
-    for kind, verb, limit in ((BACKUP, "backup", BACKUP_LIMIT), (TEST, "verify", TEST_LIMIT)):
+    for kind, action, limit in ((BACKUP, "backup", BACKUP_LIMIT), (TEST, "verify", TEST_LIMIT)):
         last = by_path[kind][0].at if by_path[kind] else None
-        line.append(f"{verb} {ago(last)}" if last else f"no {verb} yet")
+        line.append(f"{action} {ago(last)}" if last else f"no {action} yet")
         if now - (last or since) > limit:
-            fix = f"ops database {verb}"
-            findings.append(Finding(f"the database's {verb}", "late", "", line[-1], fix))
+            fix = f"ops database {action}"
+            findings.append(Finding(f"the database's {action}", "late", "", line[-1], fix))
     oldest = by_path[BACKUP][-1].at if by_path[BACKUP] else now
     if oldest - since > timedelta(days=2) and now - oldest < timedelta(days=12):
         cause = f"they are kept for 14 days, and the oldest is of {oldest:%d %b}: was one deleted?"

@@ -26,16 +26,18 @@ _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
 
 def missing(stack: Stack, cluster: Cluster) -> list[str]:
     """Images of the running release that a new node could not pull. Asks with the nodes' token."""
-    if not (login := PartialSettings(stack).registry()):
+    if not (credentials := PartialSettings(stack).registry()):
         return []
-    login = replace(login, timeout=OPTIONAL_SECONDS)
+    credentials = replace(credentials, timeout=OPTIONAL_SECONDS)
     workloads = json.dumps(cluster.get("Deployment", "CronJob"))
-    ours = {image for image in _IMAGE.findall(workloads) if image.startswith(f"{login.server}/")}
+    ours = {
+        image for image in _IMAGE.findall(workloads) if image.startswith(f"{credentials.server}/")
+    }
     try:
-        return [image for image in sorted(ours) if not login.has(image)]
+        return [image for image in sorted(ours) if not credentials.has(image)]
     except RegistryError as error:
         raise NoAnswerError(
-            f"{login.server} does not say whether it has the images that run: {error}",
+            f"{credentials.server} does not say whether it has the images that run: {error}",
             "what runs keeps running; docs/book/08-registry-and-images.md",
         ) from None
 
@@ -44,12 +46,12 @@ def prune(stack: Stack, cluster: Cluster) -> None:
     """After a good deploy: deletes old images that the cluster does not use. Gitea frees the space
     within a day."""
     settings, rows = PartialSettings(stack), built(table_of(stack.config()))
-    login = settings.registry(write=True)
-    if not rows or not login or settings.move:  # The old cluster's images are there, too.
+    credentials = settings.registry(write=True)
+    if not rows or not credentials or settings.move:  # The old cluster's images are there, too.
         return
     names = {row.name: f"{settings.registry_namespace}/{stack.cluster}-{row.name}" for row in rows}
     try:
-        tags = {row: _releases(login, name) for row, name in names.items()}
+        tags = {row: _releases(credentials, name) for row, name in names.items()}
         if max(map(len, tags.values())) < KEPT + 10:  # a bucket's history is slow to read
             return
         history = [(update, _commits(update.config, names)) for update in updates(stack, 200)]
@@ -59,12 +61,12 @@ def prune(stack: Stack, cluster: Cluster) -> None:
             own = [(update, commits[row]) for update, commits in history if row in commits]
             for tag in _unneeded(tags[row], own):
                 manifest = f"/v2/{name}/manifests/{tag}"
-                digest = login.ask("HEAD", manifest).headers.get("Docker-Content-Digest")
+                digest = credentials.ask("HEAD", manifest).headers.get("Docker-Content-Digest")
                 if digest and f"{name}@{digest}" not in in_use:
-                    login.ask("DELETE", manifest)
+                    credentials.ask("DELETE", manifest)
     except RegistryError as error:
         raise OpsError(
-            f"old images stay in {login.server}: {error}", "the next deploy tries it again"
+            f"old images stay in {credentials.server}: {error}", "the next deploy tries it again"
         ) from None
 
 
@@ -85,8 +87,8 @@ def _commits(config: Config, today: Iterable[str]) -> dict[str, str]:
     return commits or dict.fromkeys(today, release)
 
 
-def _releases(login: Credentials, name: str) -> set[str]:
+def _releases(credentials: Credentials, name: str) -> set[str]:
     """Tags that somebody made by hand are not among them, and stay."""
-    answer = login.ask("GET", f"/v2/{name}/tags/list")
+    answer = credentials.ask("GET", f"/v2/{name}/tags/list")
     tags = answer.json()["tags"] if answer.is_success else []
     return {tag for tag in tags if re.fullmatch("[0-9a-f]{7,40}", tag)}

@@ -32,7 +32,7 @@ Inputs = Mapping[str, Any]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Found:
+class Existing:
     """`id`: as Pulumi's state has it. `lacks`: the labels or the comment without which it is
     somebody else's; "" for ours."""
 
@@ -63,7 +63,7 @@ class Vendors:
                 errors[prefix] = error
         return errors
 
-    def find(self, resource: Mapping[str, Any]) -> Found | None:
+    def find(self, resource: Mapping[str, Any]) -> Existing | None:
         """`resource`: an entry of Pulumi's state. None: there is nothing by that name, or nothing
         that could be lost."""
         type_, inputs = resource["type"], resource.get("inputs") or {}
@@ -79,34 +79,39 @@ class Vendors:
         }.get(type_)
         return find(inputs) if find else None
 
-    def _named(self, kind: str, inputs: Inputs) -> Found | None:
+    def _named(self, kind: str, inputs: Inputs) -> Existing | None:
         resource = self._hetzner.named(kind, inputs["name"])
         if resource is None:
             return None
         wanted = {key: inputs["labels"][key] for key in ("cluster", "stack")}
         lacks = [f"{k}={v}" for k, v in wanted.items() if resource["labels"].get(k) != v]
-        return Found(id=str(resource["id"]), lacks=f"labels {', '.join(lacks)}" if lacks else "")
+        return Existing(id=str(resource["id"]), lacks=f"labels {', '.join(lacks)}" if lacks else "")
 
-    def _subnet(self, inputs: Inputs) -> Found | None:
+    def _subnet(self, inputs: Inputs) -> Existing | None:
         id_, cidr = int(inputs["networkId"]), inputs["ipRange"]
         subnets = self._hetzner.call("GET", f"/networks/{id_}")["network"]["subnets"]
-        return next((Found(id=f"{id_}-{cidr}") for s in subnets if s["ip_range"] == cidr), None)
+        return next((Existing(id=f"{id_}-{cidr}") for s in subnets if s["ip_range"] == cidr), None)
 
-    def _record(self, inputs: Inputs) -> Found | None:
+    def _record(self, inputs: Inputs) -> Existing | None:
         """Found by name and address: several records may have the same name."""
         query = {"name.exact": inputs["name"], "type": inputs["type"]}
         for record in self._cloudflare.all("zones/{zone}/dns_records", **query):
             if record["content"] == inputs["content"]:
                 ours = record.get("comment") == inputs["comment"]
-                return Found(id=record["id"], lacks="" if ours else f"comment {inputs['comment']}")
+                return Existing(
+                    id=record["id"], lacks="" if ours else f"comment {inputs['comment']}"
+                )
         return None
 
-    def _panel(self, inputs: Inputs) -> Found | None:
+    def _panel(self, inputs: Inputs) -> Existing | None:
         """The login in front of the admin panel. Each host has at most one."""
-        there = self._cloudflare.all("zones/{zone}/access/apps")
-        return next((Found(id=e["id"]) for e in there if e.get("domain") == inputs["domain"]), None)
+        applications = self._cloudflare.all("zones/{zone}/access/apps")
+        return next(
+            (Existing(id=e["id"]) for e in applications if e.get("domain") == inputs["domain"]),
+            None,
+        )
 
-    def _ruleset(self, inputs: Inputs) -> Found | None:
+    def _ruleset(self, inputs: Inputs) -> Existing | None:
         """A zone has one ruleset for each phase. An empty one belongs to nobody."""
         path = f"zones/{{zone}}/rulesets/phases/{inputs['phase']}/entrypoint"
         try:
@@ -116,15 +121,15 @@ class Vendors:
                 return None
             raise
         ours = ruleset["name"] == inputs["name"] or not ruleset.get("rules")
-        return Found(id=ruleset["id"]) if ours else None
+        return Existing(id=ruleset["id"]) if ours else None
 
-    def _certificate(self, inputs: Inputs) -> Found | None:
+    def _certificate(self, inputs: Inputs) -> Existing | None:
         """Found by its public key: Cloudflare does not give the signing request back."""
         ours = x509.load_pem_x509_csr(inputs["csr"].encode()).public_key()
         for certificate in self._cloudflare.all("certificates", zone_id=self._settings.zone_id):
             key = x509.load_pem_x509_certificate(certificate["certificate"].encode()).public_key()
             if key == ours and not certificate.get("revoked_at"):
-                return Found(id=certificate["id"])
+                return Existing(id=certificate["id"])
         return None
 
 

@@ -303,10 +303,10 @@ def _by_path(error: ValidationError) -> dict[str, str]:
     """The reasons, by the paths of the fields."""
     unknown = {"unexpected_keyword_argument", "extra_forbidden"}
     return {
-        "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in one["loc"])[1:]: (
-            UNKNOWN_FIELD if one["type"] in unknown else one["msg"]
-        )
-        for one in error.errors()
+        "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in detail["loc"])[
+            1:
+        ]: (UNKNOWN_FIELD if detail["type"] in unknown else detail["msg"])
+        for detail in error.errors()
     }
 
 

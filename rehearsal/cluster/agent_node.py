@@ -16,7 +16,7 @@ from rehearsal.cluster.commands import API_PORT
 from rehearsal.cluster.node import HOUSEKEEPING, K3sNode
 
 
-class Worker(K3sNode):
+class AgentNode(K3sNode):
     _manager: K3sNode | None = None
     """Whose API server it uses."""
 
@@ -60,8 +60,8 @@ class Worker(K3sNode):
         trust.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `tls_context`
         url = f"https://{manager.address}:{API_PORT}/apis/authentication.k8s.io/v1"
         question = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
-        login = {"Authorization": f"Bearer {self._k3s.password}"}
-        with httpx.Client(verify=trust, trust_env=False, headers=login) as client:
+        credentials = {"Authorization": f"Bearer {self._k3s.password}"}
+        with httpx.Client(verify=trust, trust_env=False, headers=credentials) as client:
             try:
                 answer = client.post(f"{url}/selfsubjectreviews", json=question)
             except httpx.TransportError:

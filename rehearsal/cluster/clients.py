@@ -66,13 +66,13 @@ class Https:
         finally:
             connection.close()
         try:
-            said: Any = json.loads(raw)
+            content: Any = json.loads(raw)
         except ValueError:
-            said = raw.decode(errors="replace")
+            content = raw.decode(errors="replace")
         if answer.status >= 400:
-            message = said.get("message") if isinstance(said, dict) else str(said)[:500]
+            message = content.get("message") if isinstance(content, dict) else str(content)[:500]
             raise Refused(answer.status, str(message))
-        return said
+        return content
 
 
 def tls_context(ca: Pair, client: Pair) -> ssl.SSLContext:
@@ -203,5 +203,5 @@ class Etcd(Https):
     def members(self) -> list[dict[str, Any]]:
         """Each has an ID and its peerURLs, and a name when it has started."""
         # linearizable=false: a member without quorum still says what it knows.
-        said = self.call("POST", "/v3/cluster/member/list", {"linearizable": False})
-        return list(said["members"])
+        answer = self.call("POST", "/v3/cluster/member/list", {"linearizable": False})
+        return list(answer["members"])

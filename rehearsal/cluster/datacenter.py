@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from rehearsal import serve
 from rehearsal.clouds.machines import Machine
-from rehearsal.cluster.agent_node import Worker
+from rehearsal.cluster.agent_node import AgentNode
 from rehearsal.cluster.node import K3sNode
 from rehearsal.home import Home, replace_file
 from rehearsal.kubelet.addresses import Kubelets, Start
@@ -39,7 +39,7 @@ class LocalDatacenter:
             if machine.id in self._nodes:
                 self.update(machine)
                 return
-            kind = Worker if "/k3s agent\n" in machine.user_data else K3sNode
+            kind = AgentNode if "/k3s agent\n" in machine.user_data else K3sNode
             node = kind(machine, self._home.nodes / str(machine.id), self._home.logs, self)
             self._nodes[machine.id] = node.start()
 

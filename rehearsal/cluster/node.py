@@ -111,7 +111,7 @@ class K3sNode:
         return Etcd(address or self.address, ETCD_PORT, self._tls["etcd"])
 
     def k3s_version(self) -> str:
-        """What user_data installs; the gate and the people look for it on the Node."""
+        """What user_data installs; the Node reports it."""
         return boot.node_env(self.disk)["K3S_VERSION"]
 
     # --- life ---
@@ -295,7 +295,9 @@ class K3sNode:
         if any(_is_of(name, member) for member in etcd.members()):
             raise Refused(409, "ETCD join failed: duplicate node name found")
         etcd.call("POST", "/v3/cluster/member/add", {"peerURLs": [url], "isLearner": True})
-        return {one["name"]: one["peerURLs"][0] for one in etcd.members() if one.get("name")}
+        return {
+            member["name"]: member["peerURLs"][0] for member in etcd.members() if member.get("name")
+        }
 
     def _run_etcd(self, member: str, cluster: Mapping[str, str], *, joins: bool = False) -> None:
         """Returns when it votes.
@@ -340,13 +342,13 @@ class K3sNode:
 
     def _register(self) -> None:
         """The Node object and the packaged components: there before K3s calls itself up."""
-        api, config, worker = self.api(), self._k3s, self.layout is None
+        api, config, agent = self.api(), self._k3s, self.layout is None
         assert api  # the certificates are there
-        if not worker and api.get(objects.LAST_PACKAGED) is None:
+        if not agent and api.get(objects.LAST_PACKAGED) is None:
             objects.install_packaged(api)
-        api.create("/api/v1/nodes", objects.node(config, worker=worker))
+        api.create("/api/v1/nodes", objects.node(config, agent=agent))
         version = self.k3s_version()
-        status = objects.node_status(self.machine, config, version, worker=worker)
+        status = objects.node_status(self.machine, config, version, agent=agent)
         api.patch(f"/api/v1/nodes/{config.node_name}/status", {"status": status})
 
     def _run_kubelet(self, api_server: str) -> None:

@@ -18,7 +18,7 @@ Object = dict[str, Any]
 # --- the Node --------------------------------------------------------------------------------
 
 
-def node(config: AgentConfig, *, worker: bool) -> Object:
+def node(config: AgentConfig, *, agent: bool) -> Object:
     """As kubelet and K3s's cloud controller register a server with embedded etcd, or an agent.
 
     K3s gives no `node-role.kubernetes.io/master` any more (k3s-io/k3s issue 11117), and its
@@ -29,7 +29,7 @@ def node(config: AgentConfig, *, worker: bool) -> Object:
         "kubernetes.io/os": "linux",
         "kubernetes.io/hostname": config.node_name,
     }
-    if not worker:
+    if not agent:
         roles = ("control-plane", "etcd")
         labels |= {f"node-role.kubernetes.io/{role}": "true" for role in roles}
     return {
@@ -38,13 +38,13 @@ def node(config: AgentConfig, *, worker: bool) -> Object:
         "metadata": {
             "name": config.node_name,
             "labels": labels,
-            "finalizers": [] if worker else ["wrangler.cattle.io/managed-etcd-controller"],
+            "finalizers": [] if agent else ["wrangler.cattle.io/managed-etcd-controller"],
         },
         "spec": {"providerID": f"k3s://{config.node_name}"},
     }
 
 
-def node_status(machine: Machine, config: AgentConfig, version: str, *, worker: bool) -> Object:
+def node_status(machine: Machine, config: AgentConfig, version: str, *, agent: bool) -> Object:
     """`version`: K3s's, as the kubelet says it (v1.34.6+k3s1). The kubelet adds its
     conditions and its port."""
     cores, mebibytes = machine.cores * 1000, int(machine.memory_gb * 1024 * USABLE_MEMORY)
@@ -67,7 +67,7 @@ def node_status(machine: Machine, config: AgentConfig, version: str, *, worker: 
         ],
         "capacity": capacity,
         "allocatable": capacity | {"cpu": f"{cores}m", "memory": f"{mebibytes}Mi"},
-        "conditions": [] if worker else [_voter_condition()],
+        "conditions": [] if agent else [_voter_condition()],
         "nodeInfo": {
             **info,
             "architecture": "amd64",

@@ -98,7 +98,7 @@ class Supervised:
             status = self._run()
             if self._stopping.is_set():
                 return
-            self._ended = f"{self.name} ended ({status}): {last_words(self._log)}"
+            self._ended = f"{self.name} ended ({status}): {last_log_lines(self._log)}"
             self._on_restart(f"{self._ended}; started again in {backoff:g} s")
             self._stopping.wait(backoff)
             backoff = min(backoff * 2, LAST_BACKOFF)
@@ -152,7 +152,7 @@ def answers(host: str, port: int, path: str) -> bool:
         connection.close()
 
 
-def last_words(log: Path) -> str:
+def last_log_lines(log: Path) -> str:
     """The last line of a log that says something."""
     try:
         with log.open("rb") as file:

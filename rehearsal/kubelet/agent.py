@@ -157,14 +157,14 @@ class Kubelet:
 
     def _list(self) -> str:
         node = self.api.get(self._path) or {}
-        there = {pod["metadata"]["uid"]: pod for pod in node["items"]}
-        for uid in self._pods.keys() - there.keys():
+        pods = {pod["metadata"]["uid"]: pod for pod in node["items"]}
+        for uid in self._pods.keys() - pods.keys():
             self._forget(uid)
         for folder in (self._node.folder / "pods").glob("*"):
-            if folder.name not in there:  # it went while the node was off
+            if folder.name not in pods:  # it went while the node was off
                 shutil.rmtree(folder, ignore_errors=True)
         # What ran keeps its address, so nobody else may get it first.
-        for pod in sorted(there.values(), key=lambda pod: "podIP" not in pod.get("status", {})):
+        for pod in sorted(pods.values(), key=lambda pod: "podIP" not in pod.get("status", {})):
             self._see(pod)
         return str(node["metadata"]["resourceVersion"])
 
@@ -208,8 +208,8 @@ class Kubelet:
     def _address_of(self, pod: Json) -> str:
         if pod["spec"].get("hostNetwork"):
             return self._node.host_ip
-        taken = {other.address for other in self._pods.values()}
-        return next(address for address in self._addresses if address not in taken)
+        in_use = {other.address for other in self._pods.values()}
+        return next(address for address in self._addresses if address not in in_use)
 
     def _find(self, namespace: str, name: str) -> Pod | None:
         """A pretended pod."""

@@ -27,7 +27,7 @@ class ImageFault:
     seconds: float = 0.0
 
 
-def trouble_of(home: Home, image: str) -> ImageFault:
+def failure_of(home: Home, image: str) -> ImageFault:
     file = home.clouds / "images" / f"{image.partition('@')[2]}.trouble"
     match file.read_text().split() if file.exists() else []:
         case ["panic(", *_]:

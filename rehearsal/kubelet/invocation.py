@@ -45,16 +45,16 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
     environ.write_text("".join(f"{name}={value}\0" for name, value in known.items()))
     paths = {inside: str(outside) for inside, outside in mounts.items()}
     return Container(
-        command=[here(expanded(word), paths) for word in spec.get("command") or ()],
-        arguments=[here(expanded(word), paths) for word in spec.get("args") or ()],
-        environment={name: here(value, paths) for name, value in known.items()},
+        command=[localize(expanded(word), paths) for word in spec.get("command") or ()],
+        arguments=[localize(expanded(word), paths) for word in spec.get("args") or ()],
+        environment={name: localize(value, paths) for name, value in known.items()},
         address=address,
         namespace=pod["metadata"]["namespace"],
         paths=paths,
     )
 
 
-def here(text: str, paths: Mapping[str, str]) -> str:
+def localize(text: str, paths: Mapping[str, str]) -> str:
     """The text with this machine's paths in place of the container's."""
     inside = "|".join(re.escape(path) for path in sorted(paths, key=len, reverse=True))
     return re.sub(rf"({inside})(?![\w.-])", lambda match: paths[match[0]], text)

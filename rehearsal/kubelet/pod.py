@@ -25,8 +25,8 @@ from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
 from rehearsal.kubelet.console import Console, stamped
-from rehearsal.kubelet.failures import ImageFault, trouble_of
-from rehearsal.kubelet.invocation import given, here
+from rehearsal.kubelet.failures import ImageFault, failure_of
+from rehearsal.kubelet.invocation import given, localize
 from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]
@@ -39,7 +39,7 @@ GONE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)  # no such pod; anothe
 _SAYS_503: Final = "probe failed: HTTP probe failed with statuscode: 503"
 
 
-class _Ends(Exception):  # noqa: N818 - the way out of a pod's life, not an error
+class _Terminates(Exception):  # noqa: N818 - the way out of a pod's life, not an error
     pass
 
 
@@ -57,7 +57,7 @@ class NodeFacts:
 
 @dataclass
 class _Container:
-    """What is told of one."""
+    """A container's reported status."""
 
     spec: Json
     state: Json = field(default_factory=lambda: {"waiting": {"reason": "PodInitializing"}})
@@ -92,7 +92,9 @@ class Pod:
         self._first = [_Container(init) for init in spec.get("initContainers") or ()]
         self._beside = [_Container(container) for container in spec["containers"]]
         played = node.kubelets.programs
-        self._main = max(self._beside, key=lambda one: image_name(one.spec["image"]) in played)
+        self._main = max(
+            self._beside, key=lambda candidate: image_name(candidate.spec["image"]) in played
+        )
         for container in self._beside:
             container.image_id = _image_id(container.spec["image"], node.kubelets.home)
             if container is not self._main:
@@ -136,11 +138,13 @@ class Pod:
             self._paths = given(
                 self.pod, self._main.spec, self.address, self._data, self.folder
             ).paths
-        return [here(word, self._paths) for word in words]
+        return [localize(word, self._paths) for word in words]
 
     def log(self, name: str, *, previous: bool) -> tuple[Path, bool]:
         """Of that container; and whether it grows."""
-        container = next(one for one in (*self._beside, *self._first) if one.spec["name"] == name)
+        container = next(
+            other for other in (*self._beside, *self._first) if other.spec["name"] == name
+        )
         # While it waits for its next start, "this" instance is the one that has ended.
         before = previous and "waiting" not in container.state
         runs = "running" in container.state and not self._gone
@@ -149,38 +153,38 @@ class Pod:
     # --- its life ---
 
     def _live(self) -> None:
-        with contextlib.suppress(_Ends):
+        with contextlib.suppress(_Terminates):
             self._play()
         self._end()
 
     def _play(self) -> None:
         kubelets, image = self._node.kubelets, self._main.spec["image"]
-        trouble = trouble_of(kubelets.home, image)
+        failure = failure_of(kubelets.home, image)
         name, digest = self.pod["metadata"]["name"], image.rpartition("@")[2]
-        answers = 500 if trouble.kind == "answers-500" else 200
+        answers = 500 if failure.kind == "answers-500" else 200
         kubelets.pods[self.address] = Known(name, digest, answers)
         self.folder.mkdir(parents=True, exist_ok=True)
-        if trouble.kind == "pull-fails":
+        if failure.kind == "pull-fails":
             why = f"{image}: not found"
             self._tell("Warning", "Failed", f'Failed to pull image "{image}": {why}')
             self._main.waits("ImagePullBackOff", f'Back-off pulling image "{image}": {why}')
             self._wait()
         code = 0
         for container in (*self._first, self._main):
-            code = code or self._until_done(container, trouble)
+            code = code or self._until_done(container, failure)
         self._phase = "Failed" if code else "Succeeded"
         self._wait()
 
-    def _until_done(self, container: _Container, trouble: ImageFault) -> int:
+    def _until_done(self, container: _Container, failure: ImageFault) -> int:
         """Its exit code, when it is not to be started again."""
         again = self.pod["spec"].get("restartPolicy", "Always")
         for pause in chain(BACK_OFF, repeat(300)):
             began = now()
-            code = self._run(container, trouble)
+            code = self._run(container, failure)
             ended = {"exitCode": code, "reason": "Error" if code else "Completed"}
             ended |= {"startedAt": began, "finishedAt": now()}
-            if (last_words := self.folder / container.spec["name"]).is_file():
-                ended["message"] = last_words.read_text()
+            if (last_log_lines := self.folder / container.spec["name"]).is_file():
+                ended["message"] = last_log_lines.read_text()
             # An init container that has done its work is called ready.
             done = not code and container is not self._main
             container.becomes({"terminated": ended}, ready=done)
@@ -188,13 +192,13 @@ class Pod:
                 break
             container.last = container.state
             if pause > 1:
-                said = f"back-off {pause}s restarting failed container={container.spec['name']}"
-                container.waits("CrashLoopBackOff", said)
+                message = f"back-off {pause}s restarting failed container={container.spec['name']}"
+                container.waits("CrashLoopBackOff", message)
             self._wait(pause)
             container.restarts += 1
         return code
 
-    def _run(self, container: _Container, trouble: ImageFault) -> int:
+    def _run(self, container: _Container, failure: ImageFault) -> int:
         """Until it ends; returns its exit code."""
         start = self._node.kubelets.programs.get(image_name(container.spec["image"]))
         program = self._started(container, start) if start else None
@@ -203,7 +207,7 @@ class Pod:
         runs = {"running": {"startedAt": now()}}
         container.becomes(runs)
         if not program:
-            return self._pretend(container, trouble, runs)
+            return self._pretend(container, failure, runs)
         assert self._process  # of the program
         # Ready from when its probe passes for the first time.
         probe = container.spec.get("readinessProbe") or {}
@@ -226,18 +230,18 @@ class Pod:
         self.console.end()
         return code if code >= 0 else 128 - code
 
-    def _pretend(self, container: _Container, trouble: ImageFault, runs: Json) -> int:
+    def _pretend(self, container: _Container, failure: ImageFault, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
         pretended = b"this container is pretended, so it writes no log and runs nothing"
         log.write_bytes(stamped(pretended + b" (real ones: make rehearse IMAGES=1)\n"))
         is_job = self.pod["spec"].get("restartPolicy", "Always") != "Always"
-        match trouble.kind:
+        match failure.kind:
             case "job-fails" if is_job:
                 log.write_bytes(stamped(b'ERROR: relation "reminders" already exists\n'))
                 return 1
             case "slow" if is_job:
                 container.becomes(runs, started=True, ready=True)
-                self._wait(trouble.seconds)
+                self._wait(failure.seconds)
             case "crashes":
                 panic = b"panic: this commit crashes\n\ngoroutine 1 [running]:\nmain.main()\n"
                 log.write_bytes(stamped(panic))
@@ -250,11 +254,11 @@ class Pod:
             case "slow":
                 self._tell("Warning", "Unhealthy", f"Startup {_SAYS_503}")
                 probe = spec.get("startupProbe") or {}
-                patience = probe.get("failureThreshold", 3) * probe.get("periodSeconds", 10)
-                self._wait(min(trouble.seconds, patience))
-                if trouble.seconds > patience:
-                    said = f"Container {spec['name']} failed startup probe, will be restarted"
-                    self._tell("Normal", "Killing", said)
+                timeout = probe.get("failureThreshold", 3) * probe.get("periodSeconds", 10)
+                self._wait(min(failure.seconds, timeout))
+                if failure.seconds > timeout:
+                    message = f"Container {spec['name']} failed startup probe, will be restarted"
+                    self._tell("Normal", "Killing", message)
                     return 128 + signal.SIGKILL
         if container is self._main and not is_job:
             container.becomes(runs, started=True, ready=True)
@@ -328,12 +332,12 @@ class Pod:
         while True:
             self._changed.clear()
             if self._gone or "deletionTimestamp" in self.pod["metadata"]:
-                raise _Ends
-            patience = threading.TIMEOUT_MAX if self._report() else RETRY
+                raise _Terminates
+            timeout = threading.TIMEOUT_MAX if self._report() else RETRY
             left = until - time.monotonic()
             if left <= 0:
                 return
-            self._changed.wait(min(left, patience))
+            self._changed.wait(min(left, timeout))
 
     # --- what is told of it ---
 
@@ -359,7 +363,7 @@ class Pod:
             "containerStatuses": [container.status() for container in self._beside],
         }
         known = (self.pod.get("status") or {}).get("conditions") or ()
-        said = {one["type"]: one["status"] for one in known}.get("Ready")
+        said = {entry["type"]: entry["status"] for entry in known}.get("Ready")
         if status == self._reported and said == str(ready):
             return True
         body = {"metadata": {"uid": self.pod["metadata"]["uid"]}, "status": status}

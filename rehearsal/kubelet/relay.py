@@ -52,11 +52,11 @@ def _leading(route: Route) -> Lead:
             if "\r\nupgrade:" not in rest.lower():
                 rest = f"Connection: close\r\n{rest}"  # the next one may lead elsewhere
             name = to.getpeername()[0] if tls else None
-            said, ask = await asyncio.open_connection(sock=to, ssl=tls, server_hostname=name)
+            reader, ask = await asyncio.open_connection(sock=to, ssl=tls, server_hostname=name)
             with contextlib.closing(ask):
                 ask.write(f"{first}\r\n{rest}".encode("latin-1"))
                 both = [asyncio.create_task(_pass(asked, ask))]
-                both.append(asyncio.create_task(_pass(said, answer)))
+                both.append(asyncio.create_task(_pass(reader, answer)))
                 await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
                 for end in both:
                     end.cancel()

@@ -135,8 +135,8 @@ class OldProduction:
             records += [(f"api.{ZONE}", "CNAME", f"servers.{ZONE}"), (f"www.{ZONE}", "CNAME", ZONE)]
             for name, type_, content in records:
                 given = {"name": name, "type": type_, "content": content, "proxied": True}
-                id_, made = uuid.uuid4().hex, "2026-04-01T00:00:00Z"
-                about = {"id": id_, "created_on": made, "modified_on": made}
+                id_, created = uuid.uuid4().hex, "2026-04-01T00:00:00Z"
+                about = {"id": id_, "created_on": created, "modified_on": created}
                 state["records"][id_] = normalise(given, ZONE) | about
 
     def _machine(self) -> Machine:

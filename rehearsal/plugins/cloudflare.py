@@ -54,8 +54,8 @@ class CloudflareObject(Resource):
         return {name: inputs[name] for name in inputs if f"{{{name}}}" not in self.path}
 
     def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
-        made = api.ask("post", self.at(step.new), self.body(step.new))
-        return made["id"], made | step.new
+        record = api.ask("post", self.at(step.new), self.body(step.new))
+        return record["id"], record | step.new
 
     def read(self, api: CloudflareApi, step: Step) -> Properties:
         record = dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))

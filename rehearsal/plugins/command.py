@@ -46,14 +46,14 @@ def _run(command: str, inputs: Properties, step: Step) -> Properties:
         text=True,
         start_new_session=True,  # so that everything it started can be ended with it
     )
-    said = None
-    while said is None:
+    output = None
+    while output is None:
         try:
-            said = process.communicate(timeout=0.5)
+            output = process.communicate(timeout=0.5)
         except subprocess.TimeoutExpired:
             if step.cancelled():
                 os.killpg(process.pid, signal.SIGTERM)
-    stdout, stderr = (text.rstrip("\n") for text in said)
+    stdout, stderr = (text.rstrip("\n") for text in output)
     if step.cancelled():
         raise ProviderError("the command was cancelled")
     if process.returncode:

@@ -18,8 +18,8 @@ SOCKET: Final = "unix:///var/run/docker.sock"
 class DockerProvider(Provider):
     def __init__(self, inputs: Properties) -> None:
         self._host = inputs.get("host")
-        logins = json.loads(inputs.get("registryAuth") or "[]")
-        self._logins = {auth["address"].rpartition("/")[2]: auth for auth in logins}
+        credentials = json.loads(inputs.get("registryAuth") or "[]")
+        self._credentials = {auth["address"].rpartition("/")[2]: auth for auth in credentials}
 
     def connect(self, environment: Callable[[], Mapping[str, str]]) -> None:
         theirs = environment()
@@ -35,10 +35,10 @@ class DockerProvider(Provider):
         server, _, rest = args["name"].partition("/")
         repository, _, tag = rest.partition(":")
         reference = tag.rpartition("@")[2] or "latest"
-        login = self._logins.get(server, {"username": "", "password": ""})
+        credentials = self._credentials.get(server, {"username": "", "password": ""})
         answer = httpx.head(
             f"{self._registry}/v2/{repository}/manifests/{reference}",
-            auth=(login["username"], login["password"]),
+            auth=(credentials["username"], credentials["password"]),
         )
         if answer.is_error:
             raise ProviderError(f"got bad response from registry: {answer.status_code}")

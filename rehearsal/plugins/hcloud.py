@@ -156,8 +156,12 @@ class Server(HetznerObject):
             "firewallIds": [firewall["id"] for firewall in public["firewalls"]],
             "placementGroupId": group and group["id"],
             "networks": [
-                {"networkId": one["network"], "ip": one["ip"], "aliasIps": one["alias_ips"]}
-                for one in record["private_net"]
+                {
+                    "networkId": attachment["network"],
+                    "ip": attachment["ip"],
+                    "aliasIps": attachment["alias_ips"],
+                }
+                for attachment in record["private_net"]
             ],
         }
 

@@ -208,9 +208,9 @@ def _at(inputs: Properties, path: str) -> Any:
     return value
 
 
-def _mark(thing: Properties, name: str) -> str | None:
+def _mark(item: Properties, name: str) -> str | None:
     """What an annotation of Pulumi's says."""
-    return (thing["metadata"].get("annotations") or {}).get(f"pulumi.com/{name}")
+    return (item["metadata"].get("annotations") or {}).get(f"pulumi.com/{name}")
 
 
 def as_live(inputs: Any, meant: Any, live: Any) -> Any:
@@ -220,7 +220,7 @@ def as_live(inputs: Any, meant: Any, live: Any) -> Any:
     """
     if meant == live:
         return inputs
-    if all(isinstance(one, dict) for one in (inputs, meant, live)):
+    if all(isinstance(side, dict) for side in (inputs, meant, live)):
         return {
             key: as_live(value, meant.get(key), live.get(key))
             for key, value in inputs.items()

@@ -68,12 +68,16 @@ class Configured:
 def environment_of(port: int) -> dict[str, str]:
     """The environment of the process that listens on this port of loopback."""
     connections = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
-    inodes = {f"socket:[{one[9]}]" for one in connections if one[1] == f"0100007F:{port:04X}"}
+    inodes = {
+        f"socket:[{connection[9]}]"
+        for connection in connections
+        if connection[1] == f"0100007F:{port:04X}"
+    }
     for file in Path("/proc").glob("[0-9]*/fd/*"):
         with suppress(OSError):  # it has ended, or is somebody else's
             if str(file.readlink()) in inodes:
                 variables = (file.parents[1] / "environ").read_text().split("\0")
-                return dict(one.split("=", 1) for one in variables if "=" in one)
+                return dict(variable.split("=", 1) for variable in variables if "=" in variable)
     return {}
 
 
@@ -89,8 +93,8 @@ def _of_resource(
         try:
             return handler(plugin, request, plugin.configured(context))
         except HalfMadeError as error:
-            detail, told = Detail(), {"id": error.id, "properties": _struct(error.outputs)}
-            detail.Pack(provider_pb2.ErrorResourceInitFailed(**told, reasons=[str(error)]))
+            detail, fields = Detail(), {"id": error.id, "properties": _struct(error.outputs)}
+            detail.Pack(provider_pb2.ErrorResourceInitFailed(**fields, reasons=[str(error)]))
             unknown = grpc.StatusCode.UNKNOWN.value[0]
             status = status_pb2.Status(code=unknown, message=str(error), details=[detail])
             trailer = ("grpc-status-details-bin", status.SerializeToString())

@@ -95,12 +95,12 @@ class BuildKit:
 
     def _buildx(self, arguments: Sequence[str], server: str = "") -> str:
         """Returns its output. It is logged in to that registry."""
-        login = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
+        credentials = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
         environment = {
             "PATH": path(),
             "HOME": str(self._folder),  # without the operator's logins and builders
             "BUILDX_CONFIG": str(self._folder / "buildx"),
-            "DOCKER_AUTH_CONFIG": json.dumps({"auths": {server: {"auth": login}}}),
+            "DOCKER_AUTH_CONFIG": json.dumps({"auths": {server: {"auth": credentials}}}),
         }
         done = subprocess.run(
             [REGISTRY.bin / "docker-buildx", *arguments],

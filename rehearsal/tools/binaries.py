@@ -103,6 +103,8 @@ def other_versions() -> str:
         ("Traefik", SERVERS.version("traefik"), TRAEFIK_VERSION),
     )
     others = [
-        f"{name} {here} for {there}" for name, here, there in versions if here not in ("", there)
+        f"{name} {rehearsed} for {real}"
+        for name, rehearsed, real in versions
+        if rehearsed not in ("", real)
     ]
     return f"Other versions than production's run here: {', '.join(others)}." if others else ""

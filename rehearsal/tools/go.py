@@ -70,7 +70,7 @@ class GoProgram(Part):
         )  # fmt: skip
         if done.returncode:
             last = "".join(f"    {line}\n" for line in done.stderr.splitlines()[-8:])
-            known = (fix for said, fix in FIXES.items() if re.search(said, done.stderr))
+            known = (fix for message, fix in FIXES.items() if re.search(message, done.stderr))
             fix = next(known, "correct that, then run again")
             raise RehearsalError(f"{self.name}: the build failed\n{last}  fix: {fix}")
         return done.stdout.strip()

@@ -53,10 +53,10 @@ def _place(program: Path, home: Home) -> None:
 def _check_version(cli: str) -> None:
     """Said here, because an old CLI does not know `requiredPulumiVersion` either."""
     needed = yaml.safe_load((REPOSITORY / "Pulumi.yaml").read_text())["requiredPulumiVersion"]
-    said = subprocess.run([cli, "version"], capture_output=True, text=True, check=False).stdout
-    if numbers(said) < numbers(needed):
+    result = subprocess.run([cli, "version"], capture_output=True, text=True, check=False).stdout
+    if numbers(result) < numbers(needed):
         raise RehearsalError(
-            f"{cli} is {said.strip() or 'broken'}, but requiredPulumiVersion in Pulumi.yaml is"
+            f"{cli} is {result.strip() or 'broken'}, but requiredPulumiVersion in Pulumi.yaml is"
             f" {needed}\n  fix: install a newer one (https://www.pulumi.com/docs/install/), or take"
             " this one off the PATH: then the rehearsal gets its own"
         )

@@ -35,10 +35,10 @@ def _object(**fields: str | Schema) -> Schema:
 
 _ADDRESS: Final = _object(numbers="depth ipv6Subnet", lists="excludedIPs")
 _SOURCE: Final = _object(ipStrategy=_ADDRESS, texts="requestHeaderName", flags="requestHost")
-_LOGIN: Final = _object(texts="secret realm headerField", flags="removeHeader")
+_CREDENTIALS: Final = _object(texts="secret realm headerField", flags="removeHeader")
 _MIDDLEWARE: Final = _object(
     addPrefix=_object(texts="prefix"),
-    basicAuth=_LOGIN,
+    basicAuth=_CREDENTIALS,
     buffering=_object(
         numbers="maxRequestBodyBytes memRequestBodyBytes maxResponseBodyBytes memResponseBodyBytes",
         texts="retryExpression",
@@ -48,7 +48,7 @@ _MIDDLEWARE: Final = _object(
         texts="defaultEncoding",
         numbers="minResponseBodyBytes",
     ),
-    digestAuth=_LOGIN,
+    digestAuth=_CREDENTIALS,
     headers=_object(
         texts="contentSecurityPolicy contentSecurityPolicyReportOnly customBrowserXSSValue"
         " customFrameOptionsValue permissionsPolicy publicKey referrerPolicy featurePolicy sslHost",

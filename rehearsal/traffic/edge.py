@@ -152,8 +152,10 @@ class CloudflareProxy:
             )
         except Exception as error:
             raise ErrorPage(_status(error), f"{address}: {error}") from None
-        told = [(key.decode("latin-1"), value.decode("latin-1")) for key, value in answer.headers]
-        kept = [(key, value) for key, value in told if key.lower() not in OF_ONE_HOP]
+        sent_headers = [
+            (key.decode("latin-1"), value.decode("latin-1")) for key, value in answer.headers
+        ]
+        kept = [(key, value) for key, value in sent_headers if key.lower() not in OF_ONE_HOP]
         return Response([answer.content], answer.status, kept)
 
     def _new_pool(

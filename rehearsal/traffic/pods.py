@@ -69,8 +69,8 @@ class _Connection(BaseHTTPRequestHandler):
     def answer(self) -> None:
         """In place of a pod that is only pretended."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
-        said = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
-        body = json.dumps(said).encode() + b"\n"
+        description = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
+        body = json.dumps(description).encode() + b"\n"
         self.send_response(200 if self.path in ("/", "/api/health/") else self.pod.answers)
         self.send_header("Content-Type", "application/json")
         self.send_header("Content-Length", str(len(body)))
@@ -83,11 +83,11 @@ class _Connection(BaseHTTPRequestHandler):
         """Traefik's own log has each request."""
 
 
-def splice(one: socket.socket, other: socket.socket) -> None:
+def splice(first: socket.socket, other: socket.socket) -> None:
     """Passes data both ways, until both have ended."""
-    back = threading.Thread(target=_pass, args=(other, one), daemon=True)
+    back = threading.Thread(target=_pass, args=(other, first), daemon=True)
     back.start()
-    _pass(one, other)
+    _pass(first, other)
     back.join()
 
 

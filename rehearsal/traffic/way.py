@@ -124,14 +124,14 @@ def listening(
     """Traefik's arguments for a node whose every address is `address`, and where its ports are."""
     ports = {}
 
-    def here(match: re.Match[str]) -> str:
+    def localize(match: re.Match[str]) -> str:
         ports[int(match[1])] = at = (address, _free_port(address, int(match[1])))
         return f"={at[0]}:{at[1]}/tcp"
 
     if not traefik_drops_queries():  # It would not start with this argument.
         arguments = [word for word in arguments if ".queryparameters." not in word]
     text = "\n".join(arguments).replace(CLOUDFLARE, f"{edge}/32")
-    return re.sub(r"=[\d.]*:(\d+)/tcp", here, text).split("\n"), ports
+    return re.sub(r"=[\d.]*:(\d+)/tcp", localize, text).split("\n"), ports
 
 
 def _free_port(address: str, wanted: int) -> int:

@@ -47,7 +47,7 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 | this | takes so many times as long as | |
 |---|---|---|
 | a preview with nothing to change | a preview of an empty program | **{preview:.1f}** |
-| that preview with 5 managers and 10 workers | the one with 3 managers | **{nodes:.1f}** |
+| that preview with 5 managers and 10 agents | the one with 3 managers | **{nodes:.1f}** |
 | that preview with 30 services | the one with 3 | **{services:.1f}** |
 | `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | {deploy} |
 | `ops rollback` of that change | `kubectl rollout undo` | {rollback} |
@@ -80,7 +80,7 @@ def preview_against_empty(operator: Operator, folder: Path) -> float:
 def more_nodes_against_three(operator: Operator) -> float:
     three = median(seconds(operator, *PREVIEW) for _ in range(ROUNDS))
     nodes = [
-        {"name": f"honeydue-{number}", "role": "manager" if number <= 5 else "worker"}
+        {"name": f"honeydue-{number}", "role": "manager" if number <= 5 else "agent"}
         for number in range(1, 16)
     ]
     operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
@@ -130,8 +130,8 @@ def deploy_against_by_hand(operator: Operator) -> float:
     by_ops = median(release(*OPS, "deploy", "--yes") for _ in range(ROUNDS))
     image = operator.output("images")["api"].partition("@")[0]
     password = base64.b64encode(f"{gitea.USER}:{gitea.PASSWORD}".encode()).decode()
-    login = json.dumps({"auths": {image.partition("/")[0]: {"auth": password}}})
-    script = BY_HAND.format(app=shlex.quote(str(app)), image=image, login=shlex.quote(login))
+    credentials = json.dumps({"auths": {image.partition("/")[0]: {"auth": password}}})
+    script = BY_HAND.format(app=shlex.quote(str(app)), image=image, login=shlex.quote(credentials))
     by_hand = median(release("sh", "-ec", script) for _ in range(ROUNDS))
     operator.must(*OPS, "repair", "--yes")  # takes back what kubectl has changed
     return by_ops / by_hand

@@ -61,11 +61,11 @@ def drill(home: Home) -> int:
         lose_everything(home, server)
         began = time.monotonic()
         subprocess.run(["pulumi", "stack", "init", STACK], cwd=clone, check=True)
-        said = ops(clone, "rebuild", "--yes", "--stack", STACK)
-        phases = [(at, phase[1]) for at, line in said if (phase := PHASE.fullmatch(line))]
+        output = ops(clone, "rebuild", "--yes", "--stack", STACK)
+        phases = [(at, phase[1]) for at, line in output if (phase := PHASE.fullmatch(line))]
         phases.append((time.monotonic(), "the database, from last night's backup"))
-        said = ops(clone, "database", "restore", "latest", "restored", "--yes")
-        subprocess.run(shlex.split(said[-2][1]), cwd=clone, check=True)
+        output = ops(clone, "database", "restore", "latest", "restored", "--yes")
+        subprocess.run(shlex.split(output[-2][1]), cwd=clone, check=True)
         ops(clone, "deploy", release(home), "--yes")
         phases.append((time.monotonic(), "users have their data again"))
     put_back(server)
@@ -104,7 +104,7 @@ def clock(seconds: float) -> str:
 
 
 def ops(checkout: Path, *words: str) -> list[tuple[float, str]]:
-    """Runs a verb, and returns the lines that it prints, each with its time."""
+    """Runs a command, and returns the lines that it prints, each with its time."""
     command, lines = [sys.executable, "-m", "ops", *words], []
     with subprocess.Popen(command, cwd=checkout, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None  # it is a pipe

@@ -44,24 +44,26 @@ class Contract:
 
     def _compare(self, value: Any, shape: str, where: str) -> Iterator[str]:
         fields = re.findall(r"(\w+)(\??)=?(\w*)", shape)
-        for thing in value if isinstance(value, list) else [value]:
-            for name in thing.keys() - {name for name, _, _ in fields}:
+        for item in value if isinstance(value, list) else [value]:
+            for name in item.keys() - {name for name, _, _ in fields}:
                 yield f"{where}.{name} is unknown"
             for name, optional, inner in fields:
-                if name not in thing and not optional:
+                if name not in item and not optional:
                     yield f"{where}.{name} is missing"
-                elif inner and thing.get(name) is not None:
-                    yield from self._compare(thing[name], self._shapes[inner], f"{where}.{name}")
+                elif inner and item.get(name) is not None:
+                    yield from self._compare(item[name], self._shapes[inner], f"{where}.{name}")
 
     def _taken_though_wrong(self, call: Call, body: dict[str, Any], sent: str) -> Iterator[str]:
         """Tries the same request with an invented field, and without each required one."""
         wrong = {"an invented field": body | {"colour": "red"}}
         for name in (field.partition("=")[0] for field in sent.split() if "?" not in field):
             wrong[f"no {name}"] = {key: body[key] for key in body if key != name}
-        login = {"Authorization": call.headers["Authorization"]}
+        credentials = {"Authorization": call.headers["Authorization"]}
         for what, other in wrong.items():
             trial = Call(
-                Call.from_values(call.path, method=call.method, headers=login, json=other).environ
+                Call.from_values(
+                    call.path, method=call.method, headers=credentials, json=other
+                ).environ
             )
             trial.now, trial.effects = call.now, []
             try:

@@ -44,8 +44,8 @@ def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) 
         stack.set("honeydue:operator.sshCidrs", [])
         stack.set("honeydue:protect", "false")
         for command in (("up", "--refresh"), ("destroy",)):
-            code, said = lab.pulumi(*command, "--yes", "--skip-preview")
-            assert code == 0, said
+            code, output = lab.pulumi(*command, "--yes", "--skip-preview")
+            assert code == 0, output
         assert not lab.differences()
     for contract in contracts:
         assert sorted(contract.faults) == []

@@ -128,8 +128,8 @@ def test_cloudflares_own_refusal_is_not_the_applications_or_the_registrys(
 
 
 def test_a_login_of_cloudflares_is_not_taken_for_the_admin_panel() -> None:
-    login = httpx.Request("GET", "https://me.cloudflareaccess.com/cdn-cgi/access/login/x")
-    assert "apiCidrs" in stopped_by_cloudflare(httpx.Response(200, request=login))
+    request = httpx.Request("GET", "https://me.cloudflareaccess.com/cdn-cgi/access/login/x")
+    assert "apiCidrs" in stopped_by_cloudflare(httpx.Response(200, request=request))
 
 
 def test_credentials_of_the_shell_are_never_sent(monkeypatch: pytest.MonkeyPatch) -> None:

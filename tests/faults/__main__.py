@@ -9,14 +9,14 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.faults.lab import TROUBLES, Lab
+from tests.faults.lab import FAILURES, Lab
 
-for trouble in [TROUBLES[int(number)] for number in sys.argv[1:]] or TROUBLES:
+for failure in [FAILURES[int(number)] for number in sys.argv[1:]] or FAILURES:
     with tempfile.TemporaryDirectory() as folder:
         lab = Lab(Path(folder))
         with lab.serving():
-            lab.up_through(trouble)
+            lab.up_through(failure)
             steps = len(lab.hit)
             lab.lose_a_node()
-            lab.up_through(trouble)
-            print(f"{trouble.name}: repaired at {steps + len(lab.hit)} steps", flush=True)
+            lab.up_through(failure)
+            print(f"{failure.name}: repaired at {steps + len(lab.hit)} steps", flush=True)

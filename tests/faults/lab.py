@@ -43,7 +43,7 @@ joining.BOOT_SECONDS = 0
 
 
 @dataclass(frozen=True)
-class Trouble:
+class Failure:
     """What goes wrong, once for each kind of step. A vendor has the `fault` when it is asked for a
     change; or Pulumi is killed, while that vendor is silent, or when it says that a step goes on
     (`word` "ing": creating, deleting…) or is done ("ed")."""
@@ -58,15 +58,15 @@ class Trouble:
         return self.kill or bool(self.word)
 
 
-TROUBLES: Final = (
-    Trouble("killed before the vendor's change", Fault("drop_before_change"), kill=True),
-    Trouble("killed after the vendor's change", Fault("drop_after_change"), kill=True),
-    Trouble("killed when a step begins", word="ing"),
-    Trouble("killed when a step has ended", word="ed"),
-    Trouble("the answer is lost after the change", Fault("drop_after_change")),
-    Trouble("the connection breaks before the change", Fault("drop_before_change")),
-    Trouble("the vendor answers 503", Fault("status", status=503)),
-    Trouble("the vendor answers 429", RATE_LIMIT),
+FAILURES: Final = (
+    Failure("killed before the vendor's change", Fault("drop_before_change"), kill=True),
+    Failure("killed after the vendor's change", Fault("drop_after_change"), kill=True),
+    Failure("killed when a step begins", word="ing"),
+    Failure("killed when a step has ended", word="ed"),
+    Failure("the answer is lost after the change", Fault("drop_after_change")),
+    Failure("the connection breaks before the change", Fault("drop_before_change")),
+    Failure("the vendor answers 503", Fault("status", status=503)),
+    Failure("the vendor answers 429", RATE_LIMIT),
 )
 
 
@@ -75,7 +75,7 @@ class Lab:
         self.home, self.program = Home(folder), folder / "program"
         self.hit: list[str] = []
         """The kinds of steps that have met this trouble, as `POST /servers`."""
-        self._trouble: Trouble | None = None
+        self._failure: Failure | None = None
         self._met = False
         self._pulumi: subprocess.Popen[str] | None = None
         self._only: tuple[str, ...] = ()
@@ -87,13 +87,13 @@ class Lab:
 
     # The vendors
 
-    def _meeting_trouble(self, app: RestApi) -> Any:
+    def _injecting_the_failure(self, app: RestApi) -> Any:
         def answer(environ: dict[str, Any], start_response: Any) -> Iterable[bytes]:
-            trouble, method = self._trouble, environ["REQUEST_METHOD"]
-            if trouble and trouble.fault and method != "GET":
+            failure, method = self._failure, environ["REQUEST_METHOD"]
+            if failure and failure.fault and method != "GET":
                 path = re.sub(r"^/v1|^/client/v4|(?<=/)[0-9a-f]{6,}", "", environ["PATH_INFO"])
                 if self._is_new(f"{method} {path}"):
-                    inject(app, trouble.fault, self._silence)
+                    inject(app, failure.fault, self._silence)
             return app.wsgi_app(environ, start_response)
 
         return answer
@@ -101,7 +101,7 @@ class Lab:
     def _is_new(self, step: str) -> bool:
         """Whether this kind of step meets the trouble now; after a kill nothing else can."""
         if (
-            (self._met and self._trouble and self._trouble.kills)
+            (self._met and self._failure and self._failure.kills)
             or step in self.hit
             or step not in (self._only or [step])
         ):
@@ -112,7 +112,7 @@ class Lab:
 
     def _silence(self) -> None:
         """What happens before a vendor closes the connection."""
-        if self._trouble and self._trouble.kill and self._pulumi:
+        if self._failure and self._failure.kill and self._pulumi:
             _kill(self._pulumi)
             self._pulumi.wait()
 
@@ -124,7 +124,7 @@ class Lab:
         pulumi.download_plugins(home, variables(home))
         with ExitStack() as running:
             for app, port in ((self.hetzner.app, at.hcloud), (self.cloudflare.app, at.cloudflare)):
-                running.callback(Listener(self._meeting_trouble(app), port=port).start().stop)
+                running.callback(Listener(self._injecting_the_failure(app), port=port).start().stop)
             running.callback(start_plugins(home, at).stop)  # they outlive a killed Pulumi
             running.enter_context(mock.patch.dict(os.environ, variables(home)))
             self.pulumi("stack", "init", STACK)
@@ -145,30 +145,30 @@ class Lab:
             command, cwd=self.program, text=True, start_new_session=True, **pipes
         ) as process:
             assert process.stdout is not None
-            self._pulumi, said = process, ""
+            self._pulumi, output = process, ""
             for line in process.stdout:
-                said += line
-                word = self._trouble.word if self._trouble else ""
+                output += line
+                word = self._failure.word if self._failure else ""
                 step = re.search(rf"(\w+:\w+:\w+) \S+ (\w+{word}) ", line) if word else None
                 if step and self._is_new(f"{step[1]} {step[2]}"):
                     _kill(process)
-        return process.returncode, said
+        return process.returncode, output
 
-    def up(self, trouble: Trouble | None = None) -> tuple[int, str]:
-        self._trouble, self._met = trouble, False
+    def up(self, failure: Failure | None = None) -> tuple[int, str]:
+        self._failure, self._met = failure, False
         try:
             return self.pulumi("up", "--yes", "--skip-preview", f"--stack={STACK}")
         finally:
-            self._trouble = None
+            self._failure = None
 
-    def up_through(self, trouble: Trouble, *, only: tuple[str, ...] = ()) -> None:
+    def up_through(self, failure: Failure, *, only: tuple[str, ...] = ()) -> None:
         """`up` again and again, each time with the trouble at another kind of step, and a repair
         after each, until there is none left (`only`: of these)."""
         self.hit, self._only = [], only
         while True:
-            code, said = self.up(trouble)
+            code, output = self.up(failure)
             if not self._met:
-                assert code == 0, said
+                assert code == 0, output
                 break
             self.pulumi("cancel", "--yes", STACK)  # a killed run leaves its lock
             complete_state(self.stack)
@@ -190,14 +190,14 @@ class Lab:
         """Ids that only a vendor has (orphans, duplicates), or only the state."""
         hetzner = self.hetzner.app.store.snapshot()
         cloudflare = self.cloudflare.app.store.snapshot()
-        there = {id_ for kind in KINDS for id_ in hetzner[kind]}
-        there |= {
+        existing = {id_ for kind in KINDS for id_ in hetzner[kind]}
+        existing |= {
             f"{network['id']}-{subnet['ip_range']}"
             for network in hetzner["networks"].values()
             for subnet in network["subnets"]
         }
         kinds = ("records", "certificates", "rulesets", "access_apps")
-        there |= {id_ for kind in kinds for id_ in cloudflare.get(kind, ())}
+        existing |= {id_ for kind in kinds for id_ in cloudflare.get(kind, ())}
         known = {
             resource["id"]
             for resource in self.stack.export()["resources"]
@@ -205,7 +205,7 @@ class Lab:
             and not resource.get("pendingReplacement")  # deleted already
             and not resource["type"].endswith(":ZoneSetting")  # a zone always has it
         }
-        return there ^ known
+        return existing ^ known
 
 
 def _kill(pulumi: subprocess.Popen[str]) -> None:

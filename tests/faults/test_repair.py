@@ -13,17 +13,17 @@ from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state
 from ops.rebuild import forget
 from rehearsal.environment import STACK
-from tests.faults.lab import TROUBLES, Lab
+from tests.faults.lab import FAILURES, Lab
 
-KILLED, LOST_ANSWER = TROUBLES[1], TROUBLES[4]
+KILLED, LOST_ANSWER = FAILURES[1], FAILURES[4]
 
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
     """One production for all: first nothing of it is there, then each test leaves it complete."""
-    made = Lab(tmp_path_factory.mktemp("lab"))
-    with made.serving():
-        yield made
+    new_lab = Lab(tmp_path_factory.mktemp("lab"))
+    with new_lab.serving():
+        yield new_lab
 
 
 @pytest.fixture
@@ -36,12 +36,12 @@ def deployed(lab: Lab) -> Lab:
 def test_repair_leaves_alone_what_only_has_the_same_name(lab: Lab) -> None:
     theirs = {"name": "honeydue", "type": "spread", "labels": {"cluster": "other"}}
     url = f"{os.environ['HCLOUD_ENDPOINT']}/placement_groups"
-    login = {"Authorization": "Bearer any"}
-    made = httpx.post(url, json=theirs, headers=login).raise_for_status().json()
+    credentials = {"Authorization": "Bearer any"}
+    record = httpx.post(url, json=theirs, headers=credentials).raise_for_status().json()
     with pytest.raises(OpsError, match="PlacementGroup nodes-spread cannot be created"):
         complete_state(lab.stack)
     assert not lab.stack.export()["resources"]
-    httpx.delete(f"{url}/{made['placement_group']['id']}", headers=login).raise_for_status()
+    httpx.delete(f"{url}/{record['placement_group']['id']}", headers=credentials).raise_for_status()
 
 
 def test_repair_completes_what_a_kill_and_a_lost_answer_have_left(lab: Lab) -> None:

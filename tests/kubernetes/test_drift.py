@@ -54,8 +54,8 @@ class Production:
         return drift.compare(self.stack, self.cluster)
 
     def restore(self) -> None:
-        for one in self.drifts():
-            drift.restore(self.cluster, one)
+        for difference in self.drifts():
+            drift.restore(self.cluster, difference)
 
     def entry(self, kind: str, name: str) -> dict[str, Any]:
         """A copy."""
@@ -146,7 +146,9 @@ def test_what_a_killed_release_has_created_is_deleted(production: Production) ->
     new = production.entry("Service", "api")
     new["inputs"]["metadata"]["name"] = "new-row"
     production.apply(new)
-    assert [str(one) for one in production.drifts()] == ["an unfinished run has left it over"]
+    assert [str(difference) for difference in production.drifts()] == [
+        "an unfinished run has left it over"
+    ]
     production.restore()
     assert production.cluster.find("Service", "new-row") is None
 

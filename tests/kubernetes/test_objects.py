@@ -32,5 +32,5 @@ def named_in(inputs: Any, live: Any) -> Any:
     if isinstance(inputs, dict) and isinstance(live, dict):
         return {key: named_in(value, live.get(key)) for key, value in inputs.items()}
     if isinstance(inputs, list) and isinstance(live, list) and len(inputs) == len(live):
-        return [named_in(one, other) for one, other in zip(inputs, live, strict=True)]
+        return [named_in(wanted, other) for wanted, other in zip(inputs, live, strict=True)]
     return live

@@ -35,7 +35,7 @@ def until(condition: Callable[[], object], seconds: float = 600) -> None:
         time.sleep(0.1)
 
 
-def thing(kind: str, *images: str, namespace: str = "default", **more: Any) -> Object:
+def manifest_of(kind: str, *images: str, namespace: str = "default", **more: Any) -> Object:
     """`more`: of the pod."""
     name = f"{kind.lower()}-{next(_numbers)}"
     containers = [{"name": f"c{number}", "image": image} for number, image in enumerate(images)]
@@ -52,21 +52,21 @@ def thing(kind: str, *images: str, namespace: str = "default", **more: Any) -> O
 
 
 def cron_job(image: str) -> Object:
-    job = thing("Job", image)
+    job = manifest_of("Job", image)
     spec = {"schedule": "0 3 1 1 *", "jobTemplate": {"spec": job["spec"]}}
     return {**job, "kind": "CronJob", "spec": spec}
 
 
-def path(one: Object) -> str:
-    version, about = one["apiVersion"], one["metadata"]
+def path(item: Object) -> str:
+    version, about = item["apiVersion"], item["metadata"]
     root = "apis" if "/" in version else "api"
-    return f"/{root}/{version}/namespaces/{about['namespace']}/{one['kind'].lower()}s"
+    return f"/{root}/{version}/namespaces/{about['namespace']}/{item['kind'].lower()}s"
 
 
-def create(api: Api, one: Object, query: str = "") -> str:
+def create(api: Api, item: Object, query: str = "") -> str:
     """Its path."""
-    api.call("POST", path(one) + query, one)
-    return f"{path(one)}/{one['metadata']['name']}"
+    api.call("POST", path(item) + query, item)
+    return f"{path(item)}/{item['metadata']['name']}"
 
 
 def images_of(api: Api, owner: str) -> list[str]:
@@ -91,7 +91,7 @@ def enforce(api: Api) -> None:
 
 def refuses(api: Api) -> bool:
     try:
-        api.delete(create(api, thing("Pod", "evil")))
+        api.delete(create(api, manifest_of("Pod", "evil")))
     except Refused as error:
         return "denied request" in str(error)
     return False
@@ -101,10 +101,10 @@ def refuses(api: Api) -> bool:
 def older(kubeconfig: str) -> tuple[str, str]:
     """A Deployment by tag and a pod of its own, which were there before the policy."""
     api = Api.of(kubeconfig)
-    release = create(api, thing("Deployment", f"{OWN}-api:237c6b8"))
-    alone = thing("Pod", "alpine:latest")
-    alone["metadata"]["finalizers"] = ["honeydue.com/test"]
-    pod = create(api, alone)
+    release = create(api, manifest_of("Deployment", f"{OWN}-api:237c6b8"))
+    acquire_lock = manifest_of("Pod", "alpine:latest")
+    acquire_lock["metadata"]["finalizers"] = ["honeydue.com/test"]
+    pod = create(api, acquire_lock)
     until(lambda: images_of(api, release))
     enforce(api)
     return release, pod
@@ -132,22 +132,22 @@ def api(kubeconfig: str, older: tuple[str, str]) -> Api:
 )
 def test_another_image_is_refused_by_name(api: Api, image: str) -> None:
     with pytest.raises(Refused, match=rf"only {re.escape(OWN)}-<service>@sha256:…"):
-        create(api, thing("Pod", API, image))
+        create(api, manifest_of("Pod", API, image))
 
 
 def test_every_place_of_a_pod_that_names_an_image_is_looked_at(api: Api) -> None:
     hidden = [{"name": "hidden", "image": "evil:1"}]
     with pytest.raises(Refused, match="image evil:1 is refused"):
-        create(api, thing("Pod", API, initContainers=hidden))
-    pod = create(api, thing("Pod", API))
+        create(api, manifest_of("Pod", API, initContainers=hidden))
+    pod = create(api, manifest_of("Pod", API))
     with pytest.raises(Refused, match="image evil:1 is refused"):
         api.patch(f"{pod}/ephemeralcontainers", {"spec": {"ephemeralContainers": hidden}})
 
 
 @pytest.mark.parametrize(
     "one",
-    [*(thing(kind, "evil:1") for kind in VERSIONS), cron_job("evil:1")],
-    ids=lambda one: one["kind"],
+    [*(manifest_of(kind, "evil:1") for kind in VERSIONS), cron_job("evil:1")],
+    ids=lambda item: item["kind"],
 )
 def test_whatever_makes_pods_is_refused_at_once(api: Api, one: Object) -> None:
     with pytest.raises(Refused, match="image evil:1 is refused"):
@@ -156,13 +156,15 @@ def test_whatever_makes_pods_is_refused_at_once(api: Api, one: Object) -> None:
 
 def test_our_images_and_those_of_k3s_run_and_a_preview_is_not_judged(api: Api) -> None:
     """A preview may show what the next policy allows."""
-    create(api, thing("Deployment", "registry.new/admin/honeydue-api:1"), "?dryRun=All")
+    create(api, manifest_of("Deployment", "registry.new/admin/honeydue-api:1"), "?dryRun=All")
     create(api, cron_job(API))
-    for one in (
-        thing("Deployment", API),
-        thing("DaemonSet", "rancher/mirrored-library-traefik:3.6.10", namespace="kube-system"),
+    for item in (
+        manifest_of("Deployment", API),
+        manifest_of(
+            "DaemonSet", "rancher/mirrored-library-traefik:3.6.10", namespace="kube-system"
+        ),
     ):
-        owner = create(api, one)
+        owner = create(api, item)
         until(lambda owner=owner: images_of(api, owner))  # type: ignore[misc]  # bound
 
 
@@ -188,7 +190,7 @@ def test_an_older_release_is_replaced_scaled_and_followed_by_digest_only(
 
 def test_many_containers_with_long_names_stay_within_the_budget(api: Api) -> None:
     many = [f"{OWN}-{'long-' * 40}{number}{DIGEST}" for number in range(200)]
-    release = create(api, thing("Deployment", *many))
+    release = create(api, manifest_of("Deployment", *many))
     # Every image is now compared with every image of before.
     api.patch(release, {"spec": {"replicas": 0}})
 

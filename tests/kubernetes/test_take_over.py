@@ -33,7 +33,7 @@ SHAPES = Path(__file__).with_name("other_shapes.yaml")
 
 class Result(NamedTuple):
     old: OldApplication
-    taken: TakeOver
+    imported: TakeOver
     settings: Settings
 
 
@@ -59,11 +59,15 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         mock.patch.object(RunningContainer, "variables", return_value={}),  # There is no `cat`.
     ):
         old = OldApplication(Cluster(kubeconfig), [HOST], tls=False)
-        taken = TakeOver(
+        imported = TakeOver(
             old, images.ImageSources(old, folder / "infra", ""), [HOST], config, "prod"
         )
-        own = {"services": taken.table, "environment": taken.environment, "secrets": taken.secrets}
-        yield Result(old, taken, parse("prod", {**sample.CONFIG, **own}))
+        own = {
+            "services": imported.table,
+            "environment": imported.environment,
+            "secrets": imported.secrets,
+        }
+        yield Result(old, imported, parse("prod", {**sample.CONFIG, **own}))
     kubectl("delete", "namespace", "shapes", "--wait=false")
 
 
@@ -76,14 +80,14 @@ def test_each_workload_becomes_a_row(result: Result) -> None:
     assert table["identity"].healthcheck == "/health/ready"
     assert table["invoices"].schedule == "0 0 * * *"
     assert [(m.kind, m.path) for m in table["shop"].middlewares] == [("basicAuth", "/staff")]
-    assert result.taken.workers == {"celery": "celery", "invoices": "invoices"}
+    assert result.imported.workers == {"celery": "celery", "invoices": "invoices"}
 
 
 def test_a_migration_with_another_entrypoint_is_a_row_without_pods(result: Result) -> None:
     row = result.settings.services["migrate"]
     assert row.replicas == 0
-    assert row.gate
-    assert [*row.patch["containers"][0]["command"], *row.gate.command] == [
+    assert row.pre_deploy_job
+    assert [*row.patch["containers"][0]["command"], *row.pre_deploy_job.command] == [
         "python",
         "manage.py",
         "migrate",
@@ -99,10 +103,10 @@ def test_calls_get_their_new_addresses(result: Result) -> None:
 def test_two_secrets_of_one_name_both_arrive_and_none_is_in_clear(result: Result) -> None:
     identity = result.settings.services["identity"]
     assert identity.environment == {"DATABASE_URL": "$(IDENTITY_DATABASE_URL)"}
-    assert "canary-identity" in result.taken.secrets["IDENTITY_DATABASE_URL"]
-    assert "canary-database" in result.taken.secrets["DATABASE_URL"]
+    assert "canary-identity" in result.imported.secrets["IDENTITY_DATABASE_URL"]
+    assert "canary-database" in result.imported.secrets["DATABASE_URL"]
     lines = Subtraction(result.old, result.settings).lines()
-    assert "canary" not in json.dumps([result.taken.table, result.taken.environment, lines])
+    assert "canary" not in json.dumps([result.imported.table, result.imported.environment, lines])
 
 
 def test_everything_without_a_counterpart_is_named(result: Result) -> None:
@@ -144,9 +148,11 @@ def test_everything_without_a_counterpart_is_named(result: Result) -> None:
 
 
 def test_what_the_operator_takes_out_of_the_settings_is_named(result: Result) -> None:
-    table = {row: {**fields} for row, fields in result.taken.table.items() if row != "celery"}
+    table = {row: {**fields} for row, fields in result.imported.table.items() if row != "celery"}
     del table["shop"]["middlewares"]
-    secrets = {name: text for name, text in result.taken.secrets.items() if name != "SIGNING_KEY"}
+    secrets = {
+        name: text for name, text in result.imported.secrets.items() if name != "SIGNING_KEY"
+    }
     own = {"services": table, "environment": {"LOG_LEVEL": "debug"}, "secrets": secrets}
     lines = Subtraction(result.old, parse("prod", {**sample.CONFIG, **own})).lines()
     assert {*lines} >= {
@@ -159,6 +165,6 @@ def test_what_the_operator_takes_out_of_the_settings_is_named(result: Result) ->
 
 def test_a_secret_that_may_be_in_an_unread_volume_is_still_required(result: Result) -> None:
     absent, primary = fingerprint("SECRET_KEY", None), result.old.primary
-    assert absent in result.taken.fingerprints
+    assert absent in result.imported.fingerprints
     with mock.patch.dict(primary.mounts, {"/run/secrets": {"name": "vault", "csi": {}}}):
-        assert absent not in result.taken.fingerprints
+        assert absent not in result.imported.fingerprints

@@ -8,7 +8,7 @@ import pytest
 
 from honeydue.kubernetes.manifests import strategy
 from rehearsal.cluster.clients import Api
-from tests.kubernetes.test_policies import create, images_of, thing, until
+from tests.kubernetes.test_policies import create, images_of, manifest_of, until
 
 pytestmark = pytest.mark.cluster
 
@@ -20,10 +20,10 @@ def api(kubeconfig: str) -> Api:
 
 def worker(api: Api) -> str:
     """Its path. The pod is pretended, the strategy is the program's."""
-    one = thing("Deployment", "old", namespace="kube-system")
-    one["spec"]["strategy"] = strategy(singleton=True)
-    one["spec"]["template"]["spec"]["nodeName"] = "nobody-ends-it-here"
-    path = create(api, one)
+    created = manifest_of("Deployment", "old", namespace="kube-system")
+    created["spec"]["strategy"] = strategy(singleton=True)
+    created["spec"]["template"]["spec"]["nodeName"] = "nobody-ends-it-here"
+    path = create(api, created)
     until(lambda: images_of(api, path) == ["old"])
     return path
 

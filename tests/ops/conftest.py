@@ -44,13 +44,13 @@ def production(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Production]:
-    """Release aaaaaaa runs, and is well. The verbs find it as their own."""
+    """Release aaaaaaa runs, and is well. The commands find it as their own."""
     monkeypatch.setattr(stack, "PROJECT", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PULUMI_STACK", "test")
     for name, value in environment(tmp_path, programs).items():
         monkeypatch.setenv(name, value)
-    monkeypatch.setattr(urls, "PATIENCE", 0)
+    monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 0)
     monkeypatch.setattr(images, "prune", lambda *_: None)  # there is none
     monkeypatch.setattr(Losses, "of", lambda _: Losses(["honeydue-1"]))
     state, port = deployed

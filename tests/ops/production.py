@@ -1,4 +1,4 @@
-"""A small production for the verbs: a real Pulumi stack in a folder, whose program has no plugins.
+"""A small production for `ops`: a real Pulumi stack in a folder, whose program has no plugins.
 
 Its Deployments are components of that type, so that `up` takes two seconds. A release in
 `unhealthy` rolls out, and its URL answers 503; the release `nobuild` cannot be built. While there
@@ -20,7 +20,7 @@ from werkzeug.wrappers import Response
 
 from ops.pulumi.stack import Stack
 from rehearsal.clouds.http import Listener
-from tests.program.fake_cluster import World
+from tests.program.fake_cluster import FakeCluster
 
 PROGRAM = """
 import json
@@ -80,7 +80,7 @@ class Production:
         for name, text in files.items():
             (folder / name).write_text(text)
         (folder / "bin").mkdir(exist_ok=True)
-        self.cluster = World(listed={})
+        self.cluster = FakeCluster(listed={})
         self.cluster.servers = {"honeydue-1": "https://127.0.0.1:6443"}
 
     @property
@@ -127,12 +127,12 @@ class Production:
             else:
                 self.cluster.others[f"{kind.lower()}s/{name}"] = item
 
-    def maintain(self, verb: str, minutes: float = 0, **steps: str) -> None:
+    def maintain(self, message: str, minutes: float = 0, **steps: str) -> None:
         """`ops nodes` has begun so many minutes ago, and has not ended."""
         began = datetime.now(UTC) - timedelta(minutes=minutes)
         plan = {
             "metadata": {"creationTimestamp": began.isoformat()},
-            "data": {"verb": verb, **steps},
+            "data": {"verb": message, **steps},
         }
         self.cluster.others["configmaps/node-maintenance"] = plan
 
@@ -142,8 +142,8 @@ class Production:
 
         def answer(environ: Any, start: Any) -> Any:
             self.hiccups -= 1
-            ill = self.hiccups >= 0 or self.running in self.unhealthy
-            return Response(status=503 if ill else 200)(environ, start)
+            is_unhealthy = self.hiccups >= 0 or self.running in self.unhealthy
+            return Response(status=503 if is_unhealthy else 200)(environ, start)
 
         listener = Listener(answer, port=port).start()
         (self.folder / "url").write_text(listener.url)

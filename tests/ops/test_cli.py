@@ -23,9 +23,9 @@ def test_the_exit_code_says_what_runs(
     assert production.running == production.release == "aaaaaaa"
     capsys.readouterr()
     assert cli.main(["releases"]) == 0
-    said = capsys.readouterr().out.splitlines()
-    assert [line.split()[0] for line in said] == ["Release", "aaaaaaa", "bbbbbbb", "aaaaaaa"]
-    assert "rolled back" in said[2]
+    output = capsys.readouterr().out.splitlines()
+    assert [line.split()[0] for line in output] == ["Release", "aaaaaaa", "bbbbbbb", "aaaaaaa"]
+    assert "rolled back" in output[2]
 
 
 @pytest.mark.usefixtures("production")
@@ -45,7 +45,7 @@ def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchan
     app = command.Commands(first=None)
 
     @app.add
-    def fail(stack: command.Here) -> None:
+    def fail(stack: command.StackOption) -> None:
         stack.changes.append("honeydue-1")
         raise error
 

@@ -1,4 +1,4 @@
-"""The backups as `status` and the verbs see them: the real restic on a stand-in of S3."""
+"""The backups as `status` and the commands see them: the real restic on a stand-in of S3."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ class Bucket:
     """`stack` keeps its backups here, since `days` ago."""
 
     def __init__(self, url: str) -> None:
-        self.login = DatabaseBackups.model_validate(SETTINGS).restic("honeydue-prod")
-        self.login["RESTIC_REPOSITORY"] = f"s3:{url}/honeydue/honeydue-prod"
+        self.credentials = DatabaseBackups.model_validate(SETTINGS).restic("honeydue-prod")
+        self.credentials["RESTIC_REPOSITORY"] = f"s3:{url}/honeydue/honeydue-prod"
         settings = {"honeydue:database": {"backups": SETTINGS}}
         self.stack: Any = SimpleNamespace(
             name="prod", cluster="honeydue", config=lambda **_: settings
@@ -41,8 +41,8 @@ class Bucket:
 
     def restic(self, *words: str) -> None:
         subprocess.run(
-            ["restic", *words], env=os.environ | self.login, input="data", text=True, check=True,
-            stdout=subprocess.DEVNULL,
+            ["restic", *words], env=os.environ | self.credentials, input="data",
+            text=True, check=True, stdout=subprocess.DEVNULL,
         )  # fmt: skip
 
     def add(self, path: str, days: float, note: str = "") -> None:
@@ -92,7 +92,7 @@ def test_status_asks_the_bucket_what_is_there(bucket: Bucket) -> None:
 def test_status_does_not_wait_for_a_silent_bucket(
     bucket: Bucket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backups, "PATIENCE", 1)
+    monkeypatch.setattr(backups, "TIMEOUT_SECONDS", 1)
     monkeypatch.setenv("HONEYDUE_S3", "http://127.0.0.1:1")
     with pytest.raises(OpsError, match="does not answer"):
         bucket.findings(days=30)

@@ -53,12 +53,12 @@ class Pods:
     def job(self, *steps: str, **more: str) -> str:
         shutil.rmtree(self.folder)
         self.folder.mkdir()
-        said = ""
+        output = ""
         for step in steps:
             done = self.step(step, **more)
             assert done.returncode == 0, done.stdout
-            said += done.stdout
-        return said
+            output += done.stdout
+        return output
 
     def step(self, name: str, **more: str) -> Done:
         return subprocess.run(
@@ -148,10 +148,10 @@ def test_rows_and_tables_that_vanished_are_said(pods: Pods, server: Postgres) ->
     assert pods.job("fetch", "test", "record") == "restored 3 tables with 101 rows\n"
     server.ask("DELETE FROM people; DROP TABLE old")
     pods.job("dump", "store")
-    said = pods.job("fetch", "test", "record")
-    assert "people has 0 rows, and had 100\n" in said
-    assert "old is gone\n" in said
-    assert "homes" not in said
+    output = pods.job("fetch", "test", "record")
+    assert "people has 0 rows, and had 100\n" in output
+    assert "old is gone\n" in output
+    assert "homes" not in output
     assert pods.job("fetch", "test") == "restored 2 tables with 1 rows\n", "it is said once"
 
 
@@ -273,9 +273,9 @@ def test_a_restored_database_has_the_settings_of_the_old_one(pods: Pods, server:
     ):
         server.admin(f"ALTER DATABASE {old} SET {setting}")
     server.admin(f"ALTER ROLE {NAME} IN DATABASE {old} SET default_transaction_read_only = on")
-    said = pods.job("dump", "restore", "test", PGDATABASE='Shop "1"', INTO="restored")
+    output = pods.job("dump", "restore", "test", PGDATABASE='Shop "1"', INTO="restored")
     server.admin(f"DROP DATABASE {old}")
-    assert "left out, of the vendor: the setting log_statement" in said
+    assert "left out, of the vendor: the setting log_statement" in output
     names = ("TimeZone", "server_encoding", "default_transaction_read_only")
     query = (
         f"SELECT ascii(n), {', '.join(f'current_setting({name!r})' for name in names)} FROM orders"
@@ -363,9 +363,9 @@ def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server
     pods.job("dump")
     gone = "DROP PUBLICATION sync; DROP FUNCTION hook CASCADE; DROP OWNED BY anon; DROP ROLE anon"
     server.ask(gone, user="postgres")
-    said = pods.step("restore", INTO="restored").stdout
+    output = pods.step("restore", INTO="restored").stdout
     for lacks in ("POLICY public.notes theirs", "PUBLICATION sync", "EVENT TRIGGER watch"):
-        assert f"left out, of the vendor: {lacks}" in said
+        assert f"left out, of the vendor: {lacks}" in output
     assert server.ask("SELECT n, 'notes_pkey'::regclass FROM notes", database="restored")
     assert pods.step("test").returncode == 0
 
@@ -433,8 +433,8 @@ def test_a_backup_comes_back_on_an_older_server_and_without_the_vendors_extensio
         server.ask("CREATE EXTENSION pg_stat_statements; CREATE EXTENSION citext", user="postgres")
         server.ask("CREATE TABLE notes AS SELECT 1 AS n")
         pods = Pods(tmp_path, server)
-        said = pods.job("dump", "restore", INTO="restored")
-        assert "permission denied to create extension" in said
+        output = pods.job("dump", "restore", INTO="restored")
+        assert "permission denied to create extension" in output
         assert server.ask("SELECT n FROM notes", database="restored") == "1"
         assert "restored 1 tables" in pods.job("dump", "test"), (
             "that PostgreSQL has neither of them"

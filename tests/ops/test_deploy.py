@@ -15,7 +15,7 @@ import pytest
 from honeydue.errors import OpsError
 from ops.cluster import urls
 from ops.deploy import _may_migrate, deploy
-from ops.lock import alone
+from ops.lock import acquire_lock
 from ops.pulumi.changes import difference
 from ops.pulumi.failures import LockedError, UpdateError
 from ops.pulumi.stack import Stack
@@ -131,7 +131,7 @@ def test_a_url_that_failed_before_is_not_the_release_s_fault_and_nobody_says_don
 def test_a_url_that_failed_once_before_is_not_forgiven(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(urls, "PATIENCE", 3)
+    monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 3)
     monkeypatch.setattr(urls, "_PAUSE", 0)
     production.hiccups, production.unhealthy = 1, {"bbbbbbb"}
     assert deploy(production.stack, "bbbbbbb", yes=True) == 3
@@ -159,11 +159,11 @@ def test_settings_that_fail_leave_the_file_too_and_are_named(
     assert deploy(production.stack, "bbbbbbb", yes=True) == 3
     assert production.stack.config(secrets=True) == before
     assert production.port == "587"
-    said = capsys.readouterr().out
-    assert "environment.EMAIL_PORT" in said
-    assert "secrets.POSTGRES_PASSWORD" in said
-    assert "-password" not in said
-    (kept,) = re.findall(r"Your version of the file: (.*)", said)
+    output = capsys.readouterr().out
+    assert "environment.EMAIL_PORT" in output
+    assert "secrets.POSTGRES_PASSWORD" in output
+    assert "-password" not in output
+    (kept,) = re.findall(r"Your version of the file: (.*)", output)
     assert "2525" in Path(kept).read_text()
 
 
@@ -268,7 +268,7 @@ def test_after_an_interrupted_release_a_rollback_goes_to_the_one_before(
     with pytest.raises(KeyboardInterrupt):
         deploy(production.stack, "bbbbbbb", yes=True)
     assert (production.running, production.release) == ("bbbbbbb", "aaaaaaa")
-    with alone(production.stack, "nodes restart"):
+    with acquire_lock(production.stack, "nodes restart"):
         pass  # It is refused, or the operator says no.
     assert "`deploy bbbbbbb`: unfinished" in health.screen(health.read(production.stack))
     during(monkeypatch, "roll back", stop)

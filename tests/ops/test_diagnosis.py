@@ -70,8 +70,8 @@ def runs(seconds: float, **status: Any) -> Json:
     return pod(container={"state": {"running": {"startedAt": ago(seconds)}}, **status})
 
 
-def unready(said: str) -> list[Json]:
-    return [runs(400, started=True), event("Unhealthy", f"Readiness probe failed: {said}")]
+def unready(message: str) -> list[Json]:
+    return [runs(400, started=True), event("Unhealthy", f"Readiness probe failed: {message}")]
 
 
 def pending(message: str) -> Json:
@@ -152,6 +152,6 @@ def test_each_failure_reads_as_the_golden_file_says() -> None:
         for item in objects:
             kinds.setdefault(item.get("kind", "Pod"), []).append(item)
         findings = diagnose(kinds, NOW)
-        said = [explain(finding) + finding.permanent * "\n    for good" for finding in findings]
-        parts.append(f"# {name}\n" + ("\n".join(said) or "nothing") + "\n")
+        texts = [explain(finding) + finding.permanent * "\n    for good" for finding in findings]
+        parts.append(f"# {name}\n" + ("\n".join(texts) or "nothing") + "\n")
     agrees(GOLDEN, "\n".join(parts))

@@ -16,7 +16,7 @@ from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
 
-LOGIN: Final = Credentials("gitea.honeydue.test", "admin", "token")
+CREDENTIALS: Final = Credentials("gitea.honeydue.test", "admin", "token")
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def push(folder: Path, *commits: str) -> None:
 
 def cluster(*commits: str) -> Any:
     """With a Deployment of each."""
-    running = [f"{LOGIN.server}/admin/honeydue-api@{digest(commit)}" for commit in commits]
+    running = [f"{CREDENTIALS.server}/admin/honeydue-api@{digest(commit)}" for commit in commits]
     return SimpleNamespace(
         get=lambda *_: {"Deployment": [{"image": image} for image in running]},
     )
@@ -50,7 +50,7 @@ def cluster(*commits: str) -> Any:
 def stack(*commits: str, failed: int = 0, days: int = 30) -> Any:
     """That has had these releases, the newest first. So many before the newest have failed."""
     config = {
-        "docker:registryAuth": [{"address": LOGIN.server, "username": "a", "password": "c"}],
+        "docker:registryAuth": [{"address": CREDENTIALS.server, "username": "a", "password": "c"}],
         "honeydue:services": {row: {"build": {}} for row in ("api", "worker", "admin")},
         "honeydue:registry": {"namespace": "admin", "token": "b"},
     }

@@ -66,8 +66,8 @@ def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CloudflareSta
 def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
     """Knows these tokens. tests/registry asks the real one."""
 
-    def may(login: Credentials, _: str, right: str) -> bool:
-        return right in TOKENS.get(login.token, ())
+    def may(credentials: Credentials, _: str, right: str) -> bool:
+        return right in TOKENS.get(credentials.token, ())
 
     monkeypatch.setattr("honeydue.clients.registry.may", may)
 
@@ -121,10 +121,10 @@ def test_from_nothing_to_a_preview_with_every_setting_and_a_strong_passphrase(
     assert [path.read_text() for path in written] == before
     assert written[1].stat().st_mode & 0o777 == 0o600
     assert not passphrase.is_weak()
-    said = capsys.readouterr().out
-    assert "days ago" in said, "the age of the K3s that the program carries"
+    output = capsys.readouterr().out
+    assert "days ago" in output, "the age of the K3s that the program carries"
     for secret in (HCLOUD, CLOUDFLARE, *TOKENS, before[1].strip()):
-        assert secret not in said
+        assert secret not in output
 
 
 @pytest.mark.parametrize("weak", ["correct-horse", "a" * 30])
@@ -143,9 +143,9 @@ def test_hetzners_token_must_be_known_and_may_write(
     inject(hetzner.app, Fault("status", "POST", status=403, code="token_readonly"))
     answer("too short", HCLOUD, "H" * 64, HCLOUD)
     assert init.hetzner_token() == HCLOUD
-    said = capsys.readouterr().out
-    assert said.count("Not taken") == 3
-    assert "Read & Write" in said
+    output = capsys.readouterr().out
+    assert output.count("Not taken") == 3
+    assert "Read & Write" in output
     assert hetzner.app.store.snapshot() == before
 
 
@@ -157,9 +157,9 @@ def test_cloudflares_token_is_told_each_permission_that_it_lacks(
         inject(cloudflare.app, Fault("status", path=path, status=403, code="10000"))
     answer("y" * 40, CLOUDFLARE, CLOUDFLARE)
     assert init.cloudflare_token() == CLOUDFLARE
-    said = capsys.readouterr().out
-    assert "no token that Cloudflare knows" in said
-    assert "lacks the permission DNS Edit, SSL and Certificates Edit" in said
+    output = capsys.readouterr().out
+    assert "no token that Cloudflare knows" in output
+    assert "lacks the permission DNS Edit, SSL and Certificates Edit" in output
     assert cloudflare.app.store.snapshot() == before
 
 

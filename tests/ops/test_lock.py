@@ -14,7 +14,7 @@ import pytest
 from honeydue.errors import OpsError
 from ops import cli, lock
 from ops.deploy import deploy
-from ops.lock import NAME, alone, current
+from ops.lock import NAME, acquire_lock, current
 from ops.pulumi.failures import LockedError
 from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
@@ -55,8 +55,8 @@ def test_an_operation_whose_process_has_ended_stops_nobody(
 
 
 def test_only_one_of_two_can_begin(production: Production) -> None:
-    with alone(production.stack, "one"):
-        with pytest.raises(OpsError, match="one, by"), alone(production.stack, "two"):
+    with acquire_lock(production.stack, "one"):
+        with pytest.raises(OpsError, match="one, by"), acquire_lock(production.stack, "two"):
             pass
         holder = current(production.cluster)
         assert holder
@@ -73,7 +73,7 @@ def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
     begun(production)
     monkeypatch.setattr(lock, "_was_killed", yes_but_late)
     lock.break_cluster_lock(production.stack, force=False)
-    with pytest.raises(OpsError, match="by ben"), alone(production.stack, "repair"):
+    with pytest.raises(OpsError, match="by ben"), acquire_lock(production.stack, "repair"):
         pass
 
 
@@ -91,9 +91,9 @@ def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_pulumi_cloud_names_only_the_user_and_a_relative_time(
     monkeypatch: pytest.MonkeyPatch, started: tuple[str, str], removed: int
 ) -> None:
-    stack, said = mock.Mock(), ("10 seconds ago", "25 seconds ago")
+    stack, ages = mock.Mock(), ("10 seconds ago", "25 seconds ago")
     stack.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
-    stack.locked = (LockedError("prod", [("anna", since)]) for since in said).__next__
+    stack.locked = (LockedError("prod", [("anna", since)]) for since in ages).__next__
     monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
     with suppress(LockedError):
         lock.break_pulumi_lock(stack, force=False)
@@ -131,7 +131,7 @@ def test_the_flag_breaks_the_locks_that_are_there(production: Production) -> Non
     with pytest.raises(LockedError, match="anna@laptop"):
         lock.break_pulumi_lock(production.stack, force=False)
     lock.break_locks(production.stack, force=True)
-    with alone(production.stack, "repair"):
+    with acquire_lock(production.stack, "repair"):
         assert not file.exists()
 
 

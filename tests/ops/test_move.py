@@ -214,10 +214,11 @@ def test_a_usual_argument_stays_readable(text: str) -> None:
 
 
 def test_init_says_that_a_database_in_america_is_far_from_nuremberg() -> None:
-    config = {"honeydue:environment": {"DB_HOST": "ep-a-pooler.us-east-1.aws.neon.tech"}}
-    assert "Nuremberg" in init._location(config)
-    assert "honeydue:cluster.location ash" in init._location(config)
-    assert "pulumi" not in init._location(config | {"honeydue:cluster": {"location": "ash"}})
+    known = mock.Mock(location="nbg1", database_host="ep-a-pooler.us-east-1.aws.neon.tech")
+    assert "Nuremberg" in init._location(known)
+    assert "honeydue:cluster.location ash" in init._location(known)
+    known.location = "ash"
+    assert "pulumi" not in init._location(known)
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from ops.nodes import Maintenance, replace, restart, upgrade
 from ops.pulumi.stack import Stack
 from rehearsal.clouds.k3s import RELEASES
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
-from tests.program.fake_cluster import HEALTHY, SILENT, World, node, pod
+from tests.program.fake_cluster import HEALTHY, SILENT, FakeCluster, node, pod
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
 LOG = """\
@@ -40,7 +40,7 @@ class Lab:
 
     def __init__(self, hetzner: Running) -> None:
         self.events: list[str] = []
-        self.world, self.hetzner = World(), hetzner
+        self.fake_cluster, self.hetzner = FakeCluster(), hetzner
         for name in NODES:
             hetzner.ask("POST", "/servers", {"name": name, **BASE})
         hetzner.datacenter.reboot.side_effect = lambda machine: self.start("reboots", machine.name)
@@ -55,15 +55,15 @@ class Lab:
                     "userData": dict.fromkeys(NODES, settings["honeydue:k3s"])
                 },
                 set=settings.__setitem__,
-                connect=lambda: self.world,
+                connect=lambda: self.fake_cluster,
                 reveal=lambda text: text,
             ),
         )
 
     def start(self, how: str, name: str) -> None:
         self.events.append(f"{name} {how}")
-        self.world.listed[name] = node(name)
-        self.world.listed[name]["status"]["nodeInfo"]["bootID"] = f"after {len(self.events)}"
+        self.fake_cluster.listed[name] = node(name)
+        self.fake_cluster.listed[name]["status"]["nodeInfo"]["bootID"] = f"after {len(self.events)}"
 
 
 @pytest.fixture
@@ -71,17 +71,17 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
     with running(tmp_path) as hetzner:
         fixture = Lab(hetzner)
 
-        def send_users(_: Maintenance, name: str, *, there: bool) -> None:
-            if there and not fixture.world.nodes()[name].cordoned:
+        def send_users(_: Maintenance, name: str, *, serves: bool) -> None:
+            if serves and not fixture.fake_cluster.nodes()[name].cordoned:
                 fixture.events.append(f"{name} takes pods")
-            fixture.events.append(f"{name} {'has' if there else 'loses'} its users")
+            fixture.events.append(f"{name} {'has' if serves else 'loses'} its users")
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))
         monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
-        monkeypatch.setattr(nodes, "alone", lambda *_: nullcontext())
+        monkeypatch.setattr(nodes, "acquire_lock", lambda *_: nullcontext())
         monkeypatch.setattr(nodes, "break_cluster_lock", lambda *_, **__: None)
-        fixture.world.own_the_clock(monkeypatch)
+        fixture.fake_cluster.own_the_clock(monkeypatch)
         monkeypatch.setattr(Maintenance, "_send_users", send_users)
         yield fixture
 
@@ -96,7 +96,7 @@ def one(name: str, how: str) -> list[str]:
 def test_a_restart_reboots_one_node_after_the_other(lab: Lab) -> None:
     assert restart(lab.stack, yes=True)
     assert lab.events == [event for name in NODES for event in one(name, "reboots")]
-    assert unfinished(lab.world) is None
+    assert unfinished(lab.fake_cluster) is None
 
 
 def test_after_a_kill_it_goes_on_and_reboots_no_node_twice(
@@ -115,22 +115,22 @@ def test_after_a_kill_it_goes_on_and_reboots_no_node_twice(
     assert lab.events == [event for name in NODES for event in one(name, "reboots")]
 
 
-def test_a_node_that_cannot_be_emptied_gets_its_users_back(lab: Lab) -> None:
-    lab.world.pods = [pod("api", "honeydue-1")]
-    lab.world.evictable = lambda _: False
-    with pytest.raises(OpsError, match="honeydue-1 cannot be emptied: api"):
+def test_a_node_that_cannot_be_drained_gets_its_users_back(lab: Lab) -> None:
+    lab.fake_cluster.pods = [pod("api", "honeydue-1")]
+    lab.fake_cluster.evictable = lambda _: False
+    with pytest.raises(OpsError, match="honeydue-1 cannot be drained: api"):
         restart(lab.stack, yes=True)
     assert lab.events == ["honeydue-1 loses its users", *BACK]
-    assert unfinished(lab.world) is None
+    assert unfinished(lab.fake_cluster) is None
 
 
 def test_no_node_is_touched_that_etcd_needs(lab: Lab) -> None:
-    lab.world.health["honeydue-3"] = SILENT
+    lab.fake_cluster.health["honeydue-3"] = SILENT
     with pytest.raises(OpsError, match=r"honeydue-1 is needed(.|\n)*honeydue-3: no answer"):
         restart(lab.stack, "honeydue-1", yes=True)
     assert lab.events == BACK
     lab.events.clear()
-    lab.world.health["honeydue-3"] = HEALTHY
+    lab.fake_cluster.health["honeydue-3"] = HEALTHY
     assert replace(lab.stack, "honeydue-3", yes=True)
     assert lab.events == one("honeydue-3", "is new")
     with pytest.raises(OpsError, match="there is no node honeydue-9"):
@@ -142,15 +142,15 @@ def test_an_upgrade_rebuilds_for_k3s_and_ubuntu_and_reboots_for_a_kernel(
 ) -> None:
     monkeypatch.setattr(Maintenance, "_log", lambda _, name: LOG if name == "honeydue-2" else "")
     for name in NODES[1:]:
-        lab.world.listed[name]["status"]["nodeInfo"]["kernelVersion"] = "6.8.0-88-generic"
-    lab.world.listed["honeydue-1"]["status"]["nodeInfo"]["kubeletVersion"] = "v1.33.1+k3s1"
+        lab.fake_cluster.listed[name]["status"]["nodeInfo"]["kernelVersion"] = "6.8.0-88-generic"
+    lab.fake_cluster.listed["honeydue-1"]["status"]["nodeInfo"]["kubeletVersion"] = "v1.33.1+k3s1"
     at = Maintenance(lab.stack)
-    assert at.behind(lab.world.nodes()) == {
+    assert at.behind(lab.fake_cluster.nodes()) == {
         "honeydue-1": ("rebuild", f"K3s {CARRIED.version}"),
         "honeydue-2": ("reboot", "kernel 6.8.0-90"),
     }
     monkeypatch.setattr(nodes, "NODE_IMAGE", "ubuntu-26.04")
-    assert at.behind(lab.world.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
+    assert at.behind(lab.fake_cluster.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
 
 
 def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
@@ -164,13 +164,13 @@ def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
     assert "not tried" in capsys.readouterr().out
 
 
-def test_no_node_is_emptied_for_a_k3s_that_it_could_not_install(
+def test_no_node_is_drained_for_a_k3s_that_it_could_not_install(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(RELEASES, "v1.36.7+k3s1", "")
     monkeypatch.delitem(RELEASES, "v1.37.2+k3s1")
-    for version, said in (("v1.38", "too far"), ("v1.37", "no release"), ("", "no checksum")):
-        with pytest.raises(OpsError, match=said):
+    for version, message in (("v1.38", "too far"), ("v1.37", "no release"), ("", "no checksum")):
+        with pytest.raises(OpsError, match=message):
             upgrade(lab.stack, version, yes=True)
     lab.stack.set("honeydue:k3s", f"v1.36.5+k3s1@sha256:{CARRIED.sha256}")
     with pytest.raises(OpsError, match=RELEASES["v1.36.5+k3s1"]):
@@ -183,7 +183,9 @@ def test_no_node_is_rebuilt_while_what_it_downloads_is_away(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, away: str
 ) -> None:
     lab.stack.set("docker:registryAuth", [{"address": "gitea", "username": "a", "password": "b"}])
-    lab.world.others["deployments/api"] = {"image": f"gitea/a/honeydue-api@sha256:{'0' * 64}"}
+    lab.fake_cluster.others["deployments/api"] = {
+        "image": f"gitea/a/honeydue-api@sha256:{'0' * 64}"
+    }
     monkeypatch.setenv(away, "http://127.0.0.1:1")
     with pytest.raises(OpsError, match="no server is deleted"):
         replace(lab.stack, "honeydue-1", yes=True)
@@ -191,13 +193,13 @@ def test_no_node_is_rebuilt_while_what_it_downloads_is_away(
 
 
 def test_a_plan_leaves_out_a_node_whose_line_was_deleted_meanwhile(lab: Lab) -> None:
-    begin(lab.world, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
+    begin(lab.fake_cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
     lab.hetzner.ask("POST", "/servers", {"name": "honeydue-4", **BASE})
     assert upgrade(lab.stack, yes=True)
     assert lab.events == one("honeydue-1", "is new")
 
 
 def test_two_operators_cannot_both_begin(lab: Lab) -> None:
-    begin(lab.world, "restart", {"honeydue-1": "reboot 1"})
+    begin(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})
     with pytest.raises(OpsError):
-        begin(lab.world, "restart", {"honeydue-1": "reboot 1"})
+        begin(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})

@@ -90,9 +90,9 @@ def pods(tmp_path: Path) -> Iterator[tuple[RedisPod, RedisPod]]:
     """One that serves, with 20,000 keys, and one that has not started."""
     cache.make(binaries.SERVERS)
     old, new = RedisPod(tmp_path, 1), RedisPod(tmp_path, 2)
-    with ExitStack() as ends:
-        ends.callback(old.end)
-        ends.callback(new.end)
+    with ExitStack() as cleanup:
+        cleanup.callback(old.end)
+        cleanup.callback(new.end)
         old.dns.write_text("")
         old.start_and_wait()
         old.dns.write_text(old.address)

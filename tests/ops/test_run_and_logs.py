@@ -56,9 +56,9 @@ def test_logs_are_sorted_and_masked_and_a_missing_one_is_named(
         "api-2": [b"failed to create fsnotify watcher\n"],
     }
     for name in logs:
-        one = running_pod(name, "honeydue-1", **{"app.kubernetes.io/name": name[:-2]})
-        one["status"]["containerStatuses"] = [{"name": "own", "state": {"running": {}}}]
-        production.cluster.pods.append(one)
+        pod = running_pod(name, "honeydue-1", **{"app.kubernetes.io/name": name[:-2]})
+        pod["status"]["containerStatuses"] = [{"name": "own", "state": {"running": {}}}]
+        production.cluster.pods.append(pod)
     data = {"TOKEN": "aHVudGVyMmh1bnRlcjI="}
     production.objects({"kind": "Secret", "metadata": {"name": "x"}, "data": data})
     with mock.patch.object(production.cluster, "lines", lambda url, **_: logs[url.split("/")[6]]):
@@ -80,7 +80,7 @@ def test_a_terminal_gets_the_lines_from_before_it_was_attached(
     assert without_overlap(logged, attached) == gap
 
 
-@pytest.mark.parametrize("found", [None, {"metadata": {}, "status": {"phase": "Failed"}}])
+@pytest.mark.parametrize("listed", [None, {"metadata": {}, "status": {"phase": "Failed"}}])
 def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> None:
     cluster = mock.Mock(find=lambda *_: listed)
     with pytest.raises(OpsError, match="look at what the command has done"):
@@ -113,8 +113,8 @@ def test_a_log_that_is_refused_ends_no_command_and_loses_no_exit_code(
     ("said", "is_broken"),
     [(b"error: connection reset", True), (b"cannot attach a container in a completed pod", False)],
 )
-def test_input_that_breaks_off_is_no_success(said: bytes, is_broken: bool) -> None:
-    kubectl = mock.Mock(stderr=io.BytesIO(said), returncode=1, wait=lambda: 1)
+def test_input_that_breaks_off_is_no_success(output: bytes, is_broken: bool) -> None:
+    kubectl = mock.Mock(stderr=io.BytesIO(output), returncode=1, wait=lambda: 1)
     with (
         mock.patch("time.sleep"),
         mock.patch("ops.cluster.one_off.started_kubectl", return_value=nullcontext(kubectl)),

@@ -10,7 +10,7 @@ import yaml
 
 from ops import staging
 from ops.status import schedules
-from tests.program.fake_cluster import World
+from tests.program.fake_cluster import FakeCluster
 from tests.settings import sample
 
 
@@ -44,7 +44,7 @@ def test_a_job_that_fails_or_has_stopped_is_a_finding(
         "status": {"lastScheduleTime": before(last_run)},
     }
     table = sample.settings(sample.GROWN).services
-    findings = schedules.check(table, {"CronJob": [cron_job], "Job": jobs}, World())
+    findings = schedules.check(table, {"CronJob": [cron_job], "Job": jobs}, FakeCluster())
     for finding, cause in zip(findings, causes, strict=True):
         assert cause in finding.cause
 

@@ -79,7 +79,7 @@ def test_a_report_that_does_not_arrive_is_an_error_without_the_address(
     for address, why in ((f"{reported.url}0", "404"), ("http://127.0.0.1:1/ping/1", "no")):
         monkeypatch.setenv(watch.PING_URL, address)
         assert cli.main(["watch"]) == 1
-        said = capsys.readouterr().err
-        assert why in said
-        assert watch.PING_URL in said
-        assert "/ping/" not in said
+        output = capsys.readouterr().err
+        assert why in output
+        assert watch.PING_URL in output
+        assert "/ping/" not in output

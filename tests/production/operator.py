@@ -52,14 +52,14 @@ class Terminal:
     def wait_for(self, words: str, *, typed: str = "") -> str:
         """Returns what it has printed until then."""
         os.write(self.descriptor, typed.encode())
-        said = b""
-        while words.encode() not in said:
-            assert select.select([self.descriptor], [], [], 600)[0], said.decode()
+        output = b""
+        while words.encode() not in output:
+            assert select.select([self.descriptor], [], [], 600)[0], output.decode()
             try:
-                said += os.read(self.descriptor, 4096)
+                output += os.read(self.descriptor, 4096)
             except OSError:  # It has ended.
-                raise AssertionError(said.decode()) from None
-        return said.decode()
+                raise AssertionError(output.decode()) from None
+        return output.decode()
 
 
 @dataclass(frozen=True)
@@ -112,11 +112,11 @@ class Operator:
         )  # fmt: skip
         with process:
             assert process.stdout
-            said = ""
-            while line not in said:
+            output = ""
+            while line not in output:
                 more = process.stdout.read(1)
-                assert more, said
-                said += more
+                assert more, output
+                output += more
             time.sleep(after)
             os.killpg(process.pid, signal.SIGKILL)
 

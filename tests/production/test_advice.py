@@ -18,9 +18,9 @@ SET = ("pulumi", "config", "set", "--path")
 
 
 def advice(operator: Operator) -> list[str]:
-    said = operator.run(*OPS, "status").text
-    print(said)
-    return re.findall(r"(?m)^ +fix +(.*)", said)
+    output = operator.run(*OPS, "status").text
+    print(output)
+    return re.findall(r"(?m)^ +fix +(.*)", output)
 
 
 def follow(operator: Operator, user: User, *, for_seconds: int = 0) -> None:
@@ -48,8 +48,8 @@ def test_lost_servers(operator: Operator, user: User, lost: int) -> None:
 
 def test_a_server_that_is_switched_off(operator: Operator, user: User) -> None:
     server = f"{operator.led()['HCLOUD_ENDPOINT']}/servers/{operator.servers()[NODES[1]]['id']}"
-    login = {"Authorization": "Bearer any"}
-    httpx.post(f"{server}/actions/poweroff", headers=login).raise_for_status()
+    credentials = {"Authorization": "Bearer any"}
+    httpx.post(f"{server}/actions/poweroff", headers=credentials).raise_for_status()
     follow(operator, user)
 
 
@@ -150,8 +150,8 @@ def test_a_killed_deploy_is_named_and_goes_on_or_back(
     operator: Operator, user: User, then: str
 ) -> None:
     old = operator.settings()["honeydue:release"]
-    said = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out
-    (new,) = re.findall("commit (\\w+)", said)
+    output = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out
+    (new,) = re.findall("commit (\\w+)", output)
     operator.kill_at("is ready", *OPS, "deploy", "--yes")
     status = operator.run(*OPS, "status").text
     assert f"`deploy {new}`: unfinished" in status

@@ -216,12 +216,12 @@ def test_every_line_of_the_page_for_the_table(operator: Operator, user: User) ->
     assert user.ask(ADMIN, **ANNA).status_code == 200
     assert user.ask("www.honeydue.test", path="/a").headers["Location"] == "https://honeydue.test/a"
     # An address that the user writes there gives no new limit.
-    logins = [
+    statuses = [
         user.ask(API, "POST", "/api/auth/login", **{"X-Forwarded-For": f"192.0.2.{number}"})
         for number in range(30)
     ]
-    assert [logins[0].status_code, logins[-1].status_code] == [200, 429]
-    for answer in (logins[0], user.ask(API)):
+    assert [statuses[0].status_code, statuses[-1].status_code] == [200, 429]
+    for answer in (statuses[0], user.ask(API)):
         assert answer.status_code == 200
         assert answer.headers["Strict-Transport-Security"] == "max-age=31536000"
 

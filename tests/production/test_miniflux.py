@@ -82,13 +82,13 @@ def test_miniflux_starts_only_behind_its_migration(
     operator: Operator, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     table = table_of_the_book(push(operator, tmp_path_factory.mktemp("miniflux")))
-    gate = table["miniflux"].pop("preDeploy")
+    pre_deploy_job = table["miniflux"].pop("preDeploy")
     operator.edit(SERVICES, lambda _: table)
     set_database(operator, "honeydue")
     assert "database schema is not up to date" in said(operator, *DEPLOY, code=3)
 
     operator.edit(SERVICES, lambda _: table)
-    change(operator, {"miniflux": {"preDeploy": gate}})
+    change(operator, {"miniflux": {"preDeploy": pre_deploy_job}})
     set_database(operator, "missing")
     failed = said(operator, *DEPLOY, code=3)
     assert re.search(r'(?s)preDeploy of miniflux failed.*"missing" does not exist', failed)
@@ -128,8 +128,8 @@ def use_it(operator: Operator) -> None:
 
     with user.browser(host) as browser:
         form = re.findall(r'name="(csrf)" value="(.*?)"', browser.get("/").text)
-        login = {"username": "anna", "password": "her-password", **dict(form)}
-        assert browser.post("/login", data=login).status_code == 302
+        credentials = {"username": "anna", "password": "her-password", **dict(form)}
+        assert browser.post("/login", data=credentials).status_code == 302
     lines = said(operator, *OPS, "logs", "miniflux", "--grep", "authenticated successfully")
     assert "username=anna" in lines
 

@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 API, APP, ADMIN = (f"{name}.honeydue.test" for name in ("api", "app", "admin"))
 HOSTS = (API, APP, ADMIN, "honeydue.test", "www.honeydue.test")
-LOGIN = {"Authorization": f"Basic {b64encode(b'trey:rehearsal').decode()}"}
+CREDENTIALS = {"Authorization": f"Basic {b64encode(b'trey:rehearsal').decode()}"}
 MOVE = (*OPS, "move", "--yes")
 UP = ("pulumi", "up", "--yes", "--skip-preview")
 STEPS = {  # what `move` prints → the seconds that this step takes
@@ -53,8 +53,8 @@ def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
         operator.edit("honeydue:cluster", lambda old: {**old, "nodes": old["nodes"][:1]})
         operator.edit("honeydue:secrets", lambda _: {})
         old = operator.home / "old"
-        said = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=f"{old}/web\n")
-        (operator.home / "init.log").write_text(said)
+        output = operator.must(*OPS, "init", "--from", f"{old}/kubeconfig", typed=f"{old}/web\n")
+        (operator.home / "init.log").write_text(output)
         operator.up()
         yield operator
     finally:
@@ -86,15 +86,15 @@ def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
     assert "SECRET_KEY" not in variables
     assert variables["HOOK_URL"] == "https://api.honeydue.test/hooks"
     assert "AAAA" in read("api", variables["APNS_AUTH_KEY_PATH"])
-    said = (mover.home / "init.log").read_text()
-    in_clear = (mover.checkout / STACK_FILE).read_text() + said
+    output = (mover.home / "init.log").read_text()
+    in_clear = (mover.checkout / STACK_FILE).read_text() + output
     for secret in ("hYv1u8Zr5Qk", "-in-a-configmap", "rehearsal%40", "metrics-token", "{SHA}"):
         assert secret not in in_clear
     table = mover.settings()["honeydue:services"]
     assert {*table} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
     assert table["api"]["preDeploy"]["command"] == ["migrate", "up"]
     assert (mover.home / "old/sent").read_text().count("ran migrate up") == 2
-    assert re.findall(r"(?m)^    (\w+ \S+) ", said.partition("The old cluster has this")[2])[
+    assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("The old cluster has this")[2])[
         :3
     ] == [*("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")]
     assert mover.output("release") == "inherited", "`latest` is not built from the checkout"
@@ -133,7 +133,7 @@ def test_another_answer_stops_the_move_until_that_one_is_accepted(mover: Operato
 
 def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
     user, dice = User(mover), random.Random(1)
-    with user.asking_all_the_time(**LOGIN) as answers:
+    with user.asking_all_the_time(**CREDENTIALS) as answers:
         for number in range(2 * len(STEPS)):
             to, step = ("new", "old")[number % 2], [*STEPS][number // 2]
             move = (*MOVE, "--back") if to == "old" else MOVE
@@ -144,8 +144,8 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
             print(number, to, step, typed, answer.code, answer.text[-700:], flush=True)
             assert "Traceback" not in answer.text
             assert users_are_at(mover) == before, "only `move` moves users"
-            said = mover.settings()["honeydue:move"]
-            if "pulumi" not in typed and said["users"] != said["worker"]:
+            section = mover.settings()["honeydue:move"]
+            if "pulumi" not in typed and section["users"] != section["worker"]:
                 assert "ops move" in answer.text
             if number < 2 or dice.random() < 0.6:  # or the next move turns round half way
                 mover.must(*move)
@@ -163,7 +163,7 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
     user, file = User(mover), mover.checkout / STACK_FILE
 
     def behaviour() -> list[tuple[int, set[str]]]:
-        answers = [*(user.ask(host) for host in HOSTS), user.ask(ADMIN, **LOGIN)]
+        answers = [*(user.ask(host) for host in HOSTS), user.ask(ADMIN, **CREDENTIALS)]
         answers += [user.ask(APP, "GET", path, Cookie=session) for path in ("/me", "/api/health/")]
         return [(a.status_code, a.headers.keys() & {*SECURITY_HEADERS}) for a in answers]
 

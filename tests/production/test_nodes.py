@@ -17,11 +17,11 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 OLD = "v1.34.10+k3s1"
 
 
-def lines(operator: Operator, *names: str, worker: str = "") -> None:
+def lines(operator: Operator, *names: str, agent: str = "") -> None:
     """Writes the nodes into the settings."""
     nodes: list[dict[str, Any]] = [{"name": name} for name in names]
-    if worker:
-        nodes.append({"name": worker, "role": "worker"})
+    if agent:
+        nodes.append({"name": agent, "role": "agent"})
     operator.edit("honeydue:cluster", lambda cluster: {**(cluster or {}), "nodes": nodes})
 
 
@@ -31,7 +31,7 @@ def test_nodes_come_by_a_line_of_the_settings_and_go_without_it_although_up_is_k
     before = operator.servers()
     up = ("pulumi", "up", "--yes", "--skip-preview")
     with user.asking_all_the_time() as answers:
-        lines(operator, *NODES, "honeydue-4", "honeydue-5", worker="honeydue-6")
+        lines(operator, *NODES, "honeydue-4", "honeydue-5", agent="honeydue-6")
         operator.kill_at("honeydue-5 created", *up)
         operator.must(*OPS, "repair", "--yes")
         assert operator.ready_nodes("honeydue-5") == names_in_dns(operator)
@@ -72,7 +72,7 @@ def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     assert operator.changes() == {}
 
 
-def test_k3s_is_upgraded_node_by_node_and_on_a_worker_after_a_failure_and_a_kill(
+def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill(
     operator: Operator, user: User
 ) -> None:
     operator.rehearsal("lose", "servers")
@@ -81,7 +81,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_a_worker_after_a_failure_and_a_kill
     assert "nodes upgrade v1.35" in operator.must(*OPS, "status")
     before, upgrade = operator.servers(), (*OPS, "nodes", "upgrade", "--yes")
     with user.asking_all_the_time() as answers:
-        lines(operator, *NODES, worker="honeydue-4")
+        lines(operator, *NODES, agent="honeydue-4")
         operator.up()
         hetzner = serve.place(Home(operator.home)).hcloud
         serve.ask(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")

@@ -82,10 +82,14 @@ def test_status_a_variable_and_a_rollback_need_none_of_them(
     with away(operator, *parties) as shell:
         operator.must(*OPS, "status", **shell)
         operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
-        said = operator.must(*OPS, "deploy", operator.settings()["honeydue:release"], "-y", **shell)
+        output = operator.must(
+            *OPS, "deploy", operator.settings()["honeydue:release"], "-y", **shell
+        )
         assert variable(operator) == "on"
         for vendor in STAND_INS:
-            assert sum(vendor in line for line in said.splitlines()) == (vendor in parties), said
+            assert sum(vendor in line for line in output.splitlines()) == (vendor in parties), (
+                output
+            )
         operator.must(*OPS, "rollback", "--yes", **shell)
         assert variable(operator) == ""
     assert operator.changes() == {}
@@ -112,8 +116,8 @@ def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(
         operator.edit("honeydue:dns", lambda dns: {**dns, "ssl": "flexible"})
         more = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
         operator.edit("honeydue:cluster", lambda cluster: {**cluster, "nodes": more})
-        said = operator.must(*OPS, "rollback", "--yes", **shell)
-    assert "wait for a deploy: cluster, dns.ssl" in said
+        output = operator.must(*OPS, "rollback", "--yes", **shell)
+    assert "wait for a deploy: cluster, dns.ssl" in output
     file.write_text(before)
     assert operator.changes() == {}
 

@@ -19,12 +19,12 @@ def test_a_newcomer_sees_what_is_planned_what_is_made_and_what_runs(
     begun: tuple[Operator, str],
 ) -> None:
     planned, _, rest = begun[1].partition("What is being made")
-    made, _, running = rest.partition("What runs now")
+    created, _, running = rest.partition("What runs now")
     assert f"Servers               {', '.join(NODES)}" in planned
     assert re.search(r"The new servers cost EUR [1-9].* a month", planned)
     for part in ("Servers", "Services", "DNS and Cloudflare"):
-        assert re.search(rf"\d:\d\d  {part}", made), made
-    assert "a second preview finds nothing to change" in made.lower()
+        assert re.search(rf"\d:\d\d  {part}", created), created
+    assert "a second preview finds nothing to change" in created.lower()
     assert "honeyDue rehearsal: well" in running
     assert re.search(r"api +3 of 3 ready", running), running
     assert "https://api.honeydue.test" in running
@@ -41,12 +41,12 @@ def test_the_committed_settings_name_the_samples_first_commit(operator: Operator
 
 def test_one_line_leads_a_shell_to_the_rehearsal(operator: Operator) -> None:
     line = 'eval "$(.venv/bin/python -m rehearsal env)" && kubectl get nodes && pulumi stack ls'
-    said = subprocess.run(
+    result = subprocess.run(
         ["bash", "-c", line],
         cwd=operator.checkout, env=operator.environment, capture_output=True, text=True, check=True,
     ).stdout  # fmt: skip
-    assert "honeydue-1" in said
-    assert "rehearsal" in said
+    assert "honeydue-1" in result
+    assert "rehearsal" in result
 
 
 def test_a_refresh_changes_nothing(operator: Operator) -> None:

@@ -81,10 +81,10 @@ def test_a_slip_gets_its_sentence(operator: Operator, typed: str, tmp_path: Path
 
     file, before = operator.checkout / STACK_FILE, production()
     settings = file.read_text()
-    said = operator.run("bash", "-c", SHELL + typed, HOME=str(tmp_path)).text
+    output = operator.run("bash", "-c", SHELL + typed, HOME=str(tmp_path)).text
     file.write_text(settings)
-    print(f"$ {typed}\n{said}")
-    assert SLIPS[typed] in said
-    assert "Traceback" not in said
-    assert "in-clear-text" not in said
+    print(f"$ {typed}\n{output}")
+    assert SLIPS[typed] in output
+    assert "Traceback" not in output
+    assert "in-clear-text" not in output
     assert production() == before

@@ -50,7 +50,7 @@ def follow(operator: Operator, line: str, home: Path) -> None:
         words = [*OPS, *words[1:], "--yes", "--stack=rehearsal"]
     if words[0] == "make":  # it would set up the virtualenv, when the list of packages is newer
         words += ["-o", ".venv/.set-up"]
-        # Not for the verbs: it would be another person's, who may not go on with a killed one.
+        # Not for the commands: it would be another person's, who may not go on with a killed one.
         environment["HOME"] = str(home)
     operator.must(*words, typed=TYPED.get(line, ""), **environment)
 

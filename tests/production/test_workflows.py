@@ -140,10 +140,10 @@ def test_a_push_shows_what_it_would_change_and_the_button_changes_it(
 
 
 def test_by_the_clock_healthchecks_gets_the_status(gitea: Gitea, tmp_path: Path) -> None:
-    with healthchecks() as told:
-        secrets = {**gitea.secrets, "HEALTHCHECKS_PING_URL": told.url}
+    with healthchecks() as service:
+        secrets = {**gitea.secrets, "HEALTHCHECKS_PING_URL": service.url}
         gitea.runner.start("schedule", gitea.checkout(tmp_path / "checkout"), **secrets)
-    (signal, text) = told.reports[0]
+    (signal, text) = service.reports[0]
     assert signal == ""
     assert "honeyDue rehearsal: well" in text
     assert "honeydue-3" in text

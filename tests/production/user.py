@@ -15,7 +15,7 @@ from rehearsal import serve
 from rehearsal.home import Home
 from tests.production.operator import Operator
 
-PATIENCE: Final = 300.0  # seconds; only a machine that stands still needs more than a few
+TIMEOUT_SECONDS: Final = 300.0  # seconds; only a machine that stands still needs more than a few
 
 
 class User:
@@ -32,7 +32,9 @@ class User:
     def ask(
         self, host: str, method: str = "GET", path: str = "/", **headers: str
     ) -> httpx.Response:
-        with httpx.Client(verify=self._trusting, trust_env=False, timeout=PATIENCE) as client:
+        with httpx.Client(
+            verify=self._trusting, trust_env=False, timeout=TIMEOUT_SECONDS
+        ) as client:
             return client.request(
                 method,
                 f"https://{self.address}{path}",
@@ -52,7 +54,7 @@ class User:
             event_hooks={"request": [name]},
             verify=self._trusting,
             trust_env=False,
-            timeout=PATIENCE,
+            timeout=TIMEOUT_SECONDS,
         )
 
     @contextmanager
@@ -83,7 +85,7 @@ class User:
         return {self.ask(host).status_code for _ in range(times)}
 
     def soon(self, met: Callable[[], bool]) -> None:
-        limit = time.monotonic() + PATIENCE
+        limit = time.monotonic() + TIMEOUT_SECONDS
         while not met():
             assert time.monotonic() < limit
             time.sleep(0.1)

@@ -37,10 +37,10 @@ def boot(number: int) -> NodeBoot:
     )
 
 
-WORKER: Final = replace(
+AGENT: Final = replace(
     boot(2),
     name="honeydue-4",
-    worker=True,
+    agent=True,
     private_ip=IPv4Address("10.10.1.14"),
     public_ipv4="203.0.113.4",
     peers=tuple(IPv4Address(f"10.10.1.{10 + i}") for i in (1, 2, 3)),

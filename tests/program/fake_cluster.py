@@ -47,7 +47,7 @@ def pod(name: str, where: str, owner: str = "ReplicaSet", **labels: str) -> dict
 
 
 @dataclass
-class World(Cluster):
+class FakeCluster(Cluster):
     """Managers honeydue-1 to -3, all healthy; each test spoils what it is about."""
 
     listed: dict[str, Any] = field(

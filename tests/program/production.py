@@ -34,7 +34,7 @@ def vendor(resource: Recorded) -> Mapping[str, Any]:
         (number,) = re.findall(r"-(\d+)-ipv", resource.name)
         ipv4 = resource.inputs["type"] == "ipv4"
         return {"ipAddress": f"203.0.113.{number}" if ipv4 else f"2001:db8:{number}::"}
-    made: dict[str, Mapping[str, Any]] = {
+    outputs: dict[str, Mapping[str, Any]] = {
         "PrivateKey": {
             "privateKeyPem": f"canary-private-key {resource.name}\n",
             "publicKeyPem": f"public key {resource.name}\n",
@@ -45,7 +45,7 @@ def vendor(resource: Recorded) -> Mapping[str, Any]:
         "OriginCaCertificate": {"certificate": "origin certificate\n"},
         "RandomPassword": {"result": f"canary-password-{resource.name}"},
     }
-    return made.get(kind, {})
+    return outputs.get(kind, {})
 
 
 def state_of(recording: Iterable[Recorded] = ()) -> Call:

@@ -84,7 +84,7 @@ def request(
     ).as_json()
 
 
-class World:
+class Workspace:
     """One application, one registry, and the two programs."""
 
     def __init__(self, folder: Path, registry: str) -> None:
@@ -152,9 +152,9 @@ class World:
 
 
 @pytest.fixture
-def world(tmp_path: Path) -> Iterator[World]:
+def workspace(tmp_path: Path) -> Iterator[Workspace]:
     listener = Listener(RegistryStandIn(tmp_path / "world/registry").wsgi_app).start()
-    yield World(tmp_path / "world", listener.url)
+    yield Workspace(tmp_path / "workspace", listener.url)
     listener.stop()
 
 
@@ -162,84 +162,90 @@ def digests(images: dict[str, str]) -> list[str]:
     return [image.partition("@")[2] for image in images.values()]
 
 
-def test_a_release_is_built_and_then_scanned(world: World) -> None:
-    images = world.images()
+def test_a_release_is_built_and_then_scanned(workspace: Workspace) -> None:
+    images = workspace.images()
     assert list(images) == ["api", "worker", "admin"]
     for service, image in images.items():
         assert re.fullmatch(rf"{PREFIX}-{service}@sha256:[0-9a-f]{{64}}", image)
-    for image, call in zip(images.values(), world.calls[-3:], strict=True):
+    for image, call in zip(images.values(), workspace.calls[-3:], strict=True):
         assert call.startswith("trivy image")
         assert call.endswith(image)
 
 
-def test_a_release_that_the_registry_has_needs_no_docker_and_no_checkout(world: World) -> None:
-    built = world.prints()
-    shutil.rmtree(world.app)
-    shutil.rmtree(world.folder / "bin")
-    printed = world.prints("", *digests(built["images"]))
+def test_a_release_that_the_registry_has_needs_no_docker_and_no_checkout(
+    workspace: Workspace,
+) -> None:
+    built = workspace.prints()
+    shutil.rmtree(workspace.app)
+    shutil.rmtree(workspace.folder / "bin")
+    printed = workspace.prints("", *digests(built["images"]))
     assert printed["images"] == built["images"]
     assert (bool(built["built"]), printed["built"]) == (True, 0)
 
 
-def test_a_release_of_which_the_registry_has_lost_one_image_is_built_again(world: World) -> None:
-    images = world.images()
-    (world.folder / "registry/honeydue-worker" / world.release).unlink()
-    assert world.images("", *digests(images)) == images
-    assert len([call for call in world.calls if "buildx build" in call]) == 1, "that one alone"
+def test_a_release_of_which_the_registry_has_lost_one_image_is_built_again(
+    workspace: Workspace,
+) -> None:
+    images = workspace.images()
+    (workspace.folder / "registry/honeydue-worker" / workspace.release).unlink()
+    assert workspace.images("", *digests(images)) == images
+    assert len([call for call in workspace.calls if "buildx build" in call]) == 1, "that one alone"
 
 
-def test_what_somebody_pushed_under_the_next_commits_tag_never_runs(world: World) -> None:
-    images = world.images()
-    commit = world.commit("new")
+def test_what_somebody_pushed_under_the_next_commits_tag_never_runs(workspace: Workspace) -> None:
+    images = workspace.images()
+    commit = workspace.commit("new")
     for name in images:
-        pushed = world.folder / f"registry/honeydue-{name}" / commit
+        pushed = workspace.folder / f"registry/honeydue-{name}" / commit
         pushed.write_text(f"sha256:{'bad' * 21}0")
-    assert "bad" not in str(world.images(commit))
-    assert [call for call in world.calls if call.startswith("trivy")]
+    assert "bad" not in str(workspace.images(commit))
+    assert [call for call in workspace.calls if call.startswith("trivy")]
 
 
-def test_each_program_sees_its_own_secrets_and_no_other_one(world: World) -> None:
+def test_each_program_sees_its_own_secrets_and_no_other_one(workspace: Workspace) -> None:
     own = {"the login that may write": {"docker"}, READ: {"trivy"}}
     others = ("PULUMI_CONFIG_PASSPHRASE", "AWS_SECRET_ACCESS_KEY", "HCLOUD_TOKEN")
     for name in others:
-        world.environment[name] = f"canary of {name}"
-    world.images()
-    seen = {name: (world.folder / f"{name}.env").read_text() for name in ("docker", "trivy")}
+        workspace.environment[name] = f"canary of {name}"
+    workspace.images()
+    seen = {name: (workspace.folder / f"{name}.env").read_text() for name in ("docker", "trivy")}
     for secret in (*own, *(f"canary of {name}" for name in others)):
         who = {program for program, variables in seen.items() if secret in variables}
         assert who == own.get(secret, set()), secret
 
 
-def test_a_build_secret_reaches_docker_alone_and_is_never_shown(world: World) -> None:
+def test_a_build_secret_reaches_docker_alone_and_is_never_shown(workspace: Workspace) -> None:
     value = "user canary\ntoken=canary-0123456789abcdef\n"
-    world.environment |= {"BUILD_SECRET_NPMRC": value, "BUILD_SECRET_OTHER": "of another row"}
-    world.rows = [Image(row="api", target="api", secrets=["NPMRC"])]
-    world.images()
-    assert "--secret=id=NPMRC,env=BUILD_SECRET_NPMRC" in world.calls[-2]
-    docker, trivy = ((world.folder / f"{name}.env").read_text() for name in ("docker", "trivy"))
+    workspace.environment |= {"BUILD_SECRET_NPMRC": value, "BUILD_SECRET_OTHER": "of another row"}
+    workspace.rows = [Image(row="api", target="api", secrets=["NPMRC"])]
+    workspace.images()
+    assert "--secret=id=NPMRC,env=BUILD_SECRET_NPMRC" in workspace.calls[-2]
+    docker, trivy = ((workspace.folder / f"{name}.env").read_text() for name in ("docker", "trivy"))
     assert json.loads(docker)["BUILD_SECRET_NPMRC"] == value
     assert "of another row" not in docker
-    assert "canary" not in trivy + str(world.calls)
-    world.fails = {"buildx build": (1, failed_step("user canary\n0.2 no canary-0123456789abcdef"))}
-    assert "0.1 [secret]\n0.2 no [secret]\n" in world.run().stderr
+    assert "canary" not in trivy + str(workspace.calls)
+    workspace.fails = {
+        "buildx build": (1, failed_step("user canary\n0.2 no canary-0123456789abcdef"))
+    }
+    assert "0.1 [secret]\n0.2 no [secret]\n" in workspace.run().stderr
 
 
 def test_a_login_is_in_the_one_form_that_docker_takes_from_the_environment() -> None:
     """`parseEnvConfig` of github.com/docker/cli refuses any field beside `auth`."""
-    (login,) = json.loads(READER.docker_config)["auths"].values()
-    assert login == {"auth": READ}
+    (entry,) = json.loads(READER.docker_config)["auths"].values()
+    assert entry == {"auth": READ}
     assert Credentials.read(READER.docker_config) == READER
 
 
-def test_what_is_not_committed_is_not_in_the_image(world: World) -> None:
-    before = world.images()
-    (world.app / ".env").write_text("PASSWORD=canary")
-    (world.app / "Dockerfile").write_text("FROM somewhere-else AS api\n")
-    assert world.images() == before
-    assert (world.folder / "context").read_text() == "Dockerfile"
+def test_what_is_not_committed_is_not_in_the_image(workspace: Workspace) -> None:
+    before = workspace.images()
+    (workspace.app / ".env").write_text("PASSWORD=canary")
+    (workspace.app / "Dockerfile").write_text("FROM somewhere-else AS api\n")
+    assert workspace.images() == before
+    assert (workspace.folder / "context").read_text() == "Dockerfile"
 
 
-def test_the_context_is_the_commit_byte_for_byte(world: World, tmp_path: Path) -> None:
+def test_the_context_is_the_commit_byte_for_byte(workspace: Workspace, tmp_path: Path) -> None:
     files = {
         ".gitattributes": b".dockerignore export-ignore\nversion export-subst ident\n",
         ".dockerignore": b"docs\n",
@@ -248,53 +254,55 @@ def test_the_context_is_the_commit_byte_for_byte(world: World, tmp_path: Path) -
         "bin/a\tb\n\u00e4": b"\0\xff\n\n",
         "empty": b"",
     }
-    (world.app / "bin").mkdir()
+    (workspace.app / "bin").mkdir()
     for name, content in files.items():
-        (world.app / name).write_bytes(content)
-    (world.app / "bin/start").chmod(0o700)
-    (world.app / "link").symlink_to("bin/start")
-    commit = world.commit()
-    world.git("config", "core.autocrlf", "true")
+        (workspace.app / name).write_bytes(content)
+    (workspace.app / "bin/start").chmod(0o700)
+    (workspace.app / "link").symlink_to("bin/start")
+    commit = workspace.commit()
+    workspace.git("config", "core.autocrlf", "true")
     umask = os.umask(0o077)
     try:
-        context = build.export(str(world.app), commit, tmp_path)
+        context = build.export(str(workspace.app), commit, tmp_path)
     finally:
         os.umask(umask)
     assert {name: (context / name).read_bytes() for name in files} == files
     modes = [(context / name).stat().st_mode & 0o777 for name in ("bin", "bin/start", "version")]
     assert modes == [0o755, 0o755, 0o644]
     assert (context / "link").readlink() == Path("bin/start")
-    part = build.export(str(world.app / "bin"), commit, world.folder)
+    part = build.export(str(workspace.app / "bin"), commit, workspace.folder)
     assert (part / "start").exists(), "a folder of a repository is built by itself"
 
 
-def test_a_submodule_is_not_left_out_silently(world: World) -> None:
-    (world.app / "theme").mkdir()
-    world.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},theme")
-    done = world.run(world.commit())
+def test_a_submodule_is_not_left_out_silently(workspace: Workspace) -> None:
+    (workspace.app / "theme").mkdir()
+    workspace.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},theme")
+    done = workspace.run(workspace.commit())
     assert done.returncode == 0
     assert "because it is a submodule: theme" in done.stderr
 
 
-def test_a_pointer_of_git_lfs_is_never_built_in_place_of_its_file(world: World) -> None:
-    before = world.images(world.commit("a film"))
+def test_a_pointer_of_git_lfs_is_never_built_in_place_of_its_file(workspace: Workspace) -> None:
+    before = workspace.images(workspace.commit("a film"))
     oid = hashlib.sha256(b"a film").hexdigest()
-    commit = world.commit(f"version https://git-lfs.github.com/spec/v1\noid sha256:{oid}\nsize 6\n")
-    lfs = world.folder / "bin/git-lfs"
+    commit = workspace.commit(
+        f"version https://git-lfs.github.com/spec/v1\noid sha256:{oid}\nsize 6\n"
+    )
+    lfs = workspace.folder / "bin/git-lfs"
     lfs.touch(0o755)
     for script in ("exit 1", "cat"):
         lfs.write_text(f"#!/bin/sh\n{script}\n")
-        assert "error: content is stored in Git LFS" in world.run(commit).stderr
+        assert "error: content is stored in Git LFS" in workspace.run(commit).stderr
     lfs.write_text("#!/bin/sh\nprintf 'a film'\n")
-    assert world.images(commit) == before
+    assert workspace.images(commit) == before
 
 
 def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    workspace: Workspace, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = world.images()
+    before = workspace.images()
     monkeypatch.setenv("GIT_COMMITTER_DATE", "2030-01-01T00:00:00Z")
-    assert world.images(world.commit()) == before
+    assert workspace.images(workspace.commit()) == before
 
 
 @pytest.mark.parametrize(
@@ -308,16 +316,16 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
     ],
 )
 def test_a_release_that_stops_half_way_names_the_way_out_and_the_next_run_makes_it(
-    world: World, program: str, code: int, says: str, named: str
+    workspace: Workspace, program: str, code: int, says: str, named: str
 ) -> None:
-    world.fails = {program: (code, says)}
-    done = world.run()
+    workspace.fails = {program: (code, says)}
+    done = workspace.run()
     assert done.returncode == 1
     assert says in done.stderr
     assert named in done.stderr
     assert "fix: " in done.stderr.splitlines()[-1]
-    world.fails = {}
-    assert len(world.images()) == 3
+    workspace.fails = {}
+    assert len(workspace.images()) == 3
 
 
 def failed_step(says: str) -> str:
@@ -334,9 +342,9 @@ def failed_step(says: str) -> str:
     "says",
     ["fatal: not a git repository", "failed to push: denied", "docker.io: unauthorized", "oops"],
 )
-def test_a_step_that_fails_is_named_whatever_it_prints(world: World, says: str) -> None:
-    world.fails = {"buildx build": (1, failed_step(says))}
-    *_, printed, _, error, _ = world.run().stderr.splitlines()
+def test_a_step_that_fails_is_named_whatever_it_prints(workspace: Workspace, says: str) -> None:
+    workspace.fails = {"buildx build": (1, failed_step(says))}
+    *_, printed, _, error, _ = workspace.run().stderr.splitlines()
     assert printed == f"0.1 {says}"
     assert error == "error: the build of api failed in Dockerfile, at [api 2/3] RUN make"
 
@@ -349,51 +357,53 @@ def test_a_step_that_fails_is_named_whatever_it_prints(world: World, says: str) 
     ],
 )
 def test_no_setting_is_blamed_for_the_words_of_another_program(
-    world: World, program: str, says: str
+    workspace: Workspace, program: str, says: str
 ) -> None:
-    world.fails = {program: (1, says)}
-    assert world.run().stderr.endswith("failed\n  fix: read what it says above\n")
+    workspace.fails = {program: (1, says)}
+    assert workspace.run().stderr.endswith("failed\n  fix: read what it says above\n")
 
 
-def test_a_wrong_commit_and_a_wrong_checkout_are_named(world: World) -> None:
+def test_a_wrong_commit_and_a_wrong_checkout_are_named(workspace: Workspace) -> None:
     for commit in ("1234567", "1" * 40):
-        assert f"does not have the commit {commit}" in world.run(commit).stderr
-    shutil.rmtree(world.app)
-    assert "error: honeydue:app.path names" in world.run().stderr
+        assert f"does not have the commit {commit}" in workspace.run(commit).stderr
+    shutil.rmtree(workspace.app)
+    assert "error: honeydue:app.path names" in workspace.run().stderr
 
 
-def test_a_registry_that_does_not_answer_is_no_reason_to_build(world: World) -> None:
-    world.environment["HONEYDUE_REGISTRY"] = "http://127.0.0.1:9"
-    done = world.run("", *["sha256:" + "0" * 64] * 3)
+def test_a_registry_that_does_not_answer_is_no_reason_to_build(workspace: Workspace) -> None:
+    workspace.environment["HONEYDUE_REGISTRY"] = "http://127.0.0.1:9"
+    done = workspace.run("", *["sha256:" + "0" * 64] * 3)
     assert "gitea.treytartt.com does not answer" in done.stderr, "the nodes may have the images"
     assert json.loads(done.stdout)["built"] == 0
-    assert world.calls == []
+    assert workspace.calls == []
 
 
-def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(world: World) -> None:
-    world.arguments = {"NEXT_PUBLIC_API_URL": "https://api-staging.test"}
-    (world.app / ".gitignore").write_text(".env*")
-    (world.app / ".env.production").write_text("NEXT_PUBLIC_API_URL=https://api.test")
-    said = world.run(world.commit("fetch(process.env.NEXT_PUBLIC_API_URL)")).stderr
-    assert "git ignores it: .env.production" in said
-    assert "write `ARG NEXT_PUBLIC_API_URL`" in said
+def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(workspace: Workspace) -> None:
+    workspace.arguments = {"NEXT_PUBLIC_API_URL": "https://api-staging.test"}
+    (workspace.app / ".gitignore").write_text(".env*")
+    (workspace.app / ".env.production").write_text("NEXT_PUBLIC_API_URL=https://api.test")
+    output = workspace.run(workspace.commit("fetch(process.env.NEXT_PUBLIC_API_URL)")).stderr
+    assert "git ignores it: .env.production" in output
+    assert "write `ARG NEXT_PUBLIC_API_URL`" in output
     line = "ARG NEXT_PUBLIC_API_URL\n"
     for elsewhere in (line + STAGES, STAGES.replace("api\n", f"api\n{line}")):
-        (world.app / "Dockerfile").write_text(elsewhere)
-        assert "does not reach the stage admin" in world.run(world.commit()).stderr
-    (world.app / "Dockerfile").write_text(STAGES + line)
-    world.images(world.commit())
-    assert "--build-arg=NEXT_PUBLIC_API_URL=https://api-staging.test" in world.calls[-4]
+        (workspace.app / "Dockerfile").write_text(elsewhere)
+        assert "does not reach the stage admin" in workspace.run(workspace.commit()).stderr
+    (workspace.app / "Dockerfile").write_text(STAGES + line)
+    workspace.images(workspace.commit())
+    assert "--build-arg=NEXT_PUBLIC_API_URL=https://api-staging.test" in workspace.calls[-4]
 
 
-def test_an_argument_that_nothing_uses_is_refused_only_when_the_row_names_it(world: World) -> None:
-    world.arguments = {"NEXT_PUBLIC_API_URL": "https://api.test"}
-    world.images()
-    world.arguments = {"VERSION": "1"}
-    said = world.run().stderr
-    assert "VERSION of honeydue:services.api.build.args does not reach the stage api" in said
-    assert "pulumi config rm" in said
-    assert not [call for call in world.calls if "buildx build" in call]
+def test_an_argument_that_nothing_uses_is_refused_only_when_the_row_names_it(
+    workspace: Workspace,
+) -> None:
+    workspace.arguments = {"NEXT_PUBLIC_API_URL": "https://api.test"}
+    workspace.images()
+    workspace.arguments = {"VERSION": "1"}
+    output = workspace.run().stderr
+    assert "VERSION of honeydue:services.api.build.args does not reach the stage api" in output
+    assert "pulumi config rm" in output
+    assert not [call for call in workspace.calls if "buildx build" in call]
 
 
 @pytest.mark.parametrize(
@@ -428,11 +438,11 @@ def test_without_a_target_the_last_stage_counts() -> None:
     assert dockerfile.dropped("FROM a\nARG X\nFROM a\nARG Y", None, {"X": "", "Y": ""}) == ["X"]
 
 
-def test_a_build_waits_for_the_one_that_a_killed_run_has_left(world: World) -> None:
-    cache = world.folder / "cache-is-locked"  # as trivy does
-    (world.folder / "bin/trivy").write_text(
+def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspace) -> None:
+    cache = workspace.folder / "cache-is-locked"  # as trivy does
+    (workspace.folder / "bin/trivy").write_text(
         f"#!/bin/sh\nmkdir {cache} && sleep 0.3 && rmdir {cache}"
     )
     with ThreadPoolExecutor() as pool:
-        first, second = pool.map(world.images, ["", ""])
+        first, second = pool.map(workspace.images, ["", ""])
     assert first == second

@@ -19,17 +19,17 @@ WORDS = "UPGRADE FAILED: requests must be less than or equal to memory limit of 
 
 
 @dataclass
-class World:
+class FakeApi:
     """`said`: what the API server answers, by path. `later`: what it answers after 20 seconds."""
 
-    said: dict[str, Any]
+    answers: dict[str, Any]
     later: dict[str, Any] = field(default_factory=dict)
     clock: float = 0.0
 
     def ask(self, _method: str, path: str) -> Answer:
-        said = (self.said | self.later if self.clock >= 20 else self.said).get(path)
-        text = said if isinstance(said, str) else json.dumps(said)
-        return Answer(200 if said else 404, text)
+        answers = (self.answers | self.later if self.clock >= 20 else self.answers).get(path)
+        text = answers if isinstance(answers, str) else json.dumps(answers)
+        return Answer(200 if answers else 404, text)
 
     def sleep(self, seconds: float) -> None:
         self.clock += seconds
@@ -46,10 +46,10 @@ def daemon_set(values: str, *, updated: int = 3) -> Any:
 
 
 def test_a_value_that_kubernetes_refuses_ends_up_with_the_jobs_own_words() -> None:
-    made = {"old": "2026-12-22T10:00:00Z", "new": "2026-12-22T10:00:09Z"}
-    pods = [{"metadata": {"name": k, "creationTimestamp": v}} for k, v in made.items()]
+    created = {"old": "2026-12-22T10:00:00Z", "new": "2026-12-22T10:00:09Z"}
+    pods = [{"metadata": {"name": k, "creationTimestamp": v}} for k, v in created.items()]
     log = f"{chart_job.SYSTEM}/pods/{{}}/log?tailLines=20"
-    world = World(
+    api = FakeApi(
         {
             chart_job.TRAEFIK: daemon_set("old"),
             chart_job.PODS: {"items": pods},
@@ -58,17 +58,17 @@ def test_a_value_that_kubernetes_refuses_ends_up_with_the_jobs_own_words() -> No
         }
     )
     with pytest.raises(pulumi.RunError, match=f"chart job says: {WORDS}\n  fix: correct"):
-        world.wait("new")
+        api.wait("new")
 
 
-@pytest.mark.parametrize(("updated", "said"), [(3, 0), (1, 1)])
+@pytest.mark.parametrize(("updated", "count"), [(3, 0), (1, 1)])
 def test_new_settings_wait_for_the_maintenance_of_nodes_that_run(
-    monkeypatch: pytest.MonkeyPatch, updated: int, said: int
+    monkeypatch: pytest.MonkeyPatch, updated: int, count: int
 ) -> None:
     lines: list[str] = []
     monkeypatch.setattr(pulumi.log, "info", lines.append)
     new = {chart_job.TRAEFIK: daemon_set("new", updated=updated)}
-    world = World({chart_job.TRAEFIK: daemon_set("old")}, new)
-    world.wait("new")
-    assert 20 <= world.clock < 25
-    assert len([line for line in lines if "ops nodes upgrade" in line]) == said
+    api = FakeApi({chart_job.TRAEFIK: daemon_set("old")}, new)
+    api.wait("new")
+    assert 20 <= api.clock < 25
+    assert len([line for line in lines if "ops nodes upgrade" in line]) == count

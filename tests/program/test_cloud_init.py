@@ -14,7 +14,7 @@ from honeydue.k3s import cloud_init
 from honeydue.k3s.cloud_init import NodeBoot, render
 from tests.golden import agrees
 
-from .boots import SECRETS, WORKER, boot
+from .boots import AGENT, SECRETS, boot
 
 GOLDEN = Path(__file__).parent / "golden" / "user-data-founder.yaml"
 STEPS = ("metadata", "install", "network", "join")
@@ -35,7 +35,7 @@ def test_the_founders_user_data_is_the_recorded_one(monkeypatch: pytest.MonkeyPa
     agrees(GOLDEN, render(boot(1)))
 
 
-@pytest.mark.parametrize("node", [boot(1), boot(2), WORKER])
+@pytest.mark.parametrize("node", [boot(1), boot(2), AGENT])
 def test_no_secret_lies_in_a_file_that_others_may_read(node: NodeBoot) -> None:
     for path, entry in files(node).items():
         secret = any(s in entry["content"] for s in SECRETS) or entry.get("encoding") == "b64"
@@ -59,8 +59,8 @@ def test_k3s_never_starts_while_pods_could_read_the_metadata() -> None:
 def test_a_key_that_gos_yaml_would_read_as_a_number_stays_text(key: str) -> None:
     node = boot(2)
     assert node.registry
-    told = files(replace(node, registry=replace(node.registry, token=key)))
-    text = told["/etc/rancher/k3s/registries.yaml"]["content"]
+    written = files(replace(node, registry=replace(node.registry, token=key)))
+    text = written["/etc/rancher/k3s/registries.yaml"]["content"]
     assert f"password: '{key}'\n" in text
 
 

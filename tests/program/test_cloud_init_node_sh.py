@@ -241,9 +241,9 @@ def test_a_founder_that_was_ready_once_never_founds_again(machine: Machine) -> N
     assert not etcd.exists()
 
 
-def test_a_worker_joins_through_a_manager_that_lives_at_each_start(machine: Machine) -> None:
+def test_an_agent_joins_through_a_manager_that_lives_at_each_start(machine: Machine) -> None:
     machine.answer("10.10.1.13/ping", "pong", after=2)
-    machine.must("join", WORKER="true")
+    machine.must("join", AGENT="true")
     # Nothing else: `k3s agent` does not start with a key that only a server has.
     assert machine.drop_in("20-join.yaml") == "server: https://10.10.1.13:6443\n"
     machine.dies("10.10.1.13")

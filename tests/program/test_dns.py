@@ -66,7 +66,7 @@ def test_a_shuffled_list_of_ranges_is_no_change() -> None:
 
 
 @pytest.mark.parametrize(
-    ("live", "said"),
+    ("live", "message"),
     [
         (PINNED[:10], "has 10 networks, 10 of the 22 known ones"),
         ([*PINNED, "::/0"], "has ::/0, which no firewall should let in"),
@@ -76,8 +76,8 @@ def test_a_shuffled_list_of_ranges_is_no_change() -> None:
     ],
 )
 def test_ranges_that_would_close_production_or_open_it_are_refused(
-    live: list[str], said: str
+    live: list[str], message: str
 ) -> None:
     with pytest.raises(UnusableRangesError) as refused:
         checked(live)
-    assert said in str(refused.value)
+    assert message in str(refused.value)

@@ -105,11 +105,11 @@ def test_a_new_manager_asks_those_that_leave_in_the_same_run(
     assert "FOUNDER=false\n" in server.inputs["userData"]
 
 
-def test_a_worker_gets_no_key_of_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_agent_gets_no_key_of_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     names = [{"name": f"honeydue-{number}"} for number in (1, 2, 3)]
     recording = run(
         monkeypatch,
-        sample.config("cluster.nodes", [*names, {"name": "honeydue-4", "role": "worker"}]),
+        sample.config("cluster.nodes", [*names, {"name": "honeydue-4", "role": "agent"}]),
     )
     texts = {server.name: server.inputs["userData"] for server in recording.all("Server")}
     for secret in ("canary-private-key", "canary-password-cluster-token-password"):

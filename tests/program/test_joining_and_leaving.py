@@ -15,27 +15,27 @@ from honeydue.clients import state
 from honeydue.clients.hetzner import Hetzner
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
-from honeydue.hetzner.leave_cluster import Leaving
+from honeydue.hetzner.leave_cluster import NodeRemoval
 from tests.clouds.hetzner_cloud import BASE, Running
-from tests.program.fake_cluster import SILENT, World
+from tests.program.fake_cluster import SILENT, FakeCluster
 from tests.settings import sample
 
 NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
 
 
 @pytest.fixture
-def world(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> World:
+def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeCluster:
     """Three managers, at Hetzner too."""
     for name in NODES:
         make(hetzner, name)
     monkeypatch.setattr(pulumi.log, "info", lambda *_, **__: None)
-    world = World()
+    fake_cluster = FakeCluster()
     state_has(monkeypatch)
-    world.own_the_clock(monkeypatch)
+    fake_cluster.own_the_clock(monkeypatch)
     # Pulumi would want an engine.
     monkeypatch.setattr(pulumi, "ResourceHook", lambda _name, callback, _options: callback)
     monkeypatch.setattr(pulumi, "ResourceHookBinding", SimpleNamespace)
-    return world
+    return fake_cluster
 
 
 def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
@@ -69,8 +69,8 @@ def nodes(*numbers: int, **more: Any) -> sample.Change:
 # --- what a preview says ---
 
 
-def test_a_server_does_not_become_another_one(world: World) -> None:
-    assert world
+def test_a_server_does_not_become_another_one(fake_cluster: FakeCluster) -> None:
+    assert fake_cluster
     check_plan.refuse_changed(sample.settings().cluster, project())
     for key, value in (("serverType", "cx43"), ("location", "fsn1")):
         changed = sample.settings(sample.config(f"cluster.nodes.1.{key}", value)).cluster
@@ -78,8 +78,10 @@ def test_a_server_does_not_become_another_one(world: World) -> None:
             check_plan.refuse_changed(changed, project())
 
 
-def test_each_server_that_cannot_change_is_given_a_number_of_its_own(world: World) -> None:
-    assert world
+def test_each_server_that_cannot_change_is_given_a_number_of_its_own(
+    fake_cluster: FakeCluster,
+) -> None:
+    assert fake_cluster
     larger = sample.settings(nodes(1, 2, 3, serverType="cx43")).cluster
     with pytest.raises(NodeError, match=r"(?s)honeydue-4 .*honeydue-5 .*honeydue-6 "):
         check_plan.refuse_changed(larger, project())
@@ -117,13 +119,13 @@ def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
 # --- joining ---
 
 
-def begin(world: World, *changes: sample.Change) -> None:
+def begin(fake_cluster: FakeCluster, *changes: sample.Change) -> None:
     settings = sample.settings(*changes)
-    outputs = known(world.nodes()), known(world), known(project())
+    outputs = known(fake_cluster.nodes()), known(fake_cluster), known(project())
     asyncio.run(join_cluster.prepare(settings.cluster, settings.k3s, *outputs))
 
 
-@pytest.mark.usefixtures("world")
+@pytest.mark.usefixtures("fake_cluster")
 def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Running) -> None:
     def exists(*changes: sample.Change) -> bool:
         return join_cluster.cluster_exists(sample.settings(*changes).cluster, project())
@@ -137,68 +139,70 @@ def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Runni
 
 
 def test_a_lost_server_leaves_no_name_behind_that_its_successor_needs(
-    world: World, hetzner: Running, monkeypatch: pytest.MonkeyPatch
+    fake_cluster: FakeCluster, hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hetzner.operate("DELETE", "/servers/honeydue-2")
     state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES))
-    begin(world)
-    assert world.clock == 0, "a run that creates no server does not wait for the lost one"
+    begin(fake_cluster)
+    assert fake_cluster.clock == 0, "a run that creates no server does not wait for the lost one"
     state_has(monkeypatch)
-    begin(world)
-    assert "honeydue-2" in world.nodes(), "Hetzner may be asked with the token of another project"
-    world.health["honeydue-2"] = SILENT
+    begin(fake_cluster)
+    assert "honeydue-2" in fake_cluster.nodes(), (
+        "Hetzner may be asked with the token of another project"
+    )
+    fake_cluster.health["honeydue-2"] = SILENT
 
     def notice() -> None:
         """As the cluster does, 40 seconds after the server is lost."""
-        for condition in world.listed["honeydue-2"]["status"]["conditions"]:
+        for condition in fake_cluster.listed["honeydue-2"]["status"]["conditions"]:
             condition["status"] = "Unknown"
 
-    world.later[world.clock + 40] = notice
-    begin(world)
-    assert "honeydue-2" not in world.nodes()
+    fake_cluster.later[fake_cluster.clock + 40] = notice
+    begin(fake_cluster)
+    assert "honeydue-2" not in fake_cluster.nodes()
 
 
-def test_a_server_without_the_hook_is_not_dropped(world: World) -> None:
+def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> None:
     """It was made with honeydue:protect false."""
-    begin(world, nodes(1))
+    begin(fake_cluster, nodes(1))
     for server in project().ours.values():
         client().protect("servers", server, on=False)
-    begin(world)
-    with pytest.raises(NodeError, match="honeydue-2 has no line any more"):
-        begin(world, nodes(1))
-    with pytest.raises(NodeError, match="honeydue-2 has no line any more"):
+    begin(fake_cluster)
+    with pytest.raises(NodeError, match="honeydue-2 was removed from honeydue:cluster.nodes"):
+        begin(fake_cluster, nodes(1))
+    with pytest.raises(NodeError, match="honeydue-2 was removed from honeydue:cluster.nodes"):
         join_cluster.refuse_to_drop(sample.settings(nodes(1)).cluster, project().ours, nodes={})
     for name in NODES[1:]:
-        del world.listed[name]
-    begin(world, nodes(1))  # they have left, and `up` was killed
+        del fake_cluster.listed[name]
+    begin(fake_cluster, nodes(1))  # they have left, and `up` was killed
 
 
-def wait(world: World) -> None:
+def wait(fake_cluster: FakeCluster) -> None:
     asyncio.run(
-        join_cluster.wait(client(), project(), {name: name for name in NODES}, world, "a.0")
+        join_cluster.wait(client(), project(), {name: name for name in NODES}, fake_cluster, "a.0")
     )
 
 
 def test_up_waits_for_new_servers_and_for_no_others(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    world.health["honeydue-2"] = SILENT
+    fake_cluster.health["honeydue-2"] = SILENT
     with pytest.raises(NodeError, match=r"honeydue-2: no answer(.|\n)*cloud-init-output"):
-        wait(world)
+        wait(fake_cluster)
     state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
-    wait(world)
+    wait(fake_cluster)
     state_has(monkeypatch)
     monkeypatch.setattr(join_cluster, "BOOT_SECONDS", 0)  # they are older
-    wait(world)
+    wait(fake_cluster)
 
 
 # --- leaving ---
 
 
-def leaving(world: World, *changes: sample.Change) -> Any:
+def leaving(fake_cluster: FakeCluster, *changes: sample.Change) -> Any:
     """What Pulumi calls before it deletes a server."""
     cluster = sample.settings(*changes).cluster
-    hooks = Leaving(cluster, client(), known(world), known(world.nodes())).hooks()
+    hooks = NodeRemoval(cluster, client(), known(fake_cluster), known(fake_cluster.nodes())).hooks()
     (hook,) = cast(Any, hooks.before_delete)
 
     def leave(name: str) -> None:
@@ -208,31 +212,31 @@ def leaving(world: World, *changes: sample.Change) -> Any:
 
 
 def test_a_node_leaves_and_only_then_may_its_server_be_deleted(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: False)
-    leave = leaving(world, nodes(1))
+    leave = leaving(fake_cluster, nodes(1))
     for name in ("honeydue-2", "honeydue-3"):
         leave(name)
-    assert [*world.nodes()] == ["honeydue-1"]
+    assert [*fake_cluster.nodes()] == ["honeydue-1"]
     protected = {name: server["protection"]["delete"] for name, server in project().ours.items()}
     assert protected == {"honeydue-1": True, "honeydue-2": False, "honeydue-3": False}
 
 
 def test_a_preview_refuses_to_leave_too_few_managers(
-    world: World, monkeypatch: pytest.MonkeyPatch
+    fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pulumi.runtime, "is_dry_run", lambda: True)
-    leave = leaving(world, nodes(1))
+    leave = leaving(fake_cluster, nodes(1))
     leave("honeydue-2")
     leave("honeydue-3")
-    leaving(world, nodes(4))("honeydue-1")
-    world.health["honeydue-1"] = SILENT
+    leaving(fake_cluster, nodes(4))("honeydue-1")
+    fake_cluster.health["honeydue-1"] = SILENT
     with pytest.raises(NodeError, match=r"honeydue-2 cannot leave(.|\n)*honeydue-1: no answer"):
-        leaving(world, nodes(1))("honeydue-2")
-    assert [*world.nodes()] == [*NODES], "nothing was changed"
+        leaving(fake_cluster, nodes(1))("honeydue-2")
+    assert [*fake_cluster.nodes()] == [*NODES], "nothing was changed"
 
 
-def test_no_plan_replaces_a_server(world: World) -> None:
+def test_no_plan_replaces_a_server(fake_cluster: FakeCluster) -> None:
     with pytest.raises(NodeError, match="nothing may delete or replace its server"):
-        leaving(world)("honeydue-2")
+        leaving(fake_cluster)("honeydue-2")

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from honeydue.kubernetes import access
-from tests.program.fake_cluster import SILENT, World
+from tests.program.fake_cluster import SILENT, FakeCluster
 from tests.settings import sample
 
 from .recording import Recording
@@ -14,9 +14,9 @@ from .test_whole_program import run
 
 
 def test_it_opens_a_healthy_manager() -> None:
-    world = World(health={"honeydue-1": SILENT})
+    fake_cluster = FakeCluster(health={"honeydue-1": SILENT})
     servers = {f"honeydue-{number}": f"203.0.113.{number}" for number in (1, 2, 3)}
-    assert access.first_healthy(servers, world.nodes()) == "honeydue-2"
+    assert access.first_healthy(servers, fake_cluster.nodes()) == "honeydue-2"
     assert access.first_healthy(servers, {}) == "honeydue-1", "nobody answers"
 
 

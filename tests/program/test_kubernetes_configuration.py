@@ -80,7 +80,7 @@ def test_the_name_of_a_secret_says_nothing_about_a_weak_password() -> None:
 def test_the_databases_own_ca_is_a_file_for_those_who_know_its_password() -> None:
     pem = sample.certificate()
     change = sample.config("database.ca", pem)
-    made = declared(change).named("configuration-config-database").inputs
+    config_map = declared(change).named("configuration-config-database").inputs
     for name, workload in workloads(change).items():
         (container,) = pod(workload)["containers"]
         paths = [e["value"] for e in container.get("env", []) if e["name"] == "PGSSLROOTCERT"]
@@ -88,8 +88,8 @@ def test_the_databases_own_ca_is_a_file_for_those_who_know_its_password() -> Non
         for path in paths:
             (mount,) = (m for m in container["volumeMounts"] if path.startswith(m["mountPath"]))
             (volume,) = (v for v in pod(workload)["volumes"] if v["name"] == mount["name"])
-            assert volume["configMap"]["name"] == made["metadata"]["name"]
-            assert made["data"] == {path.removeprefix(mount["mountPath"] + "/"): pem}
+            assert volume["configMap"]["name"] == config_map["metadata"]["name"]
+            assert config_map["data"] == {path.removeprefix(mount["mountPath"] + "/"): pem}
 
 
 def test_a_preview_shows_what_changes_in_an_object() -> None:

@@ -115,11 +115,11 @@ def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> N
 
 def test_one_node_gets_the_replicas_of_the_table_and_one_coredns() -> None:
     """A second CoreDNS would wait for a node for ever."""
-    one = sample.config("cluster.nodes", [{"name": "honeydue-1"}])
-    assert workloads(one)["api"].inputs["spec"]["replicas"] == 3
+    one_node = sample.config("cluster.nodes", [{"name": "honeydue-1"}])
+    assert workloads(one_node)["api"].inputs["spec"]["replicas"] == 3
     dns = [
         recording.named("coredns").inputs["spec"]["replicas"]
-        for recording in (declared(one), declared())
+        for recording in (declared(one_node), declared())
     ]
     assert dns == [1, 2]
 

@@ -25,9 +25,9 @@ def test_the_token_on_every_node_has_the_hash_of_the_cas_file_there(
 def test_no_plan_deletes_a_key_of_the_cluster_or_makes_it_anew(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    made = [resource for resource in run(monkeypatch) if "honeydue:k3s:Pki$" in resource.urn]
-    assert len(made) >= 15
-    for declared_key in made:
+    keys = [resource for resource in run(monkeypatch) if "honeydue:k3s:Pki$" in resource.urn]
+    assert len(keys) >= 15
+    for declared_key in keys:
         assert declared_key.protect, declared_key.name
         if declared_key.type.endswith("Cert"):
             assert declared_key.inputs["validityPeriodHours"] == 10 * 365 * 24

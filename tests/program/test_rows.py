@@ -54,8 +54,10 @@ def test_the_migration_runs_again_only_with_new_values(
 
 def test_a_rollbacks_note_skips_the_migration() -> None:
     settings = sample.settings(GROWN)
-    (gate,) = services.gates(settings.services)
-    assert not declared(GROWN, config("skipPreDeploy", settings.gate_fingerprint(gate))).all("Job")
+    (pre_deploy_job,) = services.pre_deploy_jobs(settings.services)
+    assert not declared(
+        GROWN, config("skipPreDeploy", settings.pre_deploy_fingerprint(pre_deploy_job))
+    ).all("Job")
 
 
 def test_another_repository_does_not_build_the_application_again() -> None:

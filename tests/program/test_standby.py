@@ -32,13 +32,13 @@ def names(recording: Recording) -> set[str]:
     return {record.inputs["name"] for record in recording.all("DnsRecord")}
 
 
-@pytest.mark.parametrize(("said", "ours"), [("old", API), ("new", f"standby-{API}")])
+@pytest.mark.parametrize(("message", "ours"), [("old", API), ("new", f"standby-{API}")])
 def test_settings_that_have_users_elsewhere_are_refused(
-    monkeypatch: pytest.MonkeyPatch, said: str, ours: str
+    monkeypatch: pytest.MonkeyPatch, message: str, ours: str
 ) -> None:
     dns(monkeypatch, ours=[ours], theirs=[])
     with pytest.raises(OpsError, match="git pull"):
-        run_anew(monkeypatch, move(said, said))
+        run_anew(monkeypatch, move(message, message))
 
 
 @pytest.mark.parametrize("is_rollback", [False, True])

@@ -119,15 +119,16 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
 
 
 @pytest.mark.parametrize(
-    ("changes", "gate"), [([], "ingress-answers"), ([EVERYTHING], "ingress-https-answers")]
+    ("changes", "pre_deploy_job"),
+    [([], "ingress-answers"), ([EVERYTHING], "ingress-https-answers")],
 )
 def test_users_come_when_the_nodes_answer_for_their_hosts(
-    monkeypatch: pytest.MonkeyPatch, changes: list[sample.Change], gate: str
+    monkeypatch: pytest.MonkeyPatch, changes: list[sample.Change], pre_deploy_job: str
 ) -> None:
     """Pulumi deletes in the opposite order, and looks at direct dependencies only. So an old host,
     or the old mode, is answered until nobody is sent there any more."""
     recording = run(monkeypatch, *changes)
-    answers = recording.named(gate)
+    answers = recording.named(pre_deploy_job)
     assert recording.one("kubernetes:networking.k8s.io/v1:Ingress").urn in answers.depends_on
     assert answers.inputs["delete"] == "sleep 30"
     records = recording.all("DnsRecord")

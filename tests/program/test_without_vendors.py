@@ -20,9 +20,9 @@ from .test_whole_program import EVERYTHING, run_anew
 
 @pytest.fixture
 def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    said: list[str] = []
-    monkeypatch.setattr(pulumi.log, "warn", said.append)
-    return said
+    logged: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", logged.append)
+    return logged
 
 
 def take_away(hetzner: Running, cloudflare: CloudflareStandIn) -> None:

@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.images, pytest.mark.long]
 
 GOLDEN: Final = Path(__file__).parents[1] / "program/golden/deployment-api.yaml"
 ADDRESS: Final = "127.35.0.1"
-PATIENCE: Final = 300.0  # seconds; only a machine that stands still needs more than some
+TIMEOUT_SECONDS: Final = 300.0  # seconds; only a machine that stands still needs more than some
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +50,7 @@ def home(forge: Forge, forge_home: Home) -> Iterator[Home]:
 
 
 def soon(met: Callable[[], Any]) -> None:
-    limit = time.monotonic() + PATIENCE
+    limit = time.monotonic() + TIMEOUT_SECONDS
     while not met():
         assert time.monotonic() < limit
         time.sleep(0.2)
@@ -74,9 +74,13 @@ def start(forge: Forge, api: Api, namespace: str, token: str) -> None:
     config, secrets = (next(iter(source.values())) for source in container["envFrom"])
     api.create(f"{at}/configmaps", {"metadata": config, "data": {"DEBUG": "false"}})
     api.create(f"{at}/secrets", {"metadata": secrets, "data": {"KEY": encoded("x")}})
-    login = {".dockerconfigjson": encoded(Credentials(forge.server, USER, token).docker_config)}
+    credentials = {
+        ".dockerconfigjson": encoded(Credentials(forge.server, USER, token).docker_config)
+    }
     kind = "kubernetes.io/dockerconfigjson"
-    api.create(f"{at}/secrets", {"metadata": {"name": PULL_SECRET}, "type": kind, "data": login})
+    api.create(
+        f"{at}/secrets", {"metadata": {"name": PULL_SECRET}, "type": kind, "data": credentials}
+    )
     container["image"] = f"{image}@{forge.builder.digest(f'{image}:real')}"
     wanted["metadata"]["namespace"] = namespace
     api.create(f"/apis/apps/v1/namespaces/{namespace}/deployments", wanted)
@@ -98,9 +102,9 @@ def test_a_pod_gets_ready_with_all_that_it_may_not_do(forge: Forge, home: Home) 
     assert "address already in use" in kubectl("exec", "deployment/api", "--", "/api")
     pid = subprocess.check_output(["pgrep", "--exact", "api"], text=True)
     process = Path("/proc") / pid.split()[0]
-    said = dict(re.findall(r"(\w+):\s+(\S+)", (process / "status").read_text()))
-    assert [said[name] for name in ("Uid", "NoNewPrivs", "Seccomp")] == ["1000", "1", "2"]
-    assert int(said["CapEff"], 16) == 0
+    fields = dict(re.findall(r"(\w+):\s+(\S+)", (process / "status").read_text()))
+    assert [fields[name] for name in ("Uid", "NoNewPrivs", "Seccomp")] == ["1000", "1", "2"]
+    assert int(fields["CapEff"], 16) == 0
     assert re.search(r" / / ro[, ]", (process / "mountinfo").read_text())
 
 

@@ -118,18 +118,18 @@ def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
 ) -> None:
     release = operator.edit("api/main.go")
     before = operator.release(release)
-    login = Credentials(forge.server, USER, PASSWORD)
-    assert login.has(before["api"])
-    assert login.answers("DELETE", f"/v2/{USER}/honeydue-api/manifests/{release}")
-    assert not login.has(before["api"])
+    credentials = Credentials(forge.server, USER, PASSWORD)
+    assert credentials.has(before["api"])
+    assert credentials.answers("DELETE", f"/v2/{USER}/honeydue-api/manifests/{release}")
+    assert not credentials.has(before["api"])
     assert operator.release(release, *digests(before)) == before
-    assert login.has(before["api"])
+    assert credentials.has(before["api"])
 
 
 def test_gitea_says_what_a_token_may_do(forge: Forge) -> None:
     def rights(token: str) -> list[Any]:
-        login = Credentials(forge.server, USER, token)
-        return [registry.may(login, USER, "read"), registry.may(login, USER, "write")]
+        credentials = Credentials(forge.server, USER, token)
+        return [registry.may(credentials, USER, "read"), registry.may(credentials, USER, "write")]
 
     assert rights(PASSWORD) == [True, True]
     assert rights(PULL_TOKEN) == [True, False]

@@ -11,7 +11,7 @@ import pytest
 from honeydue.k3s.cloud_init import render
 from rehearsal.cluster import boot
 from rehearsal.cluster.boot import AgentConfig, BootError, Disk, ServerConfig
-from tests.program.boots import WORKER
+from tests.program.boots import AGENT
 from tests.rehearsal.machines import machine, user_data
 
 
@@ -27,11 +27,11 @@ def test_the_programs_user_data_boots(tmp_path: Path) -> None:
     assert (tmp_path / "etc/rancher/k3s/config.yaml").stat().st_mode & 0o777 == 0o600
 
 
-def test_a_worker_boots_and_not_with_a_key_that_only_a_server_has(tmp_path: Path) -> None:
-    digest = hashlib.sha256(WORKER.tls_files["server-ca.crt"].encode()).hexdigest()
-    text = render(replace(WORKER, token=f"K10{digest}::abcdef.0123456789abcdef"))
-    disk, itself = Disk(tmp_path), replace(machine(), private_ipv4=str(WORKER.private_ip))
-    itself = replace(itself, public_ipv4=WORKER.public_ipv4)
+def test_an_agent_boots_and_not_with_a_key_that_only_a_server_has(tmp_path: Path) -> None:
+    digest = hashlib.sha256(AGENT.tls_files["server-ca.crt"].encode()).hexdigest()
+    text = render(replace(AGENT, token=f"K10{digest}::abcdef.0123456789abcdef"))
+    disk, itself = Disk(tmp_path), replace(machine(), private_ipv4=str(AGENT.private_ip))
+    itself = replace(itself, public_ipv4=AGENT.public_ipv4)
     boot.write_disk(disk, text)
     assert boot.k3s_config(AgentConfig, disk, itself).node_name == "honeydue-4"
     wrong = text.replace("    node-name:", "    secrets-encryption: true\n    node-name:")

@@ -84,9 +84,9 @@ class Mac:
     docker: Path  # the folder of the pretended one
     environment: dict[str, str]
 
-    def run(self, command: str, said: str = "") -> tuple[int, str, str]:
+    def run(self, command: str, message: str = "") -> tuple[int, str, str]:
         done = subprocess.run(
-            ["/bin/sh", "-c", command], cwd=self.checkout, env=self.environment, input=said,
+            ["/bin/sh", "-c", command], cwd=self.checkout, env=self.environment, input=message,
             capture_output=True, text=True, check=False,
         )  # fmt: skip
         return done.returncode, done.stdout, done.stderr
@@ -158,7 +158,7 @@ def check_the_operators_way(mac: Mac) -> None:
     assert (code, out.splitlines()[-1]) == (0, "ran: "), err
     assert "in a Linux container of your Docker" in err
     lead = 'eval "$(.venv/bin/python -m rehearsal env)"; PATH=$PATH:$PWD/.venv/bin; '
-    assert mac.run(lead + "cd ops; kubectl apply -f -", said="a manifest") == (
+    assert mac.run(lead + "cd ops; kubectl apply -f -", message="a manifest") == (
         (0, f"{mac.checkout}/ops: apply -f - a manifest\n", "")
     )
     own = "import sys; print(sys.prefix)"

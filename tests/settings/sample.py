@@ -92,14 +92,14 @@ CONFIG: Final[dict[str, Any]] = {
 GONE: Final = object()
 
 
-def certificate(*, begins: int = -1, ends: int = 30, ca: bool = True) -> str:
+def certificate(*, begins: int = -1, expires: int = 30, ca: bool = True) -> str:
     """PEM of a self-signed one, valid between these days from now."""
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "sample")])
     key, now = ed25519.Ed25519PrivateKey.generate(), datetime.now(UTC)
     made = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number())
         .not_valid_before(now + timedelta(days=begins))
-        .not_valid_after(now + timedelta(days=ends))
+        .not_valid_after(now + timedelta(days=expires))
         .add_extension(x509.BasicConstraints(ca=ca, path_length=None), critical=True)
         .sign(key, None)
     )
@@ -140,8 +140,8 @@ def row(name: str, **fields: object) -> Change:
 
 def both(*changes: Change) -> Change:
     def change(stack: dict[str, Any]) -> None:
-        for one in changes:
-            one(stack)
+        for change in changes:
+            change(stack)
 
     return change
 

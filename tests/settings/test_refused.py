@@ -54,7 +54,7 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("secrets.POSTGRES_PASSWORD", "12", "hunter2", "aaaaaaaaaaaaab"),
     ("POSTGRES_PASSWORD", "belongs into honeydue:secrets", "abcdefghijkl"),
     ("secrets.DB_HOST", "belongs into honeydue:environment", "db.vendor.net"),
-    ("database.ca", "present CA", certificate(begins=-9, ends=-1), certificate(begins=1)),
+    ("database.ca", "present CA", certificate(begins=-9, expires=-1), certificate(begins=1)),
     ("database.ca", "not that of its CA", certificate(ca=False)),
     # What works nowhere
     ("hcloudToken", "64", "tooShort123"),
@@ -76,7 +76,7 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("DB_PORT", "65535", "70000"),
     # What does not fit to another setting
     ("cluster.nodes", "majority", [], nodes(1, 2)),
-    ("cluster.nodes[0].role", "'manager' or 'worker'", "master"),
+    ("cluster.nodes[0].role", "'manager' or 'agent'", "master"),
     ("cluster.nodes[2].name", "no other", "honeydue-2", "casera-3"),
     ("cluster.nodes[2].name", "over 200", "honeydue-201"),
     ("DB_MAX_OPEN_CONNS", "rollout", "14"),
@@ -98,7 +98,7 @@ def test_a_wrong_setting_is_named_with_its_cause(setting: str, cause: str, value
 @pytest.mark.parametrize(
     ("setting", "cause", "change"),
     [
-        ("cluster.nodes", "majority", config("cluster.nodes.0.role", "worker")),
+        ("cluster.nodes", "majority", config("cluster.nodes.0.role", "agent")),
         (
             "cluster.nodes[1].location",
             "eu-central",

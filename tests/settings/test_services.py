@@ -58,9 +58,9 @@ def test_a_number_that_yaml_would_change_is_refused() -> None:
 
 def test_unknown_variables_and_a_bucket_with_capitals_are_taken() -> None:
     given = {"FEATURE_SMS_ENABLED": "true", "B2_BUCKET_NAME": "honeyDueProd", "MODE": "todo"}
-    taken = settings(*(env(name, value) for name, value in given.items()))
-    assert given.items() <= taken.environment.items()
-    assert list(taken.doubts()) == []
+    parsed = settings(*(env(name, value) for name, value in given.items()))
+    assert given.items() <= parsed.environment.items()
+    assert list(parsed.doubts()) == []
 
 
 def test_another_application_needs_and_gets_nothing_of_honeydues() -> None:

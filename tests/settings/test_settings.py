@@ -26,8 +26,8 @@ ACCEPTED: Final[dict[str, Change]] = {
     "several operators": config("operator.apiCidrs", ["203.0.113.7/32", "2a01:4f8::/32"]),
     "no ssh at all": config("operator.sshCidrs", []),
     "one node": config("cluster.nodes", NODES[:1]),
-    "three managers and 197 workers": config(
-        "cluster.nodes", [*NODES[:3], *({**node, "role": "worker"} for node in NODES[3:])]
+    "three managers and 197 agents": config(
+        "cluster.nodes", [*NODES[:3], *({**node, "role": "agent"} for node in NODES[3:])]
     ),
     "another place and a dedicated type": both(
         config("cluster.nodes.1.location", "hel1"), config("cluster.nodes.1.serverType", "ccx13")
@@ -35,7 +35,7 @@ ACCEPTED: Final[dict[str, Change]] = {
     "a registry on this machine": config("docker:registryAuth.0.address", "http://127.0.0.1:3000"),
     "no Google push": both(config("secrets.FCM_SERVER_KEY", GONE), env("FCM_PROJECT_ID", GONE)),
     "a database whose provider changes its CA": config(
-        "database.ca", certificate(begins=-9, ends=-1) + certificate()
+        "database.ca", certificate(begins=-9, expires=-1) + certificate()
     ),
     "a larger database": both(
         env("DB_MAX_OPEN_CONNS", "25"), config("database.maxConnections", 200)
@@ -154,12 +154,12 @@ def loaded(stack: str = "prod", **changes: Any) -> Settings:
 
 
 def test_load_warns_with_the_line_that_fixes_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    said: list[str] = []
-    monkeypatch.setattr(pulumi.log, "warn", said.append)
+    logged: list[str] = []
+    monkeypatch.setattr(pulumi.log, "warn", logged.append)
     assert loaded() == settings()
-    assert said == []
+    assert logged == []
     loaded(environment={**CONFIG["environment"], "EMAIL_PORT": 25})
-    (warning,) = said
+    (warning,) = logged
     assert warning.endswith("honeydue:environment.EMAIL_PORT 587")
 
 

@@ -35,7 +35,7 @@ from rehearsal.traffic.way import CLOUDFLARE, listening
 
 POD: Final = ("10.42.0.5", 8000)
 HOST: Final = "api.honeydue.test"
-PATIENCE: Final = 60.0  # seconds; only a machine that stands still needs more than a few
+TIMEOUT_SECONDS: Final = 60.0  # seconds; only a machine that stands still needs more than a few
 
 
 class Pod(ThreadingHTTPServer):
@@ -43,7 +43,7 @@ class Pod(ThreadingHTTPServer):
 
     daemon_threads = True
 
-    def __init__(self, idle: float = PATIENCE) -> None:
+    def __init__(self, idle: float = TIMEOUT_SECONDS) -> None:
         super().__init__(("127.0.0.1", 0), _Answer)
         self.idle = idle
         self.began = threading.Event()
@@ -89,7 +89,7 @@ class _Answer(BaseHTTPRequestHandler):
             # A request that comes from now on meets a connection that is just going.
             self.close_connection = True
             self.server.parted.set()
-            self.connection.settimeout(PATIENCE)
+            self.connection.settimeout(TIMEOUT_SECONDS)
             self.connection.recv(1)
         if self.close_connection:
             self.server.parted.set()
@@ -109,7 +109,7 @@ class Traefik:
 
     def ask(self, method: str = "GET", *, source: str = "127.0.0.1", **more: Any) -> httpx.Response:
         transport = httpx.HTTPTransport(local_address=source)
-        with httpx.Client(transport=transport, timeout=PATIENCE) as client:
+        with httpx.Client(transport=transport, timeout=TIMEOUT_SECONDS) as client:
             headers = {"Host": HOST, "X-Forwarded-For": "198.51.100.7"}
             return client.request(
                 method, "http://{}:{}/".format(*self.web), headers=headers, **more
@@ -141,11 +141,11 @@ def _client(shown: Pair | None) -> httpx.Client:
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if shown:
         context.load_cert_chain(shown.crt, shown.key)
-    return httpx.Client(verify=context, timeout=PATIENCE)
+    return httpx.Client(verify=context, timeout=TIMEOUT_SECONDS)
 
 
 def soon(met: Callable[[], bool]) -> None:
-    limit = time.monotonic() + PATIENCE
+    limit = time.monotonic() + TIMEOUT_SECONDS
     while not met():
         assert time.monotonic() < limit
         time.sleep(0.02)
@@ -207,21 +207,21 @@ def test_an_upload_ends_well_while_traefik_ends_and_takes_nothing_new(
     pod = Pod()
     with (
         running(tmp_path, pod, "graceTimeOut=60s", f"graceTimeOut={grace}") as traefik,
-        socket.create_connection(traefik.web, PATIENCE) as upload,
+        socket.create_connection(traefik.web, TIMEOUT_SECONDS) as upload,
     ):
         upload.sendall(f"POST / HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: 2\r\n\r\n1".encode())
-        assert pod.began.wait(PATIENCE)
+        assert pod.began.wait(TIMEOUT_SECONDS)
         traefik.process.send_signal(signal.SIGTERM)
         soon(traefik.refuses)
         if answer:
             upload.sendall(b"2")
         assert upload.recv(15) == answer
-        assert traefik.process.wait(PATIENCE) == 0
+        assert traefik.process.wait(TIMEOUT_SECONDS) == 0
 
 
 @pytest.mark.parametrize(
     ("idle", "kept", "status"),
-    [(PATIENCE, "idleConnTimeout=4s", 200), (0.1, "idleConnTimeout=90s", 502)],
+    [(TIMEOUT_SECONDS, "idleConnTimeout=4s", 200), (0.1, "idleConnTimeout=90s", 502)],
 )
 def test_traefik_closes_an_idle_connection_before_the_pod_does(
     tmp_path: Path, idle: float, kept: str, status: int
@@ -229,7 +229,7 @@ def test_traefik_closes_an_idle_connection_before_the_pod_does(
     """Else, as with Traefik's own 90 s, a POST meets a connection that is just being closed."""
     pod = Pod(idle)
     with running(tmp_path, pod, "idleConnTimeout=4s", kept) as traefik:
-        assert pod.parted.wait(PATIENCE)
+        assert pod.parted.wait(TIMEOUT_SECONDS)
         assert traefik.ask("POST", content=b"12").status_code == status
 
 
@@ -246,7 +246,7 @@ def test_only_errors_of_the_application_count_and_no_upload_that_its_sender_brea
     ] * 8
     with running(tmp_path, Pod()) as traefik:
         for rest in broken:
-            with socket.create_connection(traefik.web, PATIENCE) as upload:
+            with socket.create_connection(traefik.web, TIMEOUT_SECONDS) as upload:
                 upload.sendall(f"PUT / HTTP/1.1\r\nHost: {HOST}\r\n{rest}".encode())
                 time.sleep(0.02)
         soon(lambda: len(logged()) == len(broken))
@@ -276,8 +276,8 @@ def test_no_token_of_a_query_stands_in_the_access_log(
 
 def test_only_cloudflare_is_believed_about_the_client(tmp_path: Path) -> None:
     with running(tmp_path, Pod()) as traefik:
-        told = traefik.ask(source=traefik.edge).json()["X-Forwarded-For"]
-        assert told == f"198.51.100.7, {traefik.edge}"
+        forwarded = traefik.ask(source=traefik.edge).json()["X-Forwarded-For"]
+        assert forwarded == f"198.51.100.7, {traefik.edge}"
         assert traefik.ask().json()["X-Forwarded-For"] == "127.0.0.1"
 
 

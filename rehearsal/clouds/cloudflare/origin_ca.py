@@ -61,8 +61,10 @@ def declare(app: RestApi) -> None:
     @app.route("GET", "/certificates", query={"zone_id", *PAGES})
     def list_certificates(call: Call) -> Reply:
         zone = zone_of(call, call.args.get("zone_id", ""))["name"]
-        there = call.state["certificates"].values()
-        return page(call, [c for c in there if any(_is_in(name, zone) for name in c["hostnames"])])
+        certificates = call.state["certificates"].values()
+        return page(
+            call, [c for c in certificates if any(_is_in(name, zone) for name in c["hostnames"])]
+        )
 
 
 def _is_in(hostname: str, *zones: str) -> bool:

@@ -59,18 +59,18 @@ def declare(app: RestApi) -> None:
     @app.route("POST", APPS)
     def create_app(call: Call, **body: Unpack[AccessApplication]) -> Reply:
         zone_of(call)
-        there = call.state["access_apps"]
-        if any(existing["domain"] == body["domain"] for existing in there.values()):
+        applications = call.state["access_apps"]
+        if any(existing["domain"] == body["domain"] for existing in applications.values()):
             raise Refusal(409, "11010", "access.api.error.application_already_exists")
         id_ = str(uuid.uuid4())
-        there[id_] = {"id": id_, "aud": uuid.uuid4().hex, **_with_destinations(body)}
-        return success(there[id_], 201)
+        applications[id_] = {"id": id_, "aud": uuid.uuid4().hex, **_with_destinations(body)}
+        return success(applications[id_], 201)
 
     @app.route("GET", APPS, query={"domain", *PAGES})
     def list_apps(call: Call) -> Reply:
         zone_of(call)
-        there, domain = call.state["access_apps"].values(), call.args.get("domain", "")
-        return page(call, [existing for existing in there if domain in existing["domain"]])
+        applications, domain = call.state["access_apps"].values(), call.args.get("domain", "")
+        return page(call, [existing for existing in applications if domain in existing["domain"]])
 
     @app.route("PUT", f"{APPS}/<id>")
     def change_app(call: Call, **body: Unpack[AccessApplication]) -> Reply:
@@ -95,9 +95,9 @@ def _declare_rulesets(app: RestApi) -> None:
         if _entrypoint(call) is not None:
             message = f"exceeded maximum number of zone rulesets for phase {PHASE}"
             raise Refusal(400, "20217", message)
-        made = _stamped(call, body) | {"id": uuid.uuid4().hex}
-        call.state["rulesets"][made["id"]] = made
-        return success(made)
+        record = _stamped(call, body) | {"id": uuid.uuid4().hex}
+        call.state["rulesets"][record["id"]] = record
+        return success(record)
 
     @app.route("GET", f"{RULESETS}/phases/<phase>/entrypoint")
     def get_entrypoint(call: Call) -> Reply:

@@ -102,8 +102,8 @@ def declare(app: RestApi) -> None:
         zone_of(call)
         names = {"name.exact", "type"} & call.args.keys()
         wanted = {name.removesuffix(".exact"): call.args[name] for name in names}
-        there = call.state["records"].values()
-        return page(call, [existing for existing in there if wanted.items() <= existing.items()])
+        records = call.state["records"].values()
+        return page(call, [existing for existing in records if wanted.items() <= existing.items()])
 
     def keep(call: Call, body: Mapping[str, Any], old: Record | None = None) -> Record:
         zone, now = zone_of(call), timestamp(call.now)

@@ -38,10 +38,10 @@ def assign(call: Call, address: Record, server: Record, version: str) -> None:
         raise refuse("primary_ip_version_mismatch", f"primary IP is not of type {version}")
     if shown(call, address)["assignee_id"]:
         raise refuse("primary_ip_assigned", "primary IP is already assigned to a server")
-    here, there = address["location"]["name"], server["location"]["name"]
-    if here != there:
+    of_address, of_server = address["location"]["name"], server["location"]["name"]
+    if of_address != of_server:
         # The code is older than the removal of datacenters; the vendor kept it.
-        message = f"primary IP is in {here}, the server in {there}"
+        message = f"primary IP is in {of_address}, the server in {of_server}"
         raise refuse("primary_ip_datacenter_mismatch", message)
     server[version] = address["id"]
 

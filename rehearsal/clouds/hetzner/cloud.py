@@ -75,11 +75,11 @@ def listed(kind: str, records: Iterable[Record], call: Call) -> Reply:
     """One page of the things that fit the query."""
     asked = {name: call.args.getlist(name) for name in call.args}
     fitting = [
-        one
-        for one in records
-        if all(str(one[name]) in asked[name] for name in asked.keys() & one.keys())
+        record
+        for record in records
+        if all(str(record[name]) in asked[name] for name in asked.keys() & record.keys())
     ]
-    fitting.sort(key=lambda one: one["id"], reverse="id:desc" in asked.get("sort", ()))
+    fitting.sort(key=lambda record: record["id"], reverse="id:desc" in asked.get("sort", ()))
     page, size = call.args.get("page", 1, int), min(call.args.get("per_page", 25, int), 50)
     last = max(1, -(-len(fitting) // size))
     pages: Record = {
@@ -137,7 +137,9 @@ class Cloud:
             "started": timestamp(call.now),
             "ends": call.now + self.action_seconds,
             "fails": fails,
-            "resources": [{"type": kind, "id": one["id"]} for kind, one in resources.items()],
+            "resources": [
+                {"type": kind, "id": resource["id"]} for kind, resource in resources.items()
+            ],
         }
         call.state["actions"][str(id_)] = action
         call.state["actions"].pop(str(id_ - REMEMBERED_ACTIONS), None)
@@ -162,20 +164,20 @@ class Cloud:
             raise refuse("locked", f"{KINDS[kind]} is locked (another action is running)")
         return record
 
-    def readable(self, kind: str, things: Callable[[Call], list[Record]]) -> None:
+    def readable(self, kind: str, records: Callable[[Call], list[Record]]) -> None:
         """A list, and each by its id."""
-        one = kind.removesuffix("s")
+        singular = kind.removesuffix("s")
 
         @self.app.route("GET", f"/{kind}", query=LIST_QUERY)
         def list_them(call: Call) -> Reply:
-            return listed(kind, things(call), call)
+            return listed(kind, records(call), call)
 
         @self.app.route("GET", f"/{kind}/<int:id>")
         def get_one(call: Call) -> Reply:
-            for thing in things(call):
-                if thing["id"] == call.matched["id"]:
-                    return Reply({one: thing})
-            raise refuse("not_found", f"{one} with ID '{call.matched['id']}' not found")
+            for record in records(call):
+                if record["id"] == call.matched["id"]:
+                    return Reply({singular: record})
+            raise refuse("not_found", f"{singular} with ID '{call.matched['id']}' not found")
 
     def collection(
         self,
@@ -185,7 +187,7 @@ class Cloud:
     ) -> None:
         """What can be done with every kind of thing, once it is made. `leave`: what comes before it
         is deleted, or the refusal; what it returns is the answer."""
-        one = KINDS[kind]
+        singular = KINDS[kind]
 
         self.readable(
             kind, lambda call: [shown(call, record) for record in call.state[kind].values()]
@@ -196,13 +198,13 @@ class Cloud:
             record = get(call.state, kind, call.matched["id"])
             _refuse_unknown(changes, record)
             _describe(call.state, kind, record, **changes)
-            return Reply({one: shown(call, record)})
+            return Reply({singular: shown(call, record)})
 
         @self.app.route("DELETE", f"/{kind}/<int:id>")
         def delete(call: Call) -> Reply:
             record = self.unlocked(call, kind)
             if record.get("protection", {}).get("delete"):
-                raise refuse("protected", f"{one} deletion is protected")
+                raise refuse("protected", f"{singular} deletion is protected")
             answer = leave(call, record)
             del call.state[kind][str(record["id"])]
             return Reply(answer)
@@ -216,7 +218,7 @@ class Cloud:
             record["protection"] |= wanted
             if len({*record["protection"].values()}) > 1:
                 raise invalid("rebuild", "delete and rebuild protection must have the same value")
-            return self.acted(call, "change_protection", **{one: record})
+            return self.acted(call, "change_protection", **{singular: record})
 
     def machine(self, state: State, server: Record) -> Machine:
         """A server as its datacenter sees it."""

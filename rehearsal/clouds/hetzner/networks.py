@@ -40,9 +40,9 @@ def attach(state: State, network: Record, server: Record, address: IPv4Address) 
     subnet = next((subnet for subnet in subnets if address in subnet), None)
     if subnet is None:
         raise invalid("ip", f"{address} is in none of the network's subnets")
-    taken = {network["subnets"][0]["gateway"], *(one["ip"] for _, one in there)}
-    taken |= {str(subnet.network_address), str(subnet.broadcast_address)}
-    if str(address) in taken:
+    in_use = {network["subnets"][0]["gateway"], *(attachment["ip"] for _, attachment in there)}
+    in_use |= {str(subnet.network_address), str(subnet.broadcast_address)}
+    if str(address) in in_use:
         raise refuse("ip_not_available", f"IP {address} is not available")
     mac = f"8600{server['id']:08x}"
     attached = {
@@ -98,8 +98,8 @@ def declare(cloud: Cloud) -> None:
         if any(ip_range.overlaps(IPv4Network(other["ip_range"])) for other in network["subnets"]):
             raise invalid("ip_range", f"{ip_range} overlaps another subnet of the network")
         # The first address of the whole network serves every subnet.
-        made = {"type": type, "ip_range": str(ip_range), "network_zone": ZONE}
-        network["subnets"].append({**made, "gateway": str(whole[1])})
+        subnet = {"type": type, "ip_range": str(ip_range), "network_zone": ZONE}
+        network["subnets"].append({**subnet, "gateway": str(whole[1])})
         return cloud.acted(call, "add_subnet", network=network)
 
     @app.route("POST", "/networks/<int:id>/actions/delete_subnet")
@@ -108,7 +108,10 @@ def declare(cloud: Cloud) -> None:
         subnets = [subnet for subnet in network["subnets"] if subnet["ip_range"] == str(ip_range)]
         if not subnets:
             raise refuse("not_found", "subnet not found in network")
-        if any(IPv4Address(one["ip"]) in ip_range for _, one in members(call.state, network)):
+        if any(
+            IPv4Address(attachment["ip"]) in ip_range
+            for _, attachment in members(call.state, network)
+        ):
             # The plugin waits and retries on this code and these words.
             raise refuse("service_error", "cannot remove subnet because servers are attached to it")
         network["subnets"].remove(subnets[0])

@@ -97,9 +97,9 @@ def server_types(sold_out: Collection[str]) -> list[Record]:
     ]
 
 
-def pick(things: Iterable[Record], wanted: int | str, field: str) -> Record:
+def pick(offers: Iterable[Record], wanted: int | str, field: str) -> Record:
     """The one with this id or name. Raises invalid_input, which names the request's `field`."""
-    for thing in things:
-        if str(wanted) in {thing["name"], str(thing["id"])}:
-            return thing
+    for offer in offers:
+        if str(wanted) in {offer["name"], str(offer["id"])}:
+            return offer
     raise invalid(field, f"{wanted!r} does not exist")

@@ -154,8 +154,8 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
         if start_after_create:
             following = [cloud.act(call, "start_server", {"server": server})]
             power_on(call, server)
-        made = {"server": _shown(call, server), "action": action, "next_actions": following}
-        return Reply({**made, "root_password": None}, 201)
+        created = {"server": _shown(call, server), "action": action, "next_actions": following}
+        return Reply({**created, "root_password": None}, 201)
 
     # Power that is already as wanted is no error to the vendor and no news to the machine.
 
@@ -262,4 +262,6 @@ def _declare_what_they_are_made_of(cloud: Cloud) -> None:
     @app.route("GET", "/servers/<int:id>/actions", query=LIST_QUERY)
     def list_server_actions(call: Call) -> Reply:
         server = {"type": "server", "id": get(call.state, "servers", call.matched["id"])["id"]}
-        return listed("actions", [one for one in actions(call) if server in one["resources"]], call)
+        return listed(
+            "actions", [action for action in actions(call) if server in action["resources"]], call
+        )

@@ -15,7 +15,7 @@ write_files:
   permissions: '0644'
   content: |
     NODE_NAME=honeydue-1
-    WORKER=false
+    AGENT=false
     FOUNDER=true
     PRIVATE_IP=10.10.1.11
     PEERS='10.10.1.12 10.10.1.13'
