@@ -59,7 +59,7 @@ def test_a_pull_request_starts_the_whole_gate_and_gives_it_no_secret(tmp_path: P
     assert "geheim" not in saw.read_text()
 
 
-def test_production_s_secrets_are_only_on_the_runner_of_this_repository_alone() -> None:
+def test_production_secrets_reach_only_this_repositorys_runner() -> None:
     for file in (ROOT / ".gitea/workflows").iterdir():
         workflow = yaml.safe_load(file.read_text())
         started = workflow[True]  # "on", as YAML reads it
@@ -69,7 +69,7 @@ def test_production_s_secrets_are_only_on_the_runner_of_this_repository_alone() 
             assert not (has_secrets and "pull_request" in started), file.name
 
 
-def test_an_action_of_somebody_else_is_one_commit_that_nobody_can_change() -> None:
+def test_foreign_actions_are_pinned_by_commit() -> None:
     for file in (ROOT / ".gitea").rglob("*.yaml"):
         for action in re.findall(r"uses: (?!\./)(.*)", file.read_text()):
             assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40} # v[\d.]+", action), file.name

@@ -73,7 +73,9 @@ def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Running
 
 
 @pytest.mark.parametrize("code", OF_HETZNER)
-def test_hetzner_refuses(hetzner: Running, slept: list[float], code: str) -> None:
+def test_hetzner_client_explains_each_documented_refusal(
+    hetzner: Running, slept: list[float], code: str
+) -> None:
     fix, repeated = HETZNER[code]
     for method in ("GET", "POST"):
         slept.clear()
@@ -86,7 +88,7 @@ def test_hetzner_refuses(hetzner: Running, slept: list[float], code: str) -> Non
 
 
 @pytest.mark.usefixtures("slept")
-def test_an_order_whose_answer_is_lost_is_not_given_twice(hetzner: Running) -> None:
+def test_hetzner_action_is_not_repeated_after_a_lost_answer(hetzner: Running) -> None:
     server = hetzner.ask("POST", "/servers", {"name": "honeydue-1", **BASE})[1]["server"]
     inject(hetzner.cloud.app, Fault("drop_after_change"))
     with pytest.raises(OpsError, match="reboot"):
@@ -94,14 +96,14 @@ def test_an_order_whose_answer_is_lost_is_not_given_twice(hetzner: Running) -> N
     assert hetzner.datacenter.reboot.call_count == 1
 
 
-def test_a_list_has_all_its_pages(hetzner: Running) -> None:
+def test_vendor_clients_read_all_pages_of_a_list(hetzner: Running) -> None:
     for number in range(51):
         hetzner.ask("POST", "/firewalls", {"name": str(number)})
     assert len(Hetzner(TOKEN).all("firewalls")) == 51
 
 
 @pytest.mark.parametrize("code", OF_CLOUDFLARE)
-def test_cloudflare_refuses(
+def test_cloudflare_client_explains_each_documented_refusal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slept: list[float], code: str
 ) -> None:
     cloud = cloudflare.CloudflareStandIn(tmp_path / "cloudflare.json", None, ZONES)
@@ -117,7 +119,7 @@ def test_cloudflare_refuses(
 @pytest.mark.parametrize(
     "answer", [Response("", 403, {"cf-mitigated": "challenge"}), Response("error code: 1010", 403)]
 )
-def test_cloudflares_own_refusal_is_not_the_applications_or_the_registrys(
+def test_cloudflare_block_is_not_blamed_on_the_application_or_the_registry(
     answer: Response, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = Listener(Request.application(lambda _: answer)).start().url
@@ -127,7 +129,7 @@ def test_cloudflares_own_refusal_is_not_the_applications_or_the_registrys(
     assert registry.may(registry.Credentials("gitea", "me", "token"), "admin", "write") is None
 
 
-def test_a_login_of_cloudflares_is_not_taken_for_the_admin_panel() -> None:
+def test_cloudflare_access_page_is_not_taken_for_the_admin_panel() -> None:
     request = httpx.Request("GET", "https://me.cloudflareaccess.com/cdn-cgi/access/login/x")
     assert "apiCidrs" in stopped_by_cloudflare(httpx.Response(200, request=request))
 

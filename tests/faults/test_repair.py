@@ -33,7 +33,7 @@ def deployed(lab: Lab) -> Lab:
     return lab
 
 
-def test_repair_leaves_alone_what_only_has_the_same_name(lab: Lab) -> None:
+def test_repair_does_not_adopt_a_foreign_resource_with_the_same_name(lab: Lab) -> None:
     theirs = {"name": "honeydue", "type": "spread", "labels": {"cluster": "other"}}
     url = f"{os.environ['HCLOUD_ENDPOINT']}/placement_groups"
     credentials = {"Authorization": "Bearer any"}

@@ -104,7 +104,7 @@ def test_each_change_by_hand_is_found_without_its_value_and_undone(production: P
         assert production.drifts() == [], line
 
 
-def test_a_restart_and_somebodys_own_objects_are_no_drift(production: Production) -> None:
+def test_rollout_restart_and_foreign_objects_are_no_drift(production: Production) -> None:
     production.shell("kubectl rollout restart deploy/api; kubectl annotate deploy/api note=mine")
     production.shell("kubectl create service clusterip mine --tcp=80")
     assert production.drifts() == []
@@ -112,7 +112,7 @@ def test_a_restart_and_somebodys_own_objects_are_no_drift(production: Production
 
 
 @pytest.mark.parametrize("undo", [False, True])
-def test_pods_with_another_secret_are_found(production: Production, undo: bool) -> None:
+def test_drift_includes_pods_with_another_secret(production: Production, undo: bool) -> None:
     """A killed release has given them, or `kubectl rollout undo` has brought them back."""
     other = json.loads(
         json.dumps(production.entry("Deployment", "api")).replace("-secrets-", "-old-")
@@ -142,7 +142,7 @@ def test_the_next_apply_of_pulumi_removes_what_kubectl_has_added(production: Pro
     assert production.drifts() == []
 
 
-def test_what_a_killed_release_has_created_is_deleted(production: Production) -> None:
+def test_objects_left_by_a_killed_release_are_deleted(production: Production) -> None:
     new = production.entry("Service", "api")
     new["inputs"]["metadata"]["name"] = "new-row"
     production.apply(new)

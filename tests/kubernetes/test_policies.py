@@ -130,12 +130,12 @@ def api(kubeconfig: str, older: tuple[str, str]) -> Api:
         f"evil.net/{API}",
     ],
 )
-def test_another_image_is_refused_by_name(api: Api, image: str) -> None:
+def test_admission_refuses_and_names_a_foreign_image(api: Api, image: str) -> None:
     with pytest.raises(Refused, match=rf"only {re.escape(OWN)}-<service>@sha256:…"):
         create(api, manifest_of("Pod", API, image))
 
 
-def test_every_place_of_a_pod_that_names_an_image_is_looked_at(api: Api) -> None:
+def test_admission_checks_every_image_field_of_a_pod(api: Api) -> None:
     hidden = [{"name": "hidden", "image": "evil:1"}]
     with pytest.raises(Refused, match="image evil:1 is refused"):
         create(api, manifest_of("Pod", API, initContainers=hidden))
@@ -149,12 +149,12 @@ def test_every_place_of_a_pod_that_names_an_image_is_looked_at(api: Api) -> None
     [*(manifest_of(kind, "evil:1") for kind in VERSIONS), cron_job("evil:1")],
     ids=lambda item: item["kind"],
 )
-def test_whatever_makes_pods_is_refused_at_once(api: Api, one: Object) -> None:
+def test_admission_refuses_every_workload_kind_with_a_foreign_image(api: Api, one: Object) -> None:
     with pytest.raises(Refused, match="image evil:1 is refused"):
         create(api, one)
 
 
-def test_our_images_and_those_of_k3s_run_and_a_preview_is_not_judged(api: Api) -> None:
+def test_admission_allows_our_images_k3s_images_and_dry_runs(api: Api) -> None:
     """A preview may show what the next policy allows."""
     create(api, manifest_of("Deployment", "registry.new/admin/honeydue-api:1"), "?dryRun=All")
     create(api, cron_job(API))
@@ -168,7 +168,7 @@ def test_our_images_and_those_of_k3s_run_and_a_preview_is_not_judged(api: Api) -
         until(lambda owner=owner: images_of(api, owner))  # type: ignore[misc]  # bound
 
 
-def test_an_older_release_is_replaced_scaled_and_followed_by_digest_only(
+def test_admission_lets_an_older_release_be_scaled_and_replaced_by_digest(
     api: Api, older: tuple[str, str]
 ) -> None:
     release, pod = older
@@ -188,14 +188,14 @@ def test_an_older_release_is_replaced_scaled_and_followed_by_digest_only(
     until(lambda: api.get(pod) is None)
 
 
-def test_many_containers_with_long_names_stay_within_the_budget(api: Api) -> None:
+def test_admission_stays_within_the_cel_cost_budget(api: Api) -> None:
     many = [f"{OWN}-{'long-' * 40}{number}{DIGEST}" for number in range(200)]
     release = create(api, manifest_of("Deployment", *many))
     # Every image is now compared with every image of before.
     api.patch(release, {"spec": {"replicas": 0}})
 
 
-def test_the_emergency_exit_is_open_within_seconds(api: Api) -> None:
+def test_deleting_the_admission_binding_takes_effect_within_seconds(api: Api) -> None:
     """The command in docs/book/08-registry-and-images.md."""
     try:
         api.delete(f"{ADMISSION}ybindings?labelSelector=app.kubernetes.io/name=admission")

@@ -33,7 +33,7 @@ def release(api: Api, path: str) -> None:
     api.patch(path, {"spec": {"template": {"spec": {"containers": [container]}}}})
 
 
-def test_the_new_worker_waits_while_the_old_one_is_still_ending(api: Api) -> None:
+def test_new_singleton_waits_until_the_old_pod_has_terminated(api: Api) -> None:
     path = worker(api)
     pods = "/api/v1/namespaces/kube-system/pods"
     (old,) = api.call("GET", f"{pods}?labelSelector=app={path.rpartition('/')[2]}")["items"]

@@ -13,7 +13,7 @@ from ops.release import canary
 from tests.ops.production import Production
 
 
-def test_a_pod_has_only_its_own_errors_and_times() -> None:
+def test_canary_statistics_count_only_the_pods_own_requests() -> None:
     def request(pod: str, status: int, minute: int) -> str:
         about = {"DownstreamStatus": status, "Duration": 1_000_000, "ServiceAddr": f"{pod}:8000"}
         return json.dumps({"StartUTC": f"2026-12-01T03:0{minute}:00.123456789Z", **about})
@@ -24,7 +24,7 @@ def test_a_pod_has_only_its_own_errors_and_times() -> None:
     assert canary._row("new", requests) == ("new", "1", "100.0%", "1 ms", "1 ms")
 
 
-def test_without_a_terminal_no_canary_begins(production: Production) -> None:
+def test_canary_refuses_without_a_terminal(production: Production) -> None:
     with pytest.raises(OpsError, match="no terminal"):
         deploy(production.stack, "bbbbbbb", canary=True, yes=True)
     assert production.running == "aaaaaaa"

@@ -90,7 +90,7 @@ def test_the_script_passes_shellcheck() -> None:
     subprocess.run(["shellcheck", str(SCRIPT)], check=True)
 
 
-def test_each_program_has_its_own_login_only() -> None:
+def test_each_backup_step_gets_only_its_own_credentials() -> None:
     """A hole in one opens neither what the other one has, nor the backups to both."""
     recording = declared()
     secrets = {
@@ -110,7 +110,7 @@ def test_each_program_has_its_own_login_only() -> None:
         assert all(volume.keys() <= {"name", "emptyDir", "configMap"} for volume in pod["volumes"])
 
 
-def test_every_row_comes_back_whatever_it_says_and_the_bucket_can_read_none(
+def test_backup_restores_every_row_and_is_encrypted_in_the_bucket(
     pods: Pods, server: Postgres
 ) -> None:
     rows = ["buy an EXTENSION cord, pg_stat_statements", "SET transaction_timeout = 0;", r"\."]
@@ -141,7 +141,7 @@ def test_the_lines_of_the_book_restore_without_this_program(pods: Pods, server: 
     assert server.ask("SELECT n FROM notes") == "1"
 
 
-def test_rows_and_tables_that_vanished_are_said(pods: Pods, server: Postgres) -> None:
+def test_verify_reports_vanished_rows_and_tables(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE people AS SELECT generate_series(1, 100) AS n")
     server.ask("CREATE TABLE homes AS SELECT 1 AS n; CREATE TABLE old ()")
     pods.job("dump", "store")
@@ -161,7 +161,7 @@ def test_a_backup_without_a_table_is_an_error(pods: Pods) -> None:
 
 
 @pytest.mark.parametrize("statement", ["ALTER TABLE notes ADD done boolean", "TRUNCATE notes"])
-def test_a_dump_gives_way_and_names_the_table_and_the_statement(
+def test_dump_yields_to_a_waiting_lock_and_names_table_and_statement(
     pods: Pods, server: Postgres, statement: str
 ) -> None:
     server.ask("CREATE TABLE notes AS SELECT repeat('x', 99) FROM generate_series(1, 9999)")
@@ -236,7 +236,7 @@ def proxy_with_its_own_cancel_key(server: Postgres) -> Iterator[str]:
         proxy.shutdown()
 
 
-def test_a_direct_host_behind_a_proxy_works_and_a_poolers_name_never(
+def test_backup_accepts_a_proxied_direct_host_and_refuses_a_pooler_host(
     pods: Pods, server: Postgres
 ) -> None:
     server.ask("CREATE TABLE notes ()")
@@ -450,7 +450,7 @@ def test_a_newer_server_than_the_client_is_an_error_and_no_backup(pods: Pods) ->
     assert "server version mismatch" in done.stdout
 
 
-def test_a_wrong_password_is_an_error_that_says_so(pods: Pods, server: Postgres) -> None:
+def test_backup_names_a_wrong_password(pods: Pods, server: Postgres) -> None:
     server.admin("ALTER ROLE honeydue PASSWORD 'right'")
     rules = Path(server.address["PGHOST"]) / "data" / "pg_hba.conf"
     rules.write_text("local all postgres trust\nlocal all all scram-sha-256\n")

@@ -118,7 +118,7 @@ def test_a_release_whose_errors_have_ended_is_a_good_one_again(production: Produ
     assert production.running == "bbbbbbb"
 
 
-def test_a_url_that_failed_before_is_not_the_release_s_fault_and_nobody_says_done(
+def test_url_that_failed_before_causes_no_rollback_and_no_success(
     production: Production, capsys: pytest.CaptureFixture[str]
 ) -> None:
     production.unhealthy = {"aaaaaaa", "bbbbbbb"}
@@ -128,7 +128,7 @@ def test_a_url_that_failed_before_is_not_the_release_s_fault_and_nobody_says_don
     assert "users get an error, as before" in capsys.readouterr().out
 
 
-def test_a_url_that_failed_once_before_is_not_forgiven(
+def test_url_that_failed_only_once_before_still_causes_a_rollback(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 3)
@@ -145,7 +145,7 @@ def test_a_deploy_brings_the_settings_too_and_remembers_the_images(production: P
     assert production.stack.config()["honeydue:images"] == {"api/aaaaaaa/": "sha256:aaaaaaa"}
 
 
-def test_settings_that_fail_leave_the_file_too_and_are_named(
+def test_failed_settings_are_removed_from_the_file_and_named(
     production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The next plain `pulumi up` would bring them again."""
@@ -194,7 +194,7 @@ def _locked(stack: Stack, **_: Any) -> None:
     raise LockedError(stack.name, [])
 
 
-def test_who_finds_the_stack_locked_after_the_preview_leaves_no_release_in_the_settings(
+def test_deploy_that_meets_a_locked_stack_leaves_the_settings_unchanged(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Stack, "up", _locked)
@@ -212,7 +212,7 @@ def test_a_rollback_that_finds_the_stack_locked_says_that_it_failed(
     assert "Production may still run bbbbbbb" in capsys.readouterr().out
 
 
-def test_settings_that_cannot_be_written_are_said_and_the_same_verb_writes_them_later(
+def test_unwritable_settings_are_reported_and_written_by_the_next_deploy(
     production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = production.stack.file
@@ -226,7 +226,7 @@ def test_settings_that_cannot_be_written_are_said_and_the_same_verb_writes_them_
 
 
 @pytest.mark.parametrize("dry_run", [True, False])
-def test_who_says_no_finds_everything_as_it_was(
+def test_declined_deploy_changes_nothing(
     production: Production, dry_run: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(plan, "confirmed", lambda *_, **__: False)
@@ -236,7 +236,7 @@ def test_who_says_no_finds_everything_as_it_was(
     assert production.running == "aaaaaaa"
 
 
-def test_a_rollback_goes_to_the_last_good_release_that_nobody_left(production: Production) -> None:
+def test_rollback_skips_releases_that_were_rolled_back(production: Production) -> None:
     for commit in ("bbbbbbb", "ccccccc"):
         deploy(production.stack, commit, yes=True)
     # It fails before any service changes, so it needs no rollback.

@@ -83,7 +83,7 @@ def test_an_image_that_runs_and_is_gone_is_named(
         images.missing(stack(), cluster("0000001"))
 
 
-def test_stays_what_runs_is_among_the_newest_releases_or_was_tagged_by_hand(folder: Path) -> None:
+def test_prune_keeps_running_recent_and_hand_tagged_images(folder: Path) -> None:
     commits = [f"{number:07}" for number in range(50, 0, -1)]
     push(folder, *commits, "before-migration")
     images.prune(stack(*commits), cluster("0000007"))
@@ -94,7 +94,7 @@ def test_stays_what_runs_is_among_the_newest_releases_or_was_tagged_by_hand(fold
     assert api == {*worker, "0000007"}
 
 
-def test_nothing_is_deleted_while_the_history_is_younger_than_the_images(folder: Path) -> None:
+def test_prune_deletes_nothing_with_a_short_history(folder: Path) -> None:
     """As after a rebuild without the old state."""
     push(folder, *(f"{number:07}" for number in range(50)))
     images.prune(stack("0000049", "0000048"), cluster("0000049"))

@@ -104,7 +104,7 @@ def test_a_new_stack_gets_the_newest_tried_k3s_although_stable_is_newer(
 
 
 @pytest.mark.usefixtures("hetzner", "cloudflare")
-def test_from_nothing_to_a_preview_with_every_setting_and_a_strong_passphrase(
+def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
     clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     answer(
@@ -149,7 +149,7 @@ def test_hetzners_token_must_be_known_and_may_write(
     assert hetzner.app.store.snapshot() == before
 
 
-def test_cloudflares_token_is_told_each_permission_that_it_lacks(
+def test_init_names_each_permission_that_the_cloudflare_token_lacks(
     cloudflare: CloudflareStandIn, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = cloudflare.app.store.snapshot()
@@ -163,7 +163,7 @@ def test_cloudflares_token_is_told_each_permission_that_it_lacks(
     assert cloudflare.app.store.snapshot() == before
 
 
-def test_nodes_get_no_token_that_may_write_and_builds_one_that_may(
+def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
     answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     config = {

@@ -32,7 +32,7 @@ def begun(production: Production, **by: Any) -> None:
     production.cluster.others[f"configmaps/{NAME}"] = config_map
 
 
-def test_beside_another_operation_nothing_changes(production: Production) -> None:
+def test_held_lock_stops_every_change(production: Production) -> None:
     begun(production)
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna on laptop") as refused:
         deploy(production.stack, "bbbbbbb", yes=True)
@@ -40,7 +40,7 @@ def test_beside_another_operation_nothing_changes(production: Production) -> Non
     assert production.running == production.release == "aaaaaaa"
 
 
-def test_an_operation_whose_process_has_ended_stops_nobody(
+def test_lock_of_a_dead_process_is_ignored(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     process = os.fork()
@@ -54,7 +54,7 @@ def test_an_operation_whose_process_has_ended_stops_nobody(
     assert current(cluster) is None
 
 
-def test_only_one_of_two_can_begin(production: Production) -> None:
+def test_only_one_of_two_commands_acquires_the_lock(production: Production) -> None:
     with acquire_lock(production.stack, "one"):
         with pytest.raises(OpsError, match="one, by"), acquire_lock(production.stack, "two"):
             pass
@@ -63,7 +63,7 @@ def test_only_one_of_two_can_begin(production: Production) -> None:
         assert holder.title == "one"
 
 
-def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
+def test_cluster_lock_acquired_during_the_question_is_not_broken(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def yes_but_late(*_: object, **__: object) -> bool:
@@ -77,7 +77,9 @@ def test_an_operation_that_began_during_the_question_is_not_ended_by_its_answer(
         pass
 
 
-def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pulumi_lock_acquired_during_the_question_is_not_broken(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     stack, names = mock.Mock(), ("anna", "ben")
     stack.history.return_value = []
     stack.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
@@ -88,7 +90,7 @@ def test_nor_is_a_run_of_pulumi(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize(("started", "removed"), [(("03:00", "03:00"), 1), (("03:00", "03:05"), 0)])
-def test_pulumi_cloud_names_only_the_user_and_a_relative_time(
+def test_pulumi_cloud_lock_is_recognized_although_its_relative_time_changes(
     monkeypatch: pytest.MonkeyPatch, started: tuple[str, str], removed: int
 ) -> None:
     stack, ages = mock.Mock(), ("10 seconds ago", "25 seconds ago")
@@ -117,7 +119,7 @@ def test_yes_breaks_no_lock_of_another_machine(
     assert not holder.killed
 
 
-def test_the_flag_breaks_the_locks_that_are_there(production: Production) -> None:
+def test_break_lock_removes_the_existing_locks(production: Production) -> None:
     begun(production)
     holder = {
         "pid": 1,

@@ -143,7 +143,7 @@ def test_the_wait_for_the_full_hour_covers_the_time_that_users_need_to_follow(
     assert waited == [360, 60, 600]
 
 
-def test_a_difference_counts_until_that_very_one_is_accepted() -> None:
+def test_difference_stops_the_move_until_it_is_accepted() -> None:
     old = {"admin/": Reply(401), "app/": Reply(200, ["x-frame-options"]), "api/": Reply(200)}
     new = {"admin/": Reply(200), "app/": Reply(200), "api/": Reply(200, ["x-frame-options"])}
     admin, app = behaviour.compare(old, new.__getitem__, [], seconds=0)
@@ -224,7 +224,7 @@ def test_init_says_that_a_database_in_america_is_far_from_nuremberg() -> None:
 @pytest.mark.parametrize(
     "old", [("api", "A", OLD), ("*", "A", OLD), ("api", "CNAME", "servers.myhoneydue.com")]
 )
-def test_records_of_any_kind_lead_users_in_and_back(
+def test_move_renames_records_of_any_type_in_both_directions(
     old: tuple[str, str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud = CloudflareStandIn(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})

@@ -99,7 +99,7 @@ def test_a_restart_reboots_one_node_after_the_other(lab: Lab) -> None:
     assert unfinished(lab.fake_cluster) is None
 
 
-def test_after_a_kill_it_goes_on_and_reboots_no_node_twice(
+def test_killed_restart_resumes_and_reboots_no_node_twice(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def killed(*_: object) -> None:
@@ -124,7 +124,7 @@ def test_a_node_that_cannot_be_drained_gets_its_users_back(lab: Lab) -> None:
     assert unfinished(lab.fake_cluster) is None
 
 
-def test_no_node_is_touched_that_etcd_needs(lab: Lab) -> None:
+def test_maintenance_refuses_a_node_that_the_quorum_needs(lab: Lab) -> None:
     lab.fake_cluster.health["honeydue-3"] = SILENT
     with pytest.raises(OpsError, match=r"honeydue-1 is needed(.|\n)*honeydue-3: no answer"):
         restart(lab.stack, "honeydue-1", yes=True)
@@ -179,7 +179,7 @@ def test_no_node_is_drained_for_a_k3s_that_it_could_not_install(
 
 
 @pytest.mark.parametrize("away", ["HONEYDUE_K3S", "HONEYDUE_REGISTRY"])
-def test_no_node_is_rebuilt_while_what_it_downloads_is_away(
+def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, away: str
 ) -> None:
     lab.stack.set("docker:registryAuth", [{"address": "gitea", "username": "a", "password": "b"}])
@@ -192,14 +192,14 @@ def test_no_node_is_rebuilt_while_what_it_downloads_is_away(
     assert lab.events == []
 
 
-def test_a_plan_leaves_out_a_node_whose_line_was_deleted_meanwhile(lab: Lab) -> None:
+def test_maintenance_skips_a_node_that_was_removed_from_the_settings(lab: Lab) -> None:
     begin(lab.fake_cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
     lab.hetzner.ask("POST", "/servers", {"name": "honeydue-4", **BASE})
     assert upgrade(lab.stack, yes=True)
     assert lab.events == one("honeydue-1", "is new")
 
 
-def test_two_operators_cannot_both_begin(lab: Lab) -> None:
+def test_only_one_of_two_operators_begins_a_maintenance(lab: Lab) -> None:
     begin(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})
     with pytest.raises(OpsError):
         begin(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})

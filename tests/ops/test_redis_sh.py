@@ -181,7 +181,9 @@ def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod
     assert new.ask("SET", "a", "b") == "OK"
 
 
-def test_zeros_at_the_end_of_its_file_cost_no_key(pods: tuple[RedisPod, RedisPod]) -> None:
+def test_redis_loses_no_key_to_zeros_at_the_end_of_its_append_only_file(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
     pod = pods[0]
     pod.end(signal.SIGTERM)
     (file,) = pod.folder.glob("appendonlydir/*.incr.aof")

@@ -27,7 +27,7 @@ def _after(old: dict[str, Any]) -> list[dict[str, Any]]:
     return list(state["resources"])
 
 
-def test_the_one_that_it_replaces_is_deleted_by_the_next_up_if_it_is_still_there() -> None:
+def test_replaced_resource_is_marked_for_deletion_in_the_state() -> None:
     (only,) = _after({"id": "6", "pendingReplacement": True})
     assert only["id"] == "7"
     new, old = _after({"id": "6"})

@@ -110,7 +110,7 @@ def test_a_log_that_is_refused_ends_no_command_and_loses_no_exit_code(
 
 
 @pytest.mark.parametrize(
-    ("said", "is_broken"),
+    ("output", "is_broken"),
     [(b"error: connection reset", True), (b"cannot attach a container in a completed pod", False)],
 )
 def test_input_that_breaks_off_is_no_success(output: bytes, is_broken: bool) -> None:
@@ -123,7 +123,7 @@ def test_input_that_breaks_off_is_no_success(output: bytes, is_broken: bool) -> 
         one_off("terminated").copy_output(with_input=True)
 
 
-def test_its_pod_has_all_of_the_row_but_what_serves_users() -> None:
+def test_run_pod_is_the_rows_pod_without_ports_probes_and_sidecars() -> None:
     declared = pod(next(workload for name, workload in workloads().items() if name.endswith("api")))
     spec = pod_for(declared, ["sh", "-c", "echo $(date) $$"])
     (container,), (own,) = spec["containers"], declared["containers"]

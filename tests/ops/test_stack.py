@@ -63,7 +63,7 @@ def test_a_full_disk_leaves_the_settings_whole(tmp_path: Path) -> None:
     assert [file.read_text() for file in tmp_path.iterdir()] == [text]
 
 
-def test_an_error_names_what_fixes_it(
+def test_pulumi_errors_name_their_fix(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(OpsError, match="has no stack other"):
@@ -78,7 +78,7 @@ def test_an_error_names_what_fixes_it(
         production.stack.preview()
 
 
-def test_a_state_that_has_changed_since_it_was_read_stays(production: Production) -> None:
+def test_state_import_refuses_after_a_concurrent_change(production: Production) -> None:
     read = production.stack.export()
     production.stack.replace_state(read)  # nothing has changed
     production.stack.set("honeydue:release", "bbbbbbb")
@@ -90,7 +90,7 @@ def test_a_state_that_has_changed_since_it_was_read_stays(production: Production
 
 
 @pytest.mark.usefixtures("production")
-def test_the_stack_is_the_named_one_else_the_environment_s_else_the_selected_one_else_prod(
+def test_stack_is_chosen_by_option_then_environment_then_selection(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delenv("PULUMI_STACK")

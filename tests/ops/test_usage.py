@@ -40,7 +40,7 @@ def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
     return {finding.about: finding.cause for finding in usage.check(cluster, nodes)}
 
 
-def test_what_is_nearly_full_is_named_before_it_does_harm() -> None:
+def test_status_warns_of_nearly_full_disks_memory_and_etcd() -> None:
     assert {*warnings(summary(16, 6), "1.3e+09")} == {"honeydue-1's disk", "etcd"}
     assert {*warnings(summary(40, 7.8))} == {"honeydue-1's memory"}
 
@@ -50,12 +50,12 @@ def test_redis_warns_before_it_refuses_writes() -> None:
     assert "refuses every write" in warnings(summary(40, 1, redis=240))["Redis"]
 
 
-def test_nothing_is_said_of_a_healthy_cluster_or_of_a_silent_one() -> None:
+def test_healthy_or_silent_cluster_gets_no_usage_warning() -> None:
     assert warnings(summary(40, 4, redis=100), "5e+07") == {}
     assert warnings() == {}
 
 
-def test_a_node_ends_pods_where_the_warning_says_it() -> None:
+def test_usage_warning_matches_the_kubelets_eviction_thresholds() -> None:
     (evictions,) = [
         argument for argument in k3s(boot(1))["kubelet-arg"] if "eviction-hard" in argument
     ]

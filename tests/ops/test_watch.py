@@ -27,7 +27,7 @@ def look() -> None:
     assert cli.main(["watch"]) == 0
 
 
-def test_somebody_is_woken_only_when_production_is_not_well(
+def test_watch_alerts_only_when_production_is_not_well(
     production: Production, reported: Healthchecks
 ) -> None:
     look()
@@ -42,7 +42,7 @@ def test_somebody_is_woken_only_when_production_is_not_well(
     assert "\x1b" not in text
 
 
-def test_while_pulumis_state_is_away_nobody_is_woken_as_long_as_users_get_answers(
+def test_watch_does_not_alert_for_a_silent_backend_while_users_get_answers(
     production: Production, reported: Healthchecks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     look()

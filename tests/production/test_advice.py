@@ -36,7 +36,7 @@ def follow(operator: Operator, user: User, *, for_seconds: int = 0) -> None:
 
 
 @pytest.mark.parametrize("lost", [1, 2])
-def test_lost_servers(operator: Operator, user: User, lost: int) -> None:
+def test_advice_for_lost_servers_works(operator: Operator, user: User, lost: int) -> None:
     keys = operator.output("kubeconfig-operator")
     for name in NODES[-lost:]:
         operator.rehearsal("lose", "server", name)
@@ -46,7 +46,7 @@ def test_lost_servers(operator: Operator, user: User, lost: int) -> None:
     assert operator.refusal(keys) == "", "the cluster keeps its keys"
 
 
-def test_a_server_that_is_switched_off(operator: Operator, user: User) -> None:
+def test_advice_for_a_switched_off_server_works(operator: Operator, user: User) -> None:
     server = f"{operator.led()['HCLOUD_ENDPOINT']}/servers/{operator.servers()[NODES[1]]['id']}"
     credentials = {"Authorization": "Bearer any"}
     httpx.post(f"{server}/actions/poweroff", headers=credentials).raise_for_status()
@@ -65,13 +65,15 @@ def test_a_server_that_is_switched_off(operator: Operator, user: User) -> None:
         "cordon honeydue-2",
     ],
 )
-def test_a_change_by_hand(operator: Operator, user: User, by_hand: str) -> None:
+def test_advice_for_a_change_by_hand_works(operator: Operator, user: User, by_hand: str) -> None:
     operator.must("kubectl", "-n", "honeydue", *by_hand.split())
     time.sleep(3)  # until Traefik knows it
     follow(operator, user)
 
 
-def test_a_release_that_is_broken_behind_its_health_check(operator: Operator, user: User) -> None:
+def test_advice_for_a_release_that_is_broken_behind_its_health_check_works(
+    operator: Operator, user: User
+) -> None:
     operator.rehearsal("behave", "api", "answers-500")
     print(operator.must(*OPS, "deploy", "--yes"))
     operator.rehearsal("behave", "api", "ok")
@@ -82,7 +84,7 @@ def test_a_release_that_is_broken_behind_its_health_check(operator: Operator, us
 
 
 @pytest.mark.parametrize("then_pulumi_up", [False, True])
-def test_a_crashing_release_whose_terminal_was_killed(
+def test_advice_for_a_killed_crashing_release_works(
     operator: Operator, user: User, then_pulumi_up: bool
 ) -> None:
     """Pulumi's state still has the old api. `pulumi up` does not see that, and clears the list of
@@ -103,7 +105,7 @@ def secret_of_api(operator: Operator) -> str:
 
 
 @pytest.mark.parametrize("then_refresh", [False, True])
-def test_a_rotated_secret_that_kubectl_has_undone(
+def test_advice_for_a_secret_rotation_that_kubectl_has_undone_works(
     operator: Operator, user: User, then_refresh: bool
 ) -> None:
     operator.must("pulumi", "refresh", "--yes")
@@ -131,9 +133,7 @@ def test_a_rollback_after_kubectl_has_undone_the_release_does_not_bring_it_back(
     operator.must(*OPS, "status")
 
 
-def test_settings_whose_deploy_was_killed_and_that_pulumi_up_has_not_undone(
-    operator: Operator, user: User
-) -> None:
+def test_advice_for_the_settings_of_a_killed_deploy_works(operator: Operator, user: User) -> None:
     file = operator.checkout / STACK_FILE
     before = file.read_text()
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "578")

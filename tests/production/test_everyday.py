@@ -163,7 +163,7 @@ def test_a_wrong_middleware_changes_no_service_and_no_route(
 
 
 @pytest.mark.long
-def test_every_line_of_the_page_to_type(operator: Operator, tmp_path: Path) -> None:
+def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Path) -> None:
     """In another folder than the repository, where the page allows that."""
     (tmp_path / "fix.sql").write_text("SELECT 'fixed';")
     ops = f'ops() {{ PYTHONPATH={operator.checkout} {shlex.join(OPS)} "$@"; }}'
@@ -194,7 +194,7 @@ def merged(old: Any, new: Any) -> Any:
 
 
 @pytest.mark.long
-def test_every_line_of_the_page_for_the_table(operator: Operator, user: User) -> None:
+def test_every_table_example_of_everyday_tasks_works(operator: Operator, user: User) -> None:
     file = operator.checkout / STACK_FILE
     settings = file.read_text()
     operator.must("git", "init", "--quiet", "../web")

@@ -61,7 +61,7 @@ def test_a_new_row_of_the_table_answers_at_its_host(operator: Operator, user: Us
     assert user.ask("pdf.honeydue.test").json()["pod"].startswith("pdf-")
 
 
-def test_deleted_data_comes_back_beside_the_living_database(operator: Operator) -> None:
+def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) -> None:
     server = Postgres(operator.home / "database")
     server.ask("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
     assert "stored" in operator.must(*DATABASE, "backup")

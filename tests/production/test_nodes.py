@@ -25,7 +25,7 @@ def lines(operator: Operator, *names: str, agent: str = "") -> None:
     operator.edit("honeydue:cluster", lambda cluster: {**(cluster or {}), "nodes": nodes})
 
 
-def test_nodes_come_by_a_line_of_the_settings_and_go_without_it_although_up_is_killed(
+def test_nodes_join_and_leave_by_the_settings_although_up_is_killed(
     operator: Operator, user: User
 ) -> None:
     before = operator.servers()

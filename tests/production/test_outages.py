@@ -75,7 +75,7 @@ def variable(operator: Operator) -> str:
         pytest.param(PARTIES, marks=[pytest.mark.long, pytest.mark.gate]),
     ],
 )
-def test_status_a_variable_and_a_rollback_need_none_of_them(
+def test_status_a_variable_change_and_a_rollback_need_no_vendor(
     operator: Operator, user: User, parties: list[str]
 ) -> None:
     user.soon(lambda: operator.run(*OPS, "status").code == 0)
@@ -123,7 +123,7 @@ def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(
 
 
 @pytest.mark.long
-def test_a_failed_deploy_goes_back_without_them(operator: Operator) -> None:
+def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
     operator.rehearsal("behave", "api", "crashes")
     with away(operator, *STAND_INS, "the bucket") as shell:
         answer = operator.run(*OPS, "deploy", "--yes", **shell)
@@ -152,7 +152,7 @@ def test_a_host_comes_back_with_its_records_or_they_are_named(
 
 @pytest.mark.long
 @pytest.mark.parametrize("party", ["Hetzner", "Cloudflare", "the registry", "K3s's servers"])
-def test_no_server_is_deleted_while_a_new_one_would_miss_somebody(
+def test_no_server_is_deleted_while_a_dependency_of_a_new_one_is_down(
     operator: Operator, party: str
 ) -> None:
     with away(operator, party) as shell:

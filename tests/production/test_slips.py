@@ -74,7 +74,9 @@ SLIPS: Final = {
 
 
 @pytest.mark.parametrize("typed", SLIPS)
-def test_a_slip_gets_its_sentence(operator: Operator, typed: str, tmp_path: Path) -> None:
+def test_operator_mistakes_get_their_error_message(
+    operator: Operator, typed: str, tmp_path: Path
+) -> None:
     def production() -> object:
         states = [file.read_text() for file in operator.home.glob("state/.pulumi/stacks/*/*.json")]
         return operator.servers(), states, sorted(operator.checkout.glob("Pulumi*"))

@@ -55,7 +55,7 @@ def follow(operator: Operator, line: str, home: Path) -> None:
     operator.must(*words, typed=TYPED.get(line, ""), **environment)
 
 
-def test_the_page_shuts_a_thief_out_while_users_are_served(
+def test_stolen_laptop_runbook_locks_the_thief_out_without_downtime(
     operator: Operator, user: User, tmp_path: Path
 ) -> None:
     stolen = operator.output("kubeconfig-operator")
@@ -88,7 +88,7 @@ def test_the_passphrase_changes_as_the_book_says(operator: Operator, tmp_path: P
     assert operator.changes() == planned
 
 
-def test_new_keys_shut_out_who_has_read_the_state_although_the_verb_was_killed_twice(
+def test_rebuild_with_new_keys_revokes_old_keys_although_it_is_killed_twice(
     operator: Operator, user: User, tmp_path: Path
 ) -> None:
     (thief,) = yaml.safe_load(operator.output("adminKubeconfig"))["users"]

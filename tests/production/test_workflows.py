@@ -112,7 +112,7 @@ def test_no_job_runs_what_was_not_published(gitea: Gitea, tmp_path: Path) -> Non
     gitea.pulumi.write_bytes(published)
 
 
-def test_a_push_shows_what_it_would_change_and_the_button_changes_it(
+def test_push_previews_and_the_manual_workflow_deploys(
     operator: Operator, gitea: Gitea, tmp_path: Path
 ) -> None:
     app = operator.home / "app"
@@ -139,7 +139,9 @@ def test_a_push_shows_what_it_would_change_and_the_button_changes_it(
     assert operator.changes() == {}
 
 
-def test_by_the_clock_healthchecks_gets_the_status(gitea: Gitea, tmp_path: Path) -> None:
+def test_scheduled_workflow_reports_the_status_to_healthchecks(
+    gitea: Gitea, tmp_path: Path
+) -> None:
     with healthchecks() as service:
         secrets = {**gitea.secrets, "HEALTHCHECKS_PING_URL": service.url}
         gitea.runner.start("schedule", gitea.checkout(tmp_path / "checkout"), **secrets)

@@ -230,7 +230,7 @@ def test_a_build_secret_reaches_docker_alone_and_is_never_shown(workspace: Works
     assert "0.1 [secret]\n0.2 no [secret]\n" in workspace.run().stderr
 
 
-def test_a_login_is_in_the_one_form_that_docker_takes_from_the_environment() -> None:
+def test_registry_credentials_have_the_form_of_docker_auth_config() -> None:
     """`parseEnvConfig` of github.com/docker/cli refuses any field beside `auth`."""
     (entry,) = json.loads(READER.docker_config)["auths"].values()
     assert entry == {"auth": READ}
@@ -315,7 +315,7 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
         ("trivy", 3, "CVE-2026-12345", "honeydue/trivyignore.yaml"),
     ],
 )
-def test_a_release_that_stops_half_way_names_the_way_out_and_the_next_run_makes_it(
+def test_failed_build_names_its_fix_and_the_next_run_completes_it(
     workspace: Workspace, program: str, code: int, says: str, named: str
 ) -> None:
     workspace.fails = {program: (code, says)}

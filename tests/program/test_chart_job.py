@@ -45,7 +45,7 @@ def daemon_set(values: str, *, updated: int = 3) -> Any:
     return {"metadata": metadata, "status": {**status, "updatedNumberScheduled": updated}}
 
 
-def test_a_value_that_kubernetes_refuses_ends_up_with_the_jobs_own_words() -> None:
+def test_refused_chart_value_fails_with_the_chart_jobs_message() -> None:
     created = {"old": "2026-12-22T10:00:00Z", "new": "2026-12-22T10:00:09Z"}
     pods = [{"metadata": {"name": k, "creationTimestamp": v}} for k, v in created.items()]
     log = f"{chart_job.SYSTEM}/pods/{{}}/log?tailLines=20"

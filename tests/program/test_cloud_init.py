@@ -30,7 +30,7 @@ def k3s(node: NodeBoot) -> dict[str, Any]:
     return parsed
 
 
-def test_the_founders_user_data_is_the_recorded_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_founders_user_data_matches_the_golden_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cloud_init, "_script", lambda: "node.sh\n")
     agrees(GOLDEN, render(boot(1)))
 
@@ -64,7 +64,7 @@ def test_a_key_that_gos_yaml_would_read_as_a_number_stays_text(key: str) -> None
     assert f"password: '{key}'\n" in text
 
 
-def test_a_node_keeps_for_itself_what_the_room_for_pods_is_counted_with() -> None:
+def test_reserved_resources_match_the_capacity_calculation() -> None:
     arguments = "\n".join(k3s(boot(1))["kubelet-arg"])
     kept = re.findall(r"memory(?:\.available)?[=<](\d+)Mi", arguments)
     assert sum(map(int, kept)) == 2560, "whoever changes it counts that room again"

@@ -211,7 +211,7 @@ def test_the_first_node_of_a_new_cluster_founds_it_unless_somebody_answers(
     assert machine.joined == "10.10.1.12", "its data was lost before it was ready once"
 
 
-def test_who_joins_asks_peers_of_this_clusters_ca(machine: Machine) -> None:
+def test_joining_node_trusts_only_peers_with_the_clusters_ca(machine: Machine) -> None:
     machine.answer("10.10.1.11/ping", "<html>")  # something else on that port
     machine.answer("10.10.1.13/ping", "pong", after=14)
     machine.must("join")

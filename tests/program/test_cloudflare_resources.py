@@ -28,7 +28,7 @@ def sent() -> Callable[[Callable[[], Any]], Wire]:
     return lambda program: sorted(recording.record(program).requests, key=about)
 
 
-def test_pulumi_gets_of_each_resource_what_the_packages_own_class_sends(
+def test_cloudflare_resources_send_what_the_sdk_classes_send(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     import pulumi_cloudflare  # noqa: PLC0415 - two seconds, and this test alone needs it
@@ -51,7 +51,7 @@ def test_pulumi_gets_of_each_resource_what_the_packages_own_class_sends(
     assert ours == to_cloudflare()
 
 
-def test_no_preview_waits_for_the_package() -> None:
+def test_preview_does_not_import_the_cloudflare_sdk() -> None:
     """Two seconds (docs/decisions.md)."""
     asked = (
         "import sys, honeydue.cloudflare.edge, honeydue.providers, honeydue.cloudflare.fetch_ranges"

@@ -35,7 +35,7 @@ def condition(fake_cluster: FakeCluster, name: str, kind: str, status: str) -> N
 # --- who is healthy ---
 
 
-def test_a_manager_is_healthy_only_when_everything_says_so(fake_cluster: FakeCluster) -> None:
+def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: FakeCluster) -> None:
     assert not any(node.problem for node in fake_cluster.nodes().values())
     fake_cluster.health["honeydue-1"] = (
         SILENT  # deleted less than 40 s ago: its Node still says Ready

@@ -24,7 +24,7 @@ def record(name: str, content: str, comment: str = "", type_: str = "A") -> dict
     return {"name": name, "type": type_, "content": content, "comment": comment, "proxied": True}
 
 
-def test_each_record_that_also_has_our_host_is_told_with_what_it_means() -> None:
+def test_conflicting_records_are_reported_with_their_effect() -> None:
     by_staging = "honeydue-staging-1, made by Pulumi stack staging"
     records = [
         record("api.myhoneydue.com", "192.0.2.1", "honeydue-1, made by Pulumi stack prod"),
@@ -56,7 +56,7 @@ def zone_has(monkeypatch: pytest.MonkeyPatch, answer: Any) -> None:
     monkeypatch.setattr(Cloudflare, "call", get)
 
 
-def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
+def test_zone_check_names_missing_permissions_and_spares_foreign_rules(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, [])
@@ -69,7 +69,7 @@ def test_what_the_token_lacks_is_named_and_the_zones_own_rules_are_spared(
         assert "the zone's own rate limiting rules" in rate_limit_problem()
 
 
-def test_what_a_broken_run_has_left_in_the_zone_does_not_keep_ops_repair_from_it(
+def test_leftover_zone_rules_do_not_block_repair(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, {"name": "honeydue", "rules": ["ours"]})

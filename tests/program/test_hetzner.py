@@ -18,7 +18,9 @@ def production(monkeypatch: pytest.MonkeyPatch) -> Recording:
     return run(monkeypatch)
 
 
-def test_cloudflare_reaches_the_web_and_the_operator_all_else(production: Recording) -> None:
+def test_firewall_admits_cloudflare_to_http_and_the_operator_to_the_rest(
+    production: Recording,
+) -> None:
     declared = production.one("hcloud:index/firewall:Firewall").inputs["rules"]
     assert {rule["direction"] for rule in declared} == {"in"}
     sources = {(rule["protocol"], rule.get("port")): {*rule["sourceIps"]} for rule in declared}
@@ -33,7 +35,7 @@ def test_cloudflare_reaches_the_web_and_the_operator_all_else(production: Record
     assert "22" not in {rule.port for rule in rules(operator=closed, cloudflare=PINNED)}
 
 
-def test_a_server_stays_what_it_was_made_as(production: Recording) -> None:
+def test_server_ignores_changes_of_image_type_location_and_user_data(production: Recording) -> None:
     """Another of these inputs would replace it, or switch it off."""
     (key,) = production.all("SshKey")
     for server in production.all("Server"):
@@ -92,7 +94,7 @@ def test_only_the_first_node_of_a_new_cluster_founds(monkeypatch: pytest.MonkeyP
     assert founders(run(monkeypatch)) == ["honeydue-1"]
 
 
-def test_a_new_manager_asks_those_that_leave_in_the_same_run(
+def test_new_manager_may_join_through_a_leaving_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     old = {"labels": {"role": "manager"}, "private_net": [{"ip": "10.10.1.11"}]}

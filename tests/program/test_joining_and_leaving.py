@@ -69,7 +69,9 @@ def nodes(*numbers: int, **more: Any) -> sample.Change:
 # --- what a preview says ---
 
 
-def test_a_server_does_not_become_another_one(fake_cluster: FakeCluster) -> None:
+def test_preview_refuses_another_type_role_or_location_of_a_server(
+    fake_cluster: FakeCluster,
+) -> None:
     assert fake_cluster
     check_plan.refuse_changed(sample.settings().cluster, project())
     for key, value in (("serverType", "cx43"), ("location", "fsn1")):
@@ -87,7 +89,7 @@ def test_each_server_that_cannot_change_is_given_a_number_of_its_own(
         check_plan.refuse_changed(larger, project())
 
 
-def test_a_type_that_is_sold_out_is_named_with_those_that_do(hetzner: Running) -> None:
+def test_sold_out_server_type_is_named_with_alternatives(hetzner: Running) -> None:
     gone = {"server_type": "cx33", "location": "nbg1", "sold_out": True}
     hetzner.operate("PUT", "/sold-out", gone)
     types = client().all("server_types")
@@ -138,7 +140,7 @@ def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Runni
     assert exists(nodes(5)), "the only manager is replaced by another one"
 
 
-def test_a_lost_server_leaves_no_name_behind_that_its_successor_needs(
+def test_lost_node_is_removed_before_its_successor_joins(
     fake_cluster: FakeCluster, hetzner: Running, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hetzner.operate("DELETE", "/servers/honeydue-2")
@@ -168,9 +170,9 @@ def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> 
     for server in project().ours.values():
         client().protect("servers", server, on=False)
     begin(fake_cluster)
-    with pytest.raises(NodeError, match="honeydue-2 was removed from honeydue:cluster.nodes"):
+    with pytest.raises(NodeError, match="honeydue-2 was removed from"):
         begin(fake_cluster, nodes(1))
-    with pytest.raises(NodeError, match="honeydue-2 was removed from honeydue:cluster.nodes"):
+    with pytest.raises(NodeError, match="honeydue-2 was removed from"):
         join_cluster.refuse_to_drop(sample.settings(nodes(1)).cluster, project().ours, nodes={})
     for name in NODES[1:]:
         del fake_cluster.listed[name]

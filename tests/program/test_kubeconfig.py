@@ -13,7 +13,7 @@ from .recording import Recording
 from .test_whole_program import run
 
 
-def test_it_opens_a_healthy_manager() -> None:
+def test_kubeconfig_points_at_a_healthy_manager() -> None:
     fake_cluster = FakeCluster(health={"honeydue-1": SILENT})
     servers = {f"honeydue-{number}": f"203.0.113.{number}" for number in (1, 2, 3)}
     assert access.first_healthy(servers, fake_cluster.nodes()) == "honeydue-2"
@@ -30,7 +30,7 @@ def let_in(recording: Recording) -> dict[str, str]:
     return {subject["name"].split(":")[1]: subject["name"] for subject in binding["subjects"]}
 
 
-def test_each_person_has_a_key_whose_own_group_is_let_in(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_kubeconfig_has_its_own_bound_group(monkeypatch: pytest.MonkeyPatch) -> None:
     recording = with_people(monkeypatch, operator=1, anna=2)
     groups = let_in(recording)
     assert groups.keys() == {"operator", "anna"}

@@ -55,7 +55,7 @@ def backwards(stack: dict[str, Any]) -> None:
     ],
     ids=["release", "token", "setting", "secret"],
 )
-def test_a_change_restarts_those_who_read_it_and_no_other(
+def test_configuration_change_restarts_only_its_readers(
     changes: tuple[sample.Change, ...], restarted: set[str]
 ) -> None:
     """A release whose images are the same restarts nothing."""
@@ -63,7 +63,7 @@ def test_a_change_restarts_those_who_read_it_and_no_other(
     assert {name for name in before if pod(before[name]) != pod(after[name])} == restarted
 
 
-def test_a_name_has_a_hash_when_nothing_may_change_below_it_and_rollout_undo_finds_it() -> None:
+def test_immutable_configuration_is_named_by_hash_and_retained() -> None:
     for resource in declared():
         if resource.type.endswith((":ConfigMap", ":Secret")):
             name = resource.inputs["metadata"]["name"]

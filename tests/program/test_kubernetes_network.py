@@ -64,7 +64,7 @@ def test_what_no_rule_allows_is_denied() -> None:
         ("worker", 8000, set(), {"api", NODE, FLANNEL}),
     ],
 )
-def test_a_pod_is_reached_by_those_who_need_it(
+def test_ingress_policies_admit_only_the_callers(
     name: str, port: int, may: set[str], may_not: set[str]
 ) -> None:
     """Traefik is in the host's network, so it comes from a node's addresses."""
@@ -82,7 +82,7 @@ def test_a_pod_is_reached_by_those_who_need_it(
         ("redis", set()),
     ],
 )
-def test_a_pod_reaches_what_it_has_passwords_for_and_nothing_inside(
+def test_egress_policies_allow_configured_services_and_nothing_internal(
     name: str, ports: set[int]
 ) -> None:
     tried = {22, 53, 80, 443, 587, 2197, 5432, 6379, 6443}

@@ -125,7 +125,7 @@ def test_one_node_gets_the_replicas_of_the_table_and_one_coredns() -> None:
 
 
 @every_workload
-def test_a_busy_pod_is_not_killed_and_one_that_ends_finishes_its_requests(name: str) -> None:
+def test_probes_spare_a_busy_pod_and_a_terminating_one_finishes_its_requests(name: str) -> None:
     workload = workloads()[name]
     (container,) = pod(workload)["containers"]
     if name == "worker":  # nobody can ask it

@@ -35,7 +35,7 @@ def test_an_empty_kubeconfig_never_becomes_the_operators_own_context(empty: str)
         never_empty(empty)
 
 
-def test_every_object_has_a_name_that_somebody_finds_and_goes_with_the_namespace() -> None:
+def test_every_object_has_a_fixed_name_and_is_deleted_with_the_namespace() -> None:
     namespace = declared().one("kubernetes:core/v1:Namespace")
     for resource in declared():
         if resource.type.startswith("kubernetes:"):
@@ -75,14 +75,14 @@ def test_traefiks_values_avoid_what_differs_between_the_charts_40_and_41(path: s
     assert dig(values, *path.split(".")) is None
 
 
-def test_cloudflares_authority_is_renewed_half_a_year_before_it_ends() -> None:
+def test_origin_pull_ca_is_renewed_half_a_year_before_it_expires() -> None:
     """When this fails: https://developers.cloudflare.com/ssl/origin-configuration/
     authenticated-origin-pull/set-up/global/ has the new one."""
     ca = x509.load_pem_x509_certificate(ORIGIN_PULL_CA.encode())
     assert ca.not_valid_after_utc > datetime.now(UTC) + timedelta(days=180)
 
 
-def test_whatever_makes_pods_comes_after_the_rule_which_images_may_run() -> None:
+def test_workloads_depend_on_the_admission_policy() -> None:
     """Another registry must be allowed before it is asked for. tests/kubernetes asks a real API
     server about the rule."""
     rule = declared().one("kubernetes:admissionregistration.k8s.io/v1:ValidatingAdmissionPolicy")
@@ -95,7 +95,7 @@ def test_whatever_makes_pods_comes_after_the_rule_which_images_may_run() -> None
 
 
 @pytest.mark.parametrize(("generation", "waits"), [(1, []), (2, [admission.SETTLE_SECONDS])])
-def test_a_changed_rule_is_given_time_to_come_into_force(
+def test_changed_admission_policy_gets_time_to_take_effect(
     monkeypatch: pytest.MonkeyPatch, generation: int, waits: list[float]
 ) -> None:
     waited: list[float] = []

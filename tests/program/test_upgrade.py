@@ -19,7 +19,7 @@ def test_only_the_same_and_the_next_minor_version_are_allowed() -> None:
             check_step(running, wanted)
 
 
-def test_a_version_ends_also_when_it_is_newer_than_this_program() -> None:
+def test_end_of_support_is_estimated_for_an_unknown_version() -> None:
     assert not ended("v1.34.6+k3s1", date(2026, 10, 27))
     assert "since 2026-10-27" in ended("v1.34.6+k3s1", date(2026, 10, 28))
     assert not ended("v1.40.1+k3s1", date(2028, 6, 1))

@@ -62,7 +62,7 @@ def test_during_a_move_a_run_that_moves_nobody_needs_no_cloudflare(
     assert inputs(run_anew(monkeypatch, STANDBY, state=before)) == inputs(before)
 
 
-def test_no_server_is_created_without_a_look_at_those_that_exist(
+def test_no_server_is_created_while_hetzner_cannot_list_servers(
     hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = run_anew(monkeypatch)

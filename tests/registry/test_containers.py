@@ -86,7 +86,7 @@ def start(forge: Forge, api: Api, namespace: str, token: str) -> None:
     api.create(f"/apis/apps/v1/namespaces/{namespace}/deployments", wanted)
 
 
-def test_a_pod_gets_ready_with_all_that_it_may_not_do(forge: Forge, home: Home) -> None:
+def test_hardened_pod_becomes_ready(forge: Forge, home: Home) -> None:
     api = Api.of(home.kubeconfig.read_text())
     start(forge, api, "good", PULL_TOKEN)
     path = "/apis/apps/v1/namespaces/good/deployments/api"

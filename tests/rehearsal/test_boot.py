@@ -57,7 +57,7 @@ def test_an_agent_boots_and_not_with_a_key_that_only_a_server_has(tmp_path: Path
         ("kernel.panic = 10", "kernel.panic = 5", "unless kernel.panic is 10"),
     ],
 )
-def test_what_would_keep_a_real_node_down_is_named(
+def test_invalid_user_data_is_refused_with_its_cause(
     tmp_path: Path, old: str, new: str, cause: str
 ) -> None:
     text = user_data()

@@ -181,7 +181,7 @@ def test_the_operators_commands_run_in_a_real_container(real: Mac) -> None:
     check_the_operators_way(real)
 
 
-def test_the_container_has_what_is_linuxs_for_itself(mac: Mac) -> None:
+def test_container_keeps_its_own_virtualenv_and_caches(mac: Mac) -> None:
     cache = mac.checkout.parent / "cache"
     mac.environment["HONEYDUE_REHEARSAL_CACHE"] = str(cache)
     mac.run("make rehearse")

@@ -86,7 +86,7 @@ def test_a_limit_counts_by_the_user_unless_it_names_a_source(entry: Any, added: 
     assert middlewares.spec(middleware) == middleware.options | added
 
 
-def test_only_the_statuses_of_a_health_check_s_own_middlewares_are_meant() -> None:
+def test_expected_statuses_come_from_the_health_checks_middlewares() -> None:
     rows = row("admin", middlewares=[LOGIN]), row("api", middlewares=[{"path": "/x", **LOGIN}])
     parsed = settings(USERS, *rows)
     assert middlewares.expected_statuses(parsed.services) == {

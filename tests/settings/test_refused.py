@@ -111,7 +111,7 @@ def test_a_wrong_setting_is_named_with_its_cause(setting: str, cause: str, value
         ),
     ],
 )
-def test_nodes_that_cannot_be_are_named(setting: str, cause: str, change: Change) -> None:
+def test_invalid_node_lists_are_named(setting: str, cause: str, change: Change) -> None:
     (problem,) = problems(change)
     assert problem.setting == f"honeydue:{setting}"
     assert cause in problem.cause
@@ -124,7 +124,7 @@ def test_nodes_that_cannot_be_are_named(setting: str, cause: str, change: Change
         ("environment.APNS_KEY_ID", "short"),
     ],
 )
-def test_a_value_that_ran_is_right_and_a_new_one_is_checked(path: str, value: str) -> None:
+def test_inherited_value_is_accepted_and_a_new_one_is_validated(path: str, value: str) -> None:
     ran = config("inherited", fingerprint(path.partition(".")[2], value))
     settings(ran, config(path, value))
     assert problems(both(ran, config(path, f"{value}2")))

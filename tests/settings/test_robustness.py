@@ -49,12 +49,12 @@ def paths(value: Any, path: str = "") -> Iterator[str]:
 
 
 @pytest.mark.parametrize("path", [*paths(CONFIG), "envFil"])
-def test_an_odd_value_in_the_configuration_is_told_without_it(path: str) -> None:
+def test_error_for_an_odd_setting_hides_its_value(path: str) -> None:
     for odd in ODD:
         assert SECRET not in told(config(path, odd))
 
 
-def test_an_odd_variable_is_told_without_its_value() -> None:
+def test_error_for_an_odd_variable_hides_its_value() -> None:
     for name in (*(variable.name for variable in ENVIRONMENT), "SECRET_KEY", "PORT", "UNKNOWN_KEY"):
         for odd in ODD:
             assert SECRET not in told(env(name, odd))

@@ -53,7 +53,7 @@ ACCEPTED: Final[dict[str, Change]] = {
 
 
 @pytest.mark.parametrize("change", ACCEPTED.values(), ids=ACCEPTED.keys())
-def test_what_is_right_is_not_refused(change: Change) -> None:
+def test_valid_settings_are_accepted(change: Change) -> None:
     assert problems(change) == []
 
 

@@ -200,7 +200,7 @@ def running(
 
 
 @pytest.mark.parametrize(("grace", "answer"), [("60s", b"HTTP/1.1 200 OK"), ("1s", b"")])
-def test_an_upload_ends_well_while_traefik_ends_and_takes_nothing_new(
+def test_terminating_traefik_finishes_uploads_and_refuses_new_connections(
     tmp_path: Path, grace: str, answer: bytes
 ) -> None:
     """Traefik's own patience is ten seconds. With one second the same upload is cut off."""
@@ -274,14 +274,14 @@ def test_no_token_of_a_query_stands_in_the_access_log(
     assert ('"/reset"' in log.read_text()) == has_paths
 
 
-def test_only_cloudflare_is_believed_about_the_client(tmp_path: Path) -> None:
+def test_forwarded_headers_are_trusted_only_from_cloudflare(tmp_path: Path) -> None:
     with running(tmp_path, Pod()) as traefik:
         forwarded = traefik.ask(source=traefik.edge).json()["X-Forwarded-For"]
         assert forwarded == f"198.51.100.7, {traefik.edge}"
         assert traefik.ask().json()["X-Forwarded-For"] == "127.0.0.1"
 
 
-def test_on_port_443_traefik_answers_only_who_shows_cloudflares_certificate(
+def test_port_443_requires_cloudflares_client_certificate(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     certificate, key = self_signed("Cloudflare", ca=True)
