@@ -88,7 +88,7 @@ test-program: $(STAMP) ## the program's own tests: two minutes, no Go, no networ
 lint: $(STAMP) ## ruff, import-linter, and mypy --strict, for a Mac too
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
-	@$(BIN)/lint-imports --no-cache
+	@$(BIN)/lint-imports --no-cache --no-logo
 	@$(BIN)/mypy
 	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/mac __main__.py honeydue ops
 

@@ -65,7 +65,7 @@ config:
   honeydue:app:
     path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
 
-  # The application's variables. honeydue/variables.py has all of them, with their usual values.
+  # The application's variables. honeydue/config/variables.py has them, with their usual values.
   honeydue:environment:
     DB_HOST: CHANGE_ME
     POSTGRES_USER: CHANGE_ME

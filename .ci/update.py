@@ -127,7 +127,7 @@ def update_pulumi() -> None:
 
 
 def update_programs() -> None:
-    """The rehearsal's: conda-forge's newest, and the checksums of the releases in programs.py."""
+    """The rehearsal's: conda-forge's newest, and the checksums of the releases in binaries.py."""
     conda.write_lock(binaries.OF_CONDA)
     lines = download.PINNED.read_text().splitlines()
     pinned = {line.split()[-1]: line.split()[0] for line in lines[1:]}

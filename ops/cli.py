@@ -43,6 +43,7 @@ Exit codes:
 
 
 def command(name: str) -> Any:
+    """Imports the command with this name."""
     module = "status.command" if name == "status" else name
     return typer.main.get_command(import_module(f"ops.{module}").app)
 

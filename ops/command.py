@@ -22,6 +22,7 @@ from ops.terminal import report
 
 
 def prepare_this_process() -> None:
+    """Sets the signal handlers and the environment that every command needs."""
     for number in (signal.SIGTERM, signal.SIGHUP):  # a closed terminal ends a command in order, too
         signal.signal(number, signal.default_int_handler)
     passphrase.find()
@@ -86,6 +87,8 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class Commands(typer.Typer):
+    """The Typer application of one module. `first` runs before each of its commands."""
+
     def __init__(self, first: Callable[[Stack], None] | None = check) -> None:
         super().__init__(
             pretty_exceptions_enable=False,  # it would show local variables, and secrets in them

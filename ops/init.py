@@ -239,6 +239,8 @@ def _rule(kind: Any) -> Check:
 
 
 def hetzner_token() -> str:
+    """Asks for it, and checks at Hetzner that it may write."""
+
     def check(token: str) -> str:
         _rule(settings.HcloudToken)(token)
         try:
@@ -261,6 +263,8 @@ def hetzner_token() -> str:
 
 
 def cloudflare_token() -> str:
+    """Asks for it, and checks each of its permissions at Cloudflare."""
+
     def check(token: str) -> str:
         _rule(settings.CloudflareToken)(token)
         try:
@@ -288,6 +292,7 @@ def cloudflare_token() -> str:
 
 
 def zone_id(stack: Stack) -> str:
+    """Asks for the domain if there is a choice, and writes that and its TLS mode."""
     known = PartialSettings(stack)
     zones = Cloudflare(known.cloudflare_token).zones()
     domain = choose("Which domain is yours?", zones, known.zone)
@@ -325,6 +330,7 @@ def plain(variable: Variable) -> str:
 
 
 def secret(variable: Variable) -> str:
+    """Generates it, reads it from a file, or asks for it, as its `source` says."""
     if variable.source.endswith("|"):
         return secrets.token_urlsafe(48)
     question = f"{variable.name}: {variable.meaning}"

@@ -72,6 +72,7 @@ class Operation:
 
 
 def current(cluster: Cluster) -> Operation | None:
+    """The holder of the lock, or None. Raises OpsError."""
     config_map = cluster.find("ConfigMap", NAME)
     return _read(config_map) if config_map else None
 
@@ -104,6 +105,8 @@ def _holder(title: str) -> str:
 
 @dataclass
 class Lock:
+    """The lock that this process holds."""
+
     cluster: Cluster
     operation: Operation
     killed: Operation | None

@@ -120,6 +120,8 @@ Entry = tuple[Container, LogLine]
 
 
 class Reader:
+    """Reads and prints the logs of a service's containers. The service "" stands for all."""
+
     def __init__(
         self,
         cluster: Kubernetes,

@@ -35,6 +35,7 @@ def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.Comple
 
 
 def require(program: str) -> None:
+    """Raises OpsError, with the line that installs it, unless the program is on the PATH."""
     if not shutil.which(program):
         raise OpsError(f"the program `{program}` is not on the PATH", install(program))
 

@@ -71,6 +71,7 @@ def duration(seconds: float) -> str:
 
 
 def ago(then: datetime) -> str:
+    """`5 h ago`."""
     return f"{duration((datetime.now(UTC) - then.astimezone(UTC)).total_seconds())} ago"
 
 

@@ -98,6 +98,7 @@ class Database(pulumi.ComponentResource):
 
 
 def job_credentials(settings: Settings) -> Credentials:
+    """The Secrets of the backup jobs. Empty without honeydue:database.backups."""
     backups = settings.database.backups
     if not backups:
         return {}

@@ -147,6 +147,7 @@ def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
 
 
 def spec(routes: Sequence[Route], *, tls: bool) -> networking.IngressSpecArgsDict:
+    """One rule for each host. `tls`: with the origin's certificate."""
     paths: dict[str, list[networking.HTTPIngressPathArgsDict]] = {}
     for host, path, row in routes:
         backend: networking.IngressBackendArgsDict = {

@@ -24,6 +24,8 @@ from honeydue.kubernetes.manifests import metadata
 
 
 class PreDeployJob:
+    """`pod`: the template of `pre_deploy_job`. `api` serves the hooks that run around it."""
+
     name: pulumi.Output[str]
     """In the cluster. Unknown in a preview whose image is not built yet."""
 

@@ -22,6 +22,8 @@ from honeydue.kubernetes.manifests import SERVING, TOLERATIONS, labels
 
 @dataclass(frozen=True, kw_only=True)
 class RedisSpec:
+    """The values of the Redis pod that are no settings."""
+
     name: str = services.REDIS
     port: int = 6379
     cpu_millis: int = 100

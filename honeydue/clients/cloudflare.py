@@ -28,6 +28,7 @@ MADE_BY: Final = ", made by Pulumi stack "
 
 
 def is_ours(record: Record) -> bool:
+    """True for a record that a stack of this program has made."""
     return MADE_BY in (record.get("comment") or "")
 
 

@@ -79,6 +79,8 @@ def _problem(node: Any, own: Answer | None) -> str:
 
 
 class Cluster(Kubernetes):
+    """The Kubernetes client, with the health of nodes, their drain and their removal."""
+
     def nodes(self) -> dict[str, Node]:
         """Every node that the cluster knows, and members of etcd without one. Raises
         NoAnswerError."""

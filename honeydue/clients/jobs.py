@@ -15,6 +15,7 @@ def has_ended(job: Object) -> bool:
 
 
 def pods_of(cluster: Kubernetes, job: str) -> list[Object]:
+    """`job`: its name, in the application's namespace."""
     return cluster.all("Pod", labelSelector=f"batch.kubernetes.io/job-name={job}")
 
 
@@ -39,6 +40,7 @@ def pre_deploy_jobs(cluster: Kubernetes) -> list[Object]:
 
 
 def label_of(workload: Object) -> str:
+    """Its app.kubernetes.io/name, or ""."""
     return str(dig(workload, "metadata", "labels", NAME) or "")
 
 

@@ -29,6 +29,8 @@ class CredentialsError(RegistryError):
 
 @dataclass(frozen=True)
 class Credentials:
+    """A user's token for one registry, and the requests that it can make. `timeout`: seconds."""
+
     server: str  # gitea.treytartt.com
     username: str
     token: str = field(repr=False)

@@ -21,6 +21,7 @@ async def outputs() -> Mapping[str, Any]:
 
 
 async def resources() -> Resources:
+    """Every resource that the state had when this run began."""
     return _listed(await pulumi.runtime.invoke_async(_READ, _this_stack()))
 
 

@@ -22,6 +22,7 @@ _LINES: Final = {
 
 
 def install(program: str) -> str:
+    """The fix for a program that is not on the PATH."""
     mac, linux = _LINES.get(program, (f"brew install {program}", f"apt install {program}"))
     return f"on a Mac: {mac}; on Linux: {linux}"
 

@@ -32,6 +32,8 @@ class EdgeArgs:
 
 
 class Edge(pulumi.ComponentResource):
+    """The zone and its protection. `send_users` adds the DNS records later."""
+
     origin: OriginPair | None
     """The nodes' certificate. None when Cloudflare speaks http to them."""
 

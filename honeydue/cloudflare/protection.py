@@ -23,9 +23,12 @@ class ProtectionArgs:
 
 
 class Protection(pulumi.ComponentResource):
+    """Declares nothing unless honeydue:dns has `clientLimit` or `adminEmails`."""
+
     def __init__(
         self, name: str, args: ProtectionArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
+        # The type is a part of each child's URN, so it keeps the name that it had in version 1.0.
         super().__init__("honeydue:cloudflare:Guard", name, None, opts)
         self._args, self._child = args, pulumi.ResourceOptions(parent=self)
         self._zone = check_zone.ZoneAccess(args.token, args.dns.zone_id)

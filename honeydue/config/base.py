@@ -51,6 +51,7 @@ def errors_of(failure: ValidationError) -> Iterator[Error]:
 
 
 def text(pattern: str, wanted: str) -> AfterValidator:
+    """Requires the whole value to match. `wanted` completes the error "must be …"."""
     return AfterValidator(matching(pattern, wanted))
 
 
@@ -83,6 +84,8 @@ Folder = Annotated[str, text(r"[^~].*", "a path without ~, which only a shell kn
 
 
 class Section(BaseModel):
+    """A part of the settings: immutable, in camelCase, and without unknown keys."""
+
     model_config = ConfigDict(
         frozen=True,
         extra="forbid",

@@ -31,6 +31,8 @@ _IN_THE_TABLE: Final[Mapping[Place, str]] = {
 
 @dataclass(frozen=True)
 class Problem:
+    """One wrong or missing setting."""
+
     setting: str  # "honeydue:dns.zoneId"
     cause: str  # never repeats the value: it may be a secret in the wrong place
     fix: str  # a command, or an edit of the settings file
@@ -40,6 +42,8 @@ class Problem:
 
 
 class SettingsError(Exception):
+    """All problems of a stack's settings, sorted by setting."""
+
     def __init__(self, stack: str, problems: Iterable[Problem]) -> None:
         self.problems = sorted(problems, key=lambda problem: _numbered(problem.setting))
         super().__init__(stack, self.problems)
@@ -81,6 +85,7 @@ def is_secret(field: FieldInfo) -> bool:
 
 
 def explain(error: Error, known: Fields, stack: str) -> Problem:
+    """Adds the command that fixes it. `known`: `fields(Settings)`."""
     place, cause, right = error
     names = tuple(part for part in place if isinstance(part, str))
     if not all(re.fullmatch(_NAME, name, re.ASCII) for name in names):

@@ -294,6 +294,7 @@ Table = Mapping[str, Service]
 
 
 def pre_deploy_jobs(table: Table) -> list[Service]:
+    """The Job of each row with a `preDeploy`, in the order in which they run."""
     return [
         pre_deploy_job for service in table.values() if (pre_deploy_job := service.pre_deploy_job)
     ]
@@ -321,6 +322,7 @@ def routes(services: Iterable[Service]) -> list[Route]:
 
 
 def hosts(services: Iterable[Service]) -> list[str]:
+    """Their host names, each once, without paths."""
     return list(dict.fromkeys(route.host for route in routes(services)))
 
 

@@ -154,6 +154,8 @@ class NodeSettings(Section):
 
 
 class ClusterSettings(Section):
+    """honeydue:cluster: the nodes, and where they stand."""
+
     # Servers, network and images are named after it. Each stack needs its own.
     name: ClusterName
     location: Location = "nbg1"
@@ -216,6 +218,8 @@ def _node_errors(nodes: tuple[NodeSettings, ...], cluster: Mapping[str, Any]) ->
 
 
 class DnsSettings(Section):
+    """honeydue:dns: the zone at Cloudflare, and its protection."""
+
     zone_id: ZoneId  # Cloudflare's dashboard, the zone's overview
     zone: Host  # myhoneydue.com
     # Added to the name of each host: api-staging. By default none in prod, else the stack's name.
@@ -329,11 +333,15 @@ class RegistryAuth(Section):
 
 
 class Registry(Section):
+    """honeydue:registry: where builds push their images."""
+
     namespace: Namespace  # admin
     token: Secret = Field(description="Gitea: a token with write:package")
 
 
 class App(Section):
+    """honeydue:app: the application's repository."""
+
     # The checkout: absolute, or relative to this repository. Read only when a release is built.
     path: Folder = Field(examples=["../honeyDueAPI-go"])
 
@@ -364,6 +372,8 @@ def _digests(given: object) -> object:
 
 
 class Settings(Section):
+    """Everything in Pulumi.<stack>.yaml, validated. `load` and `parse` make it."""
+
     stack: str = Field(alias="pulumi:stack")
     hcloud_token: HcloudToken = Field(description="Hetzner: your project, Security, API tokens")
     cloudflare_token: CloudflareToken = Field(description="Cloudflare: your profile, API tokens")

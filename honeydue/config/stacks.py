@@ -16,6 +16,7 @@ def cluster(stack: str) -> str:
 
 
 def database(stack: str) -> str:
+    """The default of POSTGRES_DB: `honeydue`, or `honeydue_staging`."""
     return cluster(stack).replace("-", "_")
 
 

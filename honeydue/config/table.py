@@ -231,6 +231,7 @@ def references(value: str) -> list[str]:
 
 
 def filled(text: str, values: Mapping[str, str]) -> str:
+    """Replaces each `$(NAME)` that `values` has, as Kubernetes does."""
     return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
 
 

@@ -64,6 +64,8 @@ def filled_in(value: str) -> str:
 
 
 def matching(pattern: str, wanted: str) -> Check:
+    """Requires the whole value to match. `wanted` completes the error "must be …"."""
+
     def check(value: str) -> str:
         if not re.fullmatch(pattern, plain(value)):
             raise ValueError(f"must be {wanted}")
@@ -77,6 +79,8 @@ def one_of(*words: str) -> Check:
 
 
 def number(low: int, high: int) -> Check:
+    """Both limits are included."""
+
     def check(value: str) -> str:
         if not re.fullmatch(r"0|[1-9][0-9]{0,8}", plain(value)) or not low <= int(value) <= high:
             raise ValueError(f"must be a whole number from {low} to {high}")
@@ -192,6 +196,7 @@ def random_secret(value: str) -> str:
 
 
 def pem(kind: str) -> Check:
+    """`kind`: the words after BEGIN, such as PRIVATE KEY."""
     return matching(
         rf"-----BEGIN ({kind})-----\n[A-Za-z0-9+/=\n]+\n-----END \1-----\n?",
         "the content of the whole key file, from BEGIN to END",

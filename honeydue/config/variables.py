@@ -30,6 +30,8 @@ CONNECTIONS: Final = "DB_MAX_OPEN_CONNS"
 
 @dataclass(frozen=True)
 class Variable:
+    """A variable or a secret that honeyDue reads. `targets`: the images that read it."""
+
     name: str
     check: Check
     default: str = ""
@@ -127,6 +129,7 @@ def target_of(service: Service) -> str:
 
 
 def is_honeydue(table: Table) -> bool:
+    """True when a row builds the stage `api` of the application's repository."""
     return any(target_of(service) == "api" for service in table.values())
 
 

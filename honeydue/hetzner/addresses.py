@@ -36,6 +36,8 @@ class AddressesArgs:
 
 
 class Addresses(pulumi.ComponentResource):
+    """The primary IPs of all nodes."""
+
     nodes: tuple[NodeAddress, ...]
     """In the order of the settings."""
 

@@ -43,6 +43,8 @@ class NodesArgs:
 
 
 class Nodes(pulumi.ComponentResource):
+    """Everything that the nodes need at Hetzner. `up` waits here until new nodes have joined."""
+
     servers: Mapping[str, hcloud.Server]
     """Node name → its server."""
     ready: pulumi.Input[Sequence[pulumi.Resource]]

@@ -41,6 +41,8 @@ class ServersArgs:
 
 
 class Servers(pulumi.ComponentResource):
+    """A server for each node, with the placement groups and the operator's ssh key."""
+
     by_name: dict[str, hcloud.Server]
     """In the order of the settings."""
 

@@ -457,6 +457,7 @@ def run(*command: str, **secret: str) -> str:
 def run_binary(
     command: Sequence[str], secret: Mapping[str, str] | None = None, stdin: bytes | None = None
 ) -> bytes:
+    """As `run`, with bytes. The output in an error has `secret` masked."""
     try:
         variables = environment(command[0], **secret or {})
         done = subprocess.run(command, input=stdin, env=variables, capture_output=True, check=False)

@@ -97,6 +97,8 @@ def render(node: NodeBoot) -> str:
 
 @dataclass(frozen=True, kw_only=True)
 class File:
+    """An entry of cloud-init's `write_files`."""
+
     path: str
     content: str
     mode: str = "0644"

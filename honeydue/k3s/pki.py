@@ -95,6 +95,8 @@ def client_certificate(
 
 
 class Pki(pulumi.ComponentResource):
+    """The certificate authorities, the admin's certificate and the join tokens."""
+
     files: Mapping[str, pulumi.Output[str]]
     """Path below K3s's `server/tls` (`server-ca.crt`, `etcd/peer-ca.key`, `service.key`) → PEM."""
     server_ca: pulumi.Output[str]

@@ -36,6 +36,8 @@ async def wait(cluster: Cluster, values: str) -> None:
 
 
 def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Report) -> None:
+    """Blocks for at most `timeout` seconds, and then raises RunError."""
+
     def problems() -> list[str]:
         answer = cluster.ask("GET", TRAEFIK)
         traefik = answer.json if answer.ok else {"metadata": {}}

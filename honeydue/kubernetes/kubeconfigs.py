@@ -32,6 +32,8 @@ class KubeconfigsArgs:
 
 
 class Kubeconfigs(pulumi.ComponentResource):
+    """A key and a certificate for each person, and their ClusterRoleBinding."""
+
     users: list[User]
 
     def __init__(

@@ -94,6 +94,7 @@ def liveness_probe(port: str) -> core.ProbeArgsDict:
 
 
 def strategy(*, singleton: bool) -> apps.DeploymentStrategyArgsDict:
+    """A rolling update starts each new pod before an old one terminates."""
     if singleton:  # a rolling update does not wait for a pod that is still terminating
         return {"type": "Recreate"}
     return {"type": "RollingUpdate", "rolling_update": {"max_unavailable": 0, "max_surge": 1}}

@@ -104,6 +104,7 @@ def check_progress(move: Move | None, written: Mapping[str, Any]) -> None:
 
 
 def command(to: str | None) -> str:
+    """The command that moves users to this side."""
     return "ops move --back" if to == "old" else "ops move"
 
 

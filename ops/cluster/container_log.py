@@ -19,6 +19,8 @@ class LogLine(NamedTuple):
 
 
 class ContainerLog:
+    """`since`: earlier lines are left out."""
+
     def __init__(
         self, cluster: Kubernetes, pod: Object, container: str, since: datetime | None = None
     ) -> None:

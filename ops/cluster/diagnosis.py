@@ -139,6 +139,7 @@ def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = Non
 
 
 def diagnose_pod(pod: Object, events: Sequence[Object]) -> Finding | None:
+    """None for a pod that is healthy, or that is still being created."""
     return _Pod(pod, events, datetime.now(UTC)).diagnose()
 
 

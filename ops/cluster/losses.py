@@ -16,6 +16,8 @@ KEYS: Final = ("tls:", "random:")
 
 @dataclass(frozen=True)
 class Losses:
+    """What Hetzner lacks of the nodes in Pulumi's state."""
+
     servers: Sequence[str] = ()
     """This stack's servers that Hetzner has."""
     lost: Sequence[str] = ()

@@ -35,6 +35,8 @@ class MaintenancePlan:
 
 
 class ForgedPlanError(OpsError):
+    """The ConfigMap has content that `ops nodes` never writes."""
+
     def __init__(self) -> None:
         super().__init__(
             "no `ops nodes` has written this plan, so somebody else writes to the cluster",

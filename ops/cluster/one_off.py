@@ -90,6 +90,8 @@ def delete_ended(cluster: Kubernetes) -> None:
 
 
 class OneOff:
+    """One such pod, from its creation to its exit code. Methods raise OpsError."""
+
     def __init__(self, cluster: Kubernetes, name: str, container: str) -> None:
         self._cluster, self._name = cluster, name
         about = {"metadata": {"name": name, "namespace": NAMESPACE}}

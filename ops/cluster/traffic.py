@@ -20,6 +20,8 @@ MOST: Final = 10_000
 
 @dataclass(frozen=True)
 class Request:
+    """One line of the access log. `failed`: with a 5xx that the client has not caused."""
+
     at: datetime
     address: str  # of the pod that has answered; "" when there was none
     seconds: float

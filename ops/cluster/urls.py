@@ -43,6 +43,8 @@ _ERRORS: Final[Mapping[int, str]] = {
 
 @dataclass(frozen=True)
 class UrlAnswer:
+    """The result of one GET. `wrong`: why it counts as an error, or ""."""
+
     row: str
     url: str
     status: int  # 0 without an answer
@@ -77,6 +79,7 @@ def check(
 
 
 def check_outputs(outputs: Mapping[str, Any], *, timeout: float = 0) -> list[UrlAnswer]:
+    """As `check`, with the stack's outputs. `timeout`: seconds."""
     return check(outputs["urls"], outputs.get("expectedStatuses"), timeout=timeout)
 
 
@@ -86,6 +89,7 @@ def by_row(urls: Mapping[str, Sequence[str]]) -> dict[str, Sequence[str]]:
 
 
 def client() -> httpx.Client:
+    """Follows redirects, and connects by IPv4."""
     return httpx.Client(transport=_Transport(), headers=HEADERS, timeout=10, follow_redirects=True)
 
 

@@ -78,6 +78,8 @@ def move(
 
 
 class Mover:
+    """One run of `ops move`. Each step can be repeated after a kill."""
+
     def __init__(
         self, stack: Stack, settings: Settings, move: Move, kubeconfig: str, *, back: bool
     ) -> None:

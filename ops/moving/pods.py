@@ -56,6 +56,8 @@ def healthiest_last(pod: Object) -> tuple[bool, str]:
 
 @dataclass(frozen=True)
 class RunningContainer:
+    """A container of the old cluster, in which commands can be run."""
+
     cluster: Cluster
     pod: Object
     name: str

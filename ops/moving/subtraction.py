@@ -64,6 +64,8 @@ def as_text(lines: list[Line]) -> str:
 
 
 class Subtraction:
+    """Compares the old namespace with what the settings declare."""
+
     def __init__(self, old: OldApplication, settings: Settings) -> None:
         self._old, self._settings, self._table = old, settings, settings.services
         self._middlewares = routes.MiddlewareObjects(old.cluster)

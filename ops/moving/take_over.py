@@ -51,6 +51,8 @@ _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 
 
 class TakeOver:
+    """Computes `table`, `environment` and `secrets`. It changes nothing."""
+
     def __init__(
         self,
         old: OldApplication,

@@ -50,6 +50,7 @@ class UpdateError(OpsError):
 
 @contextmanager
 def explained(stack: str) -> Iterator[None]:
+    """Turns the errors of the Automation API into OpsError."""
     try:
         yield
     except FileNotFoundError:

@@ -34,6 +34,8 @@ def source_of(service: Service) -> str:
 
 @dataclass(frozen=True)
 class Scope:
+    """A set of sources, and with them of rows."""
+
     has: Callable[[str], bool]
     """Takes a source."""
     row: str = ""

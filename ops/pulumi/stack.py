@@ -92,6 +92,8 @@ class _Workspace(automation.LocalWorkspace):
 
 
 class Stack:
+    """One stack, with its settings file. It caches what it has read until `forget`."""
+
     def __init__(self, name: str, folder: Path, *, named: bool = False) -> None:
         self.name = name
         self.named = named

@@ -55,6 +55,8 @@ class Outcome(IntEnum):
 
 @dataclass(frozen=True)
 class ReleaseRequest:
+    """What `deploy` or `rollback` asks `apply` to do."""
+
     title: str  # "deploy 237c6b8", which stays in Pulumi's history
     command: str  # "deploy 237c6b8 --canary", which goes on with it after a kill
     change: Change  # of the settings
@@ -177,6 +179,8 @@ def _nothing_to_do(stack: Stack, request: ReleaseRequest, plan: Plan) -> Outcome
 
 @dataclass(frozen=True)
 class Failure:
+    """Why a rollout has failed, and how far it got."""
+
     reason: str
     by_release: bool = False  # then a rollback helps
     reached_services: bool = True

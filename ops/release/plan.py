@@ -29,6 +29,8 @@ _OF_A_RELEASE: Final = ("Command::release", "::configuration-")
 
 @dataclass(frozen=True)
 class Plan:
+    """What a release would change. `draft`: the stack with a copy of its settings file."""
+
     draft: Stack
     config: Config  # of the draft, with secrets in clear
     steps: Sequence[Step] | None  # None: there was no preview
@@ -132,6 +134,7 @@ class Plan:
 
 
 def changing(steps: Sequence[Step]) -> list[Step]:
+    """The steps that create, update, replace or delete something."""
     return [step for step in steps if step.op.value in ("create", "update", "replace", "delete")]
 
 

@@ -29,6 +29,7 @@ def of_a_rollback(draft: Stack, cluster: Cluster) -> Change:
 
 
 def of_a_deploy(draft: Stack) -> Change:
+    """Keeps those notes of a rollback that still apply."""
     config = draft.config()
     skipped = draft.config(secrets=True)[SKIP_PRE_DEPLOY] if config.get(SKIP_PRE_DEPLOY) else ""
     still = (

@@ -29,6 +29,8 @@ _GAVE_UP: Final = "ProgressDeadlineExceeded"
 
 
 class Rollout:
+    """Watches one `pulumi up`. `end_early`: it is interrupted when a new pod fails for good."""
+
     def __init__(self, stack: Stack, cluster: Cluster, clock: Clock, *, end_early: bool) -> None:
         self.begun: set[str] = set()
         """The Deployments that Pulumi has begun to change."""

@@ -19,6 +19,7 @@ URGENT: Final = timedelta(days=14)
 
 
 def check(cluster: Cluster) -> Iterator[Finding]:
+    """A finding for each that expires within SOON. It is critical within URGENT."""
     # K3s renews its certificates when it starts, in the last 120 days of their year.
     expiries = {f"{node}'s API server": expiry(server) for node, server in cluster.servers.items()}
     fixes = dict.fromkeys(expiries, "ops nodes restart")

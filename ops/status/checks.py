@@ -59,6 +59,7 @@ Line = Fact | Finding | Traffic
 
 
 def no_answer(whom: str, error: OpsError, *, critical: bool = True) -> Finding:
+    """The finding of a check whose source has failed."""
     return Finding(whom, "no answer", "", error.what, error.fix, critical=critical, unknown=True)
 
 

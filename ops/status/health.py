@@ -25,6 +25,8 @@ _BESIDE_THE_TABLE: Final = ("redis", "traefik")
 
 @dataclass(frozen=True)
 class Status:
+    """The result of all checks. Critical findings come first."""
+
     stack: str
     findings: Sequence[Finding]
     facts: Sequence[Fact]
@@ -41,6 +43,7 @@ class Status:
 
 
 def read(stack: Stack) -> Status:
+    """Takes a snapshot, and runs all checks. A source that fails becomes a finding."""
     snapshot = take_snapshot(stack)
     lines = [*_run_checks(snapshot), *checks.broken_urls(snapshot)]
     findings = sorted((line for line in lines if isinstance(line, Finding)), key=_urgency)

@@ -67,6 +67,7 @@ class Snapshot:
 
 
 def take_snapshot(stack: Stack) -> Snapshot:
+    """Asks Pulumi, the cluster, Hetzner and the public URLs at once."""
     snapshot, outputs = Snapshot(stack), {}
     with ThreadPoolExecutor() as pool:
         with snapshot.asking("Pulumi's state"):

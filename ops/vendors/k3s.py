@@ -53,6 +53,7 @@ def verify(k3s: K3s) -> None:
 
 
 def published(version: str) -> K3s:
+    """The release with the checksum that K3s publishes. Raises OpsError."""
     path = f"/k3s-io/k3s/releases/download/{quote(version)}/sha256sum-amd64.txt"
     checksum = re.search(r"(?m)^([0-9a-f]{64}) +k3s$", _get("github.com", path, follow=True).text)
     if not checksum:

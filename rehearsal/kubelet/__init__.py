@@ -2,7 +2,7 @@
 
 agent.py       one node's kubelet: it watches, and keeps a thread per pod
 pod.py         one pretended pod's life, and what the API is told of it
-trouble.py     what is wrong with an image
+failures.py    what is wrong with an image
 invocation.py  what a program gets that runs in a container's place
 addresses.py   which programs there are, and where they listen
 logs.py        containerLogs, as the API server asks for them

@@ -1,5 +1,5 @@
 """One pretended pod, in a thread of its own. Nothing runs, and it is Ready at once, unless its
-image has a trouble (trouble.py), or a program here (`Kubelets.programs`).
+image has a failure (failures.py), or a program here (`Kubelets.programs`).
 
 Its init containers run one after the other, and then its main one. Sidecars are only reported.
 """

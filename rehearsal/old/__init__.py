@@ -1,7 +1,7 @@
 """A production that was set up by hand, to be moved as docs/moving-in.md says.
 
 Its K3s is one server with a real API server and a real Traefik, which answers by http only. From
-now on the sample application really runs, in both clusters (programs.py).
+now on the sample application really runs, in both clusters (processes.py).
 """
 
 from __future__ import annotations

@@ -75,7 +75,7 @@ class Packages(Part):
 def write_lock(parts: Sequence[Packages]) -> None:
     """With the newest files that fit their specs."""
     text = (
-        "# `make update` writes this from programs.py: the files of conda-forge, with checksums.\n"
+        "# `make update` writes this from binaries.py: the files of conda-forge, with checksums.\n"
     )
     for part in parts:
         lines = [

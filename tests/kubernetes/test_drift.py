@@ -29,7 +29,6 @@ class Production:
     def __init__(self, kubeconfig: str, folder: Path) -> None:
         self.cluster, self._api, self._file = Cluster(kubeconfig), Api.of(kubeconfig), folder / "k"
         self._file.write_text(kubeconfig)
-        self._kubectl = "kubectl"
         # The rule which images may run would refuse those of the other tests.
         self.entries: list[dict[str, Any]] = [
             {"type": resource.type, "inputs": resource.inputs}
@@ -47,7 +46,7 @@ class Production:
         self._api.call("PATCH", f"{path}?{query}", entry["inputs"], APPLY)
 
     def shell(self, line: str) -> None:
-        kubectl = f'kubectl() {{ {self._kubectl} --kubeconfig={self._file} -n honeydue "$@"; }}'
+        kubectl = f'kubectl() {{ command kubectl --kubeconfig={self._file} -n honeydue "$@"; }}'
         subprocess.run(["sh", "-ec", f"{kubectl}; {line}"], check=True)
 
     def drifts(self) -> list[drift.Drift]:
