@@ -39,9 +39,9 @@ config:
 
   honeydue:cluster:
     location: nbg1
-    # A node joins by an entry here and `pulumi up`, and leaves without it. There are 1, 3 or 5
+    # A node joins by an entry here and `pulumi up`, and leaves without it. There are 1, 3, 5 or 7
     # managers; one with `role: agent` only runs pods. A server keeps its serverType (cx33) and its
-    # location: for another one, give the line a new number.
+    # location: for another one, give the entry a new number.
     nodes:
       - { name: honeydue-1 }
       - { name: honeydue-2 }
@@ -55,7 +55,7 @@ config:
   honeydue:database:
     maxConnections: 100 # the answer of PostgreSQL to `SHOW max_connections`
 
-  docker:registryAuth: # the login that reads images, for the nodes and for Pulumi's docker plugin
+  docker:registryAuth: # read-only credentials, for the nodes and for Pulumi's docker plugin
     - address: gitea.treytartt.com
       username: admin
   honeydue:registry:

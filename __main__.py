@@ -25,7 +25,7 @@ from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.moving import standby
 
 settings = load()
-at_the_old_cluster = standby.read(settings)
+on_standby = standby.read(settings)
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect
 
 # Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.
@@ -55,7 +55,7 @@ edge_args = EdgeArgs(
     cluster=cluster.name,
     operator_cidrs=settings.operator.api_cidrs,
     shared=bool(settings.move),
-    parked=at_the_old_cluster.hosts,
+    parked=on_standby.hosts,
 )
 edge = Edge("edge", edge_args, options)
 
@@ -92,7 +92,7 @@ application_args = ApplicationArgs(
     api=access.api,
     running=access.nodes,
     cloudflare_cidrs=cloudflare_cidrs,
-    stopped=at_the_old_cluster.rows,
+    stopped=on_standby.rows,
 )
 application = Application("honeydue", application_args, in_cluster)
 

@@ -69,7 +69,7 @@ def name(package: str) -> str:
 
 
 class Anonymous(httpx.Auth):
-    """A registry wants a token even of those who have no login, and says where to get it."""
+    """A registry wants a token even of those who have no credentials, and says where to get it."""
 
     requires_response_body = True
 

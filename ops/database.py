@@ -102,7 +102,7 @@ def psql(
 
 
 def _psql_variables(settings: Settings) -> dict[str, str]:
-    """The login by honeyDue's variables, or else the first URL of a PostgreSQL in a row."""
+    """The credentials from honeyDue's variables, or else the first URL of a PostgreSQL in a row."""
     with suppress(KeyError):
         return libpq_variables(settings)
     for row in settings.services.values():
@@ -112,7 +112,7 @@ def _psql_variables(settings: Settings) -> dict[str, str]:
                 authority = {"PGSSLROOTCERT": "ca.pem", "CA": settings.database.ca or ""}
                 return {"URL": f"postgresql{url[1]}", **(authority if authority["CA"] else {})}
     raise OpsError(
-        "the settings name no database: no DB_HOST with its login, and no postgres:// URL",
+        "the settings name no database: no DB_HOST with its user, and no postgres:// URL",
         "pulumi config set --secret --path honeydue:secrets.DATABASE_URL, and give it to a row",
     )
 

@@ -62,13 +62,13 @@ class Operation:
         return f"{self.title}, by {self.user} on {self.machine}, begun {ago(self.since)}"
 
     @property
-    def is_here(self) -> bool:
+    def is_local(self) -> bool:
         return self.machine == socket.gethostname()
 
     @property
     def killed(self) -> bool:
         """True when its process has ended. A process on another machine counts as alive."""
-        return self.has_stopped or (self.is_here and not _is_alive(str(self.process)))
+        return self.has_stopped or (self.is_local and not _is_alive(str(self.process)))
 
 
 def current(cluster: Cluster) -> Operation | None:
@@ -78,8 +78,8 @@ def current(cluster: Cluster) -> Operation | None:
 
 
 def _read(config_map: Object) -> Operation:
-    about, data = config_map["metadata"], config_map.get("data") or {}
-    since = datetime.fromisoformat(about["creationTimestamp"])
+    metadata, data = config_map["metadata"], config_map.get("data") or {}
+    since = datetime.fromisoformat(metadata["creationTimestamp"])
     try:
         by = json.loads(data["by"])
         title, user, machine = (_printable(by[key]) for key in ("title", "user", "machine"))
@@ -88,7 +88,7 @@ def _read(config_map: Object) -> Operation:
     except (LookupError, OverflowError, TypeError, ValueError):
         title, user, machine, process = "an unknown command", "somebody", "some machine", 0
     notes = {"has_stopped": "stopped" in data, "way_back": data.get("wayBack", "")}
-    return Operation(title, user, machine, process, since, about["uid"], **notes)
+    return Operation(title, user, machine, process, since, metadata["uid"], **notes)
 
 
 def _printable(text: str) -> str:
@@ -111,12 +111,12 @@ class Lock:
     operation: Operation
     killed: Operation | None
     """The command whose lock this one has replaced. Its note comes back if nothing is changed."""
-    stays: bool = False
+    keep_after_exit: bool = False
     """Leaves it as the note of an unfinished command. It then stops nobody."""
 
     def rename(self, title: str, way_back: str) -> None:
         with suppress(OpsError):
-            _note(self.cluster, self.operation, by=_holder(title), wayBack=way_back)
+            _patch_lock(self.cluster, self.operation, by=_holder(title), wayBack=way_back)
 
 
 @contextmanager
@@ -124,15 +124,15 @@ def acquire_lock(stack: Stack, title: str, way_back: str = "") -> Iterator[Lock]
     """Refuses while another command changes production."""
     cluster = stack.connect()
     killed = _remove_if_killed(cluster)
-    lock = Lock(cluster, _begin(cluster, {"by": _holder(title), "wayBack": way_back}), killed)
+    lock = Lock(cluster, _create_lock(cluster, {"by": _holder(title), "wayBack": way_back}), killed)
     try:
         yield lock
     finally:
         with suppress(OpsError):
-            if lock.stays:
-                _note(cluster, lock.operation, stopped="true")
+            if lock.keep_after_exit:
+                _patch_lock(cluster, lock.operation, stopped="true")
             elif lock.killed and not stack.changes:
-                _note(cluster, lock.operation, **_as_stopped(lock.killed))
+                _patch_lock(cluster, lock.operation, **_as_stopped(lock.killed))
             else:
                 cluster.delete("ConfigMap", NAME, uid=lock.operation.uid)
 
@@ -158,7 +158,7 @@ def _as_stopped(operation: Operation) -> dict[str, str]:
     return {"by": json.dumps(by), "wayBack": operation.way_back, "since": since, "stopped": "true"}
 
 
-def _begin(cluster: Cluster, data: dict[str, str]) -> Operation:
+def _create_lock(cluster: Cluster, data: dict[str, str]) -> Operation:
     try:
         return _read(cluster.create("ConfigMap", NAME, data=data))
     except OpsError:
@@ -171,7 +171,7 @@ def _held_by(other: Operation) -> OpsError:
     return OpsError(f"another command changes production: {other}", IF_KILLED)
 
 
-def _note(cluster: Cluster, operation: Operation, **data: str) -> None:
+def _patch_lock(cluster: Cluster, operation: Operation, **data: str) -> None:
     """Does nothing when another command has the lock by now."""
     body = {"metadata": {"uid": operation.uid}, "data": data}
     cluster.must("PATCH", path("ConfigMap", NAME), body, also_ok=(404, 409, 422))
@@ -188,11 +188,11 @@ def break_cluster_lock(stack: Stack, *, force: bool) -> Operation | None:
     other = Operation.of(stack)
     if other is None or other.killed:
         return other
-    if other.is_here and other.process == os.getpid():  # one command calls another
+    if other.is_local and other.process == os.getpid():  # one command calls another
         return None
-    if not force and (other.is_here or not _was_killed(_held_by(other))):
+    if not force and (other.is_local or not _was_killed(_held_by(other))):
         raise _held_by(other)
-    _note(stack.connect(), other, stopped="true")
+    _patch_lock(stack.connect(), other, stopped="true")
     return Operation.of(stack)
 
 
@@ -205,7 +205,7 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
         if holder == dead:
             stack.unlock()
             return
-        processes = [_process_here(name) for name in locked.holders]
+        processes = [_local_pid(name) for name in locked.holders]
         if processes and all(processes):
             if any(map(_is_alive, processes)):
                 print(f"{sanitize(locked.what)}\nWaiting until it has ended …", flush=True)
@@ -222,7 +222,7 @@ def _was_killed(held: OpsError) -> bool:
     return sys.stdin.isatty() and confirmed(question[0].upper() + question[1:], yes=False)
 
 
-def _process_here(holder: str) -> str:
+def _local_pid(holder: str) -> str:
     """The process id in `anna@laptop (pid 123)`. Empty on any other machine."""
     match = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
     return match[2] if match and match[1] == socket.gethostname() else ""

@@ -79,7 +79,9 @@ def logs(
     """Show the logs of all pods of a service: the last 100 lines, or all that --since and --grep
     choose. A pod's log is deleted with the pod."""
     if follow and previous:
-        raise OpsError("a container that has ended writes no more", "leave out -f or --previous")
+        raise OpsError(
+            "a container that has terminated writes no more", "leave out -f or --previous"
+        )
     reader = Reader(stack.connect(), service, since, grep)
     containers = reader.new_containers(previous=previous)
     names = [*table_of(stack.config()), REDIS, DATABASE, TRAEFIK]
@@ -201,7 +203,7 @@ class Reader:
             self.show(sorted((arrived.get() for _ in range(arrived.qsize())), key=_at))
 
     def _follow(self, container: Container, arrived: SimpleQueue[Entry]) -> None:
-        """Through restarts of the container, until its pod has ended."""
+        """Through restarts of the container, until its pod has terminated."""
         while pod := self._pods.get(container.pod):
             with suppress(OpsError):
                 for line in container.log.read(follow="true"):

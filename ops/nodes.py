@@ -31,7 +31,7 @@ from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import K3s, check_step, minor, numbers
 from ops import rebuild
 from ops.cluster.losses import Losses
-from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_second, unfinished
+from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_other_plan, unfinished
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.lock import acquire_lock, break_cluster_lock
 from ops.pulumi.changes import K3S
@@ -157,7 +157,7 @@ def run(
     with acquire_lock(stack, f"nodes {command}"):
         maintenance = Maintenance(stack)
         plan = unfinished(maintenance.cluster)
-        refuse_second(plan, command)
+        refuse_other_plan(plan, command)
         nodes = maintenance.cluster.nodes()
         if plan:
             print(f"This goes on with what was begun {ago(plan.began)}.")
@@ -165,7 +165,7 @@ def run(
             check_step([node.k3s for node in nodes.values() if node.k3s], maintenance.k3s.version)
         else:
             steps = {
-                name: f"{work} {nodes[name].boot}"
+                name: f"{work} {nodes[name].boot_id}"
                 for name, work in choose(maintenance, nodes).items()
             }
         # Kubernetes supports no agent that is newer than a manager.
@@ -218,9 +218,9 @@ def _carry_out(maintenance: Maintenance, plan: MaintenancePlan, order: list[str]
     maintenance.began = plan.began
     for name in order:
         print(paint(f"\n{name}", "bold"))
-        work, _, boot = plan.steps[name].partition(" ")
+        work, _, boot_id = plan.steps[name].partition(" ")
         try:
-            maintenance.do(work, name, boot)
+            maintenance.do(work, name, boot_id)
         except OpsError as error:
             raise OpsError(error.what, error.fix or AGAIN) from None
         maintenance.cluster.patch(*PLAN, data={name: None})
@@ -240,19 +240,19 @@ class Maintenance:
         self.k3s = self._settings.k3s
         self._hetzner = self._settings.hetzner()
 
-    def do(self, work: str, name: str, boot: str) -> None:
-        {"rebuild": self.rebuild, "reboot": self.reboot, "traefik": self.renew}[work](name, boot)
+    def do(self, work: str, name: str, boot_id: str) -> None:
+        {"rebuild": self.rebuild, "reboot": self.reboot, "traefik": self.renew}[work](name, boot_id)
 
-    def reboot(self, name: str, boot: str) -> None:
+    def reboot(self, name: str, boot_id: str) -> None:
         if not self._is_requested("reboot", name):
             self._leave(name, for_good=False)
             with phase("Hetzner reboots it"):
                 # A system that hangs does not hear that it should reboot.
                 how = "reboot" if self.cluster.nodes()[name].ready else "reset"
                 self._hetzner.act("servers", self._server(name), how)
-        self._come_back(name, boot)
+        self._come_back(name, boot_id)
 
-    def rebuild(self, name: str, boot: str) -> None:
+    def rebuild(self, name: str, boot_id: str) -> None:
         if not self._is_requested("rebuild", name):
             with phase("preparing the new system"):
                 user_data = self._stack.planned_outputs("honeydue:hetzner:Servers")["userData"]
@@ -269,9 +269,9 @@ class Maintenance:
                 self._hetzner.protect("servers", server, on=False)
                 self.cluster.remove(name)
                 self._hetzner.act("servers", server, "rebuild", image=NODE_IMAGE, user_data=new)
-        self._come_back(name, boot)
+        self._come_back(name, boot_id)
 
-    def renew(self, name: str, _boot: str) -> None:
+    def renew(self, name: str, _boot_id: str) -> None:
         """A drain terminates its Traefik too, and Kubernetes starts the new one."""
         self._leave(name, for_good=False)
         self._come_back(name, "")
@@ -297,7 +297,7 @@ class Maintenance:
                     self._send_users(name, serves=True)
             raise
 
-    def _come_back(self, name: str, boot: str) -> None:
+    def _come_back(self, name: str, boot_id: str) -> None:
         self._stack.changes.append(name)
 
         def problems() -> list[str]:
@@ -305,7 +305,7 @@ class Maintenance:
                 node = self.cluster.nodes().get(name)
             except NoAnswerError:  # etcd may choose another leader just now
                 return ["the cluster does not answer"]
-            if node is None or node.boot == boot:
+            if node is None or node.boot_id == boot_id:
                 return [f"{name} has not started"]
             return [node.problem] if node.problem else self.cluster.unready_pods(name)
 

@@ -170,7 +170,7 @@ def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
             hetzner.act("servers", server, "poweron")
     if names:
         print(f"Waiting for {', '.join(names)} to start …", flush=True)
-        wait_until(lambda: stack.connect().missing(names), _TIMEOUT_SECONDS)
+        wait_until(lambda: stack.connect().join_problems(names), _TIMEOUT_SECONDS)
 
 
 def _give_up_cluster(
@@ -245,7 +245,7 @@ def _bring_back(stack: Stack) -> None:
     clock.say_once("the public URLs")
     answers = urls.check_outputs(stack.outputs(), timeout=_TIMEOUT_SECONDS)
     print(urls.as_table(answers))
-    unhealthy = stack.connect().missing(stack.outputs()["nodes"])
+    unhealthy = stack.connect().join_problems(stack.outputs()["nodes"])
     if left := unhealthy + [f"{answer.url}: {answer.wrong}" for answer in answers if answer.wrong]:
         raise OpsError("; ".join(left), "ops status")
     clock.say_once("production serves again", "green")

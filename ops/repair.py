@@ -71,17 +71,17 @@ def _complete(stack: Stack, *, yes: bool) -> bool:
         refresh_jobs(stack)
     changes = any(step.op.value != "same" for step in stack.preview())
     drifts = _drifts(stack) or []
-    for item in drifts:
-        say(f"{'To restore' if item.manifest else 'To delete'}: {item.name}: {item}")
+    for drifted in drifts:
+        say(f"{'To restore' if drifted.manifest else 'To delete'}: {drifted.name}: {drifted}")
     if (changes or drifts) and not confirmed("Do the rest?", yes=yes):
         return False
     if drifts:
-        rollout = Rollout(stack, stack.connect(), Clock(), end_early=False)
+        rollout = Rollout(stack, stack.connect(), Clock(), fail_fast=False)
         rollout.prepare(drifts)
     stack.up(message="repair", quiet=not changes)
     if drifts:
         with rollout.watched():
-            rollout.make_live()
+            rollout.revert_drift()
     if fix := progress.unfinished(stack):
         raise OpsError("Pulumi's part is repaired, but the worker has not followed the users", fix)
     return True

@@ -126,7 +126,7 @@ def behave_command(options: argparse.Namespace, home: Home) -> int:
             "this rehearsal's containers are real, and do what their images do\n"
             f"  fix: break {images.app_folder(home)}, commit that, and deploy it"
         )
-    file = images.app_folder(home) / options.service / "trouble.go"
+    file = images.app_folder(home) / options.service / "failure.go"
     file.write_text(f"package main\n\n// rehearsal: {options.kind} {options.seconds}\n")
     images.commit(home, f"{options.service}: {options.kind}")
     print(f"{options.service} of the commit {images.release(home)}: {KINDS[options.kind]}")

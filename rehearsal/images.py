@@ -51,7 +51,7 @@ fi
 files=$(cd "$3" && find $shared "$own" -type f -exec sha256sum {{}} + 2>/dev/null | sort)
 digest=sha256:$(echo "$stage $files $arguments" | sha256sum | cut -c1-64)
 mkdir -p {folder}
-grep -rhoE 'panic[(]|rehearsal: .*' "$3/$own" | head -1 >{folder}/"$digest.trouble"
+grep -rhoE 'panic[(]|rehearsal: .*' "$3/$own" | head -1 >{folder}/"$digest.failure"
 for file; do
   case "$file" in *name=*)
     image=${{file#*name=}} image=${{image%%,*}} image=${{image##*/}}

@@ -40,7 +40,7 @@ FIRST_BLOCK: Final = 64
 PLACES: Final = 187
 START_SECONDS: Final = 120.0
 END_SECONDS: Final = 60.0
-"""Nodes end their API servers one after the other's patience; then they are killed."""
+"""How long the nodes may take to stop their API servers, before they are killed."""
 RUNS, ANSWERS = 0, 1
 """The bytes of serve.lock that the serving process locks: at its start, and when it answers."""
 

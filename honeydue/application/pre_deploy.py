@@ -24,7 +24,7 @@ from honeydue.kubernetes.manifests import metadata
 
 
 class PreDeployJob:
-    """`pod`: the template of `pre_deploy_job`. `api` serves the hooks that run around it."""
+    """`service`: the row's `preDeploy`. `pod`: its template. `api`: for the hooks."""
 
     name: pulumi.Output[str]
     """In the cluster. Unknown in a preview whose image is not built yet."""
@@ -32,21 +32,19 @@ class PreDeployJob:
     def __init__(
         self,
         resource_name: str,
-        pre_deploy_job: Service,
+        service: Service,
         pod: core.PodTemplateSpecArgsDict,
         api: pulumi.Output[Cluster],
     ) -> None:
         self._resource_name, self._service, self._pod, self._api = (
             resource_name,
-            pre_deploy_job,
+            service,
             pod,
             api,
         )
         resolved: pulumi.Output[Any] = pulumi.Output.from_input(pod)
         self.name = resolved.apply(
-            lambda pod: (
-                f"{pre_deploy_job.name}-{content_hash({'pod': json.dumps(pod, sort_keys=True)})}"
-            )
+            lambda pod: f"{service.name}-{content_hash({'pod': json.dumps(pod, sort_keys=True)})}"
         )
 
     def declare(self, namespace: pulumi.Input[str], opts: pulumi.ResourceOptions) -> batch.Job:

@@ -44,7 +44,7 @@ class Node:
     cordoned: bool = False
     k3s: str = ""
     kernel: str = ""
-    boot: str = ""  # another one after each start of the machine
+    boot_id: str = ""  # another one after each start of the machine
 
 
 def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str:
@@ -65,14 +65,14 @@ def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str
     return f"etcd would have no majority without it. {'; '.join(unhealthy) or 'It has two members'}"
 
 
-def _problem(node: Any, own: Answer | None) -> str:
-    """`own`: what a manager's own API server says. The cluster itself notices only after 40 s that
-    a node is gone, and never that it has no vote any more."""
-    if own is not None:
-        if failed := re.findall(r"^\[-\](\S+)", own.text, re.MULTILINE):
+def _problem(node: Any, readyz: Answer | None) -> str:
+    """`readyz`: what a manager's own API server says. The cluster itself notices only after 40 s
+    that a node is gone, and never that it has no vote any more."""
+    if readyz is not None:
+        if failed := re.findall(r"^\[-\](\S+)", readyz.text, re.MULTILINE):
             return f"its API server is not ready: {', '.join(failed)}"
-        if not own.ok:
-            return f"its API server answers {own.status}" if own.status else own.text
+        if not readyz.ok:
+            return f"its API server answers {readyz.status}" if readyz.status else readyz.text
         if not is_true(node, "EtcdIsVoter"):
             return "it has no vote in etcd yet"
     return "" if is_true(node, "Ready") else "it is not Ready"
@@ -99,9 +99,9 @@ class Cluster(Kubernetes):
                 ready=is_true(node, "Ready"),
                 cordoned=bool(node.get("spec", {}).get("unschedulable")),
                 problem=_problem(node, health[name].result() if name in health else None),
-                k3s=_if_like(r"v1\.\d+\.[\w.+-]+", system.get("kubeletVersion", "")),
-                kernel=_if_like(r"[\w.+~-]+", system.get("kernelVersion", "")),
-                boot=system.get("bootID", ""),
+                k3s=_matching_or_empty(r"v1\.\d+\.[\w.+-]+", system.get("kubeletVersion", "")),
+                kernel=_matching_or_empty(r"[\w.+~-]+", system.get("kernelVersion", "")),
+                boot_id=system.get("bootID", ""),
             )
             for name, node in listed.items()
             for system in [node["status"].get("nodeInfo") or {}]
@@ -111,7 +111,7 @@ class Cluster(Kubernetes):
             nodes[name] = Node(name, manager=True, ready=False, problem=why)
         return nodes
 
-    def missing(self, names: Collection[str]) -> list[str]:
+    def join_problems(self, names: Collection[str]) -> list[str]:
         """The reasons why `up` still has to wait for these nodes."""
         try:
             nodes = self.nodes()
@@ -162,8 +162,8 @@ class Cluster(Kubernetes):
         _wait(f"{name} is needed", why_not, JOIN_SECONDS, report)
 
     def drain(self, name: str, report: Report = no_report) -> None:
-        """As `kubectl drain`: its pods end, one of a service at a time, and others start elsewhere.
-        Then its Traefik ends, when it has answered what it was asked."""
+        """As `kubectl drain`: cordons the node and evicts its pods, one of a service at a time.
+        Then its Traefik terminates, after its last request. Raises NodeError."""
         self.patch("Node", name, spec={"unschedulable": True})
         self._hand_over(name, report)
         _wait(f"{name} cannot be drained", lambda: self._evict(name), DRAIN_SECONDS, report)
@@ -195,8 +195,8 @@ class Cluster(Kubernetes):
             if "deletionTimestamp" not in pod["metadata"]:
                 now = {"kubectl.kubernetes.io/restartedAt": datetime.now(UTC).isoformat()}
                 spec = {"template": {"metadata": {"annotations": now}}}
-                about = pod["metadata"]
-                self.patch("Deployment", about["labels"][NAME], about["namespace"], spec=spec)
+                metadata = pod["metadata"]
+                self.patch("Deployment", metadata["labels"][NAME], metadata["namespace"], spec=spec)
         _wait(
             f"no other node takes over from {name}",
             lambda: [*map(name_of, left())],
@@ -205,7 +205,7 @@ class Cluster(Kubernetes):
         )
 
     def _evict(self, name: str) -> list[str]:
-        """The pods that are left. Kubernetes refuses to end one that its service cannot miss."""
+        """The pods that are left. A PodDisruptionBudget may refuse an eviction for now."""
         left = [
             pod
             for pod in self._pods(name)
@@ -215,8 +215,8 @@ class Cluster(Kubernetes):
         ]
         for pod in left:
             if "deletionTimestamp" not in pod["metadata"]:
-                about = {key: pod["metadata"][key] for key in ("name", "namespace")}
-                eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": about}
+                metadata = {key: pod["metadata"][key] for key in ("name", "namespace")}
+                eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
                 self.ask("POST", f"{_path(pod)}/eviction", eviction)
         return [name_of(pod) for pod in left]
 
@@ -238,7 +238,11 @@ class Cluster(Kubernetes):
         """etcd's, by the names of their nodes. K3s calls them <node>-<8 hex digits>."""
         answer = self.ask("GET", "/db/info")
         members = answer.json["members"] if answer.ok else []
-        named = [member for member in members if _if_like(r"[a-z0-9.-]+", member.get("name", ""))]
+        named = [
+            member
+            for member in members
+            if _matching_or_empty(r"[a-z0-9.-]+", member.get("name", ""))
+        ]
         return {member["name"].rpartition("-")[0]: member for member in named}
 
     def _pods(self, node: str, **selectors: str) -> list[Any]:
@@ -252,7 +256,7 @@ class Cluster(Kubernetes):
         return Answer(0, "it has no address yet")
 
 
-def _if_like(pattern: str, text: str) -> str:
+def _matching_or_empty(pattern: str, text: str) -> str:
     """A node may report any text, and these become a part of commands."""
     return text if re.fullmatch(pattern, text) else ""
 

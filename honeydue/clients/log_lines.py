@@ -39,7 +39,7 @@ def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) ->
 
 
 def masking(cluster: Kubernetes) -> Mask:
-    """Masks the values of the cluster's Secrets, and logins in URLs."""
+    """Masks the values of the cluster's Secrets, and credentials in URLs."""
     values = {
         line.strip()
         for secret in cluster.all("Secret")

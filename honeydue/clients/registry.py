@@ -47,7 +47,7 @@ class Credentials:
     def docker_config(self) -> str:
         """The text of ~/.docker/config.json after `docker login`. Kubelet reads it, too.
 
-        In DOCKER_AUTH_CONFIG, Docker ignores a login that has any field beside `auth`."""
+        In DOCKER_AUTH_CONFIG, Docker ignores an entry that has any field beside `auth`."""
         return json.dumps({"auths": {self.server: {"auth": self._basic}}})
 
     def has(self, image: str) -> bool:
@@ -70,7 +70,7 @@ class Credentials:
         except httpx.HTTPError as error:
             raise RegistryError(str(error)) from None
         if answer.status_code == 401:  # Gitea's answer also to a token that lacks a right
-            raise CredentialsError("it refuses the login")
+            raise CredentialsError("it refuses the credentials")
         if not answer.is_success and answer.status_code != 404:
             raise RegistryError(stopped_by_cloudflare(answer) or f"HTTP {answer.status_code}")
         return answer

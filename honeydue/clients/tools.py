@@ -33,7 +33,7 @@ _EVERY: Final = (
 )
 """The variables that every program gets, besides those that begin with its own name."""
 _CREDENTIALS: Final = r"REGISTRY_AUTH_FILE|DOCKER_CONFIG|GNUPGHOME|PASSWORD_STORE_DIR"
-"""Variables that lead to a registry's login. The last two are for docker's helper `pass`."""
+"""Variables that lead to a registry's credentials. The last two are for docker's helper `pass`."""
 _ALSO: Final = {
     "docker": rf"{_CREDENTIALS}|BUILDX_\w+|BUILDKIT_\w+|SSH_\w+",
     "git": r"SSH_\w+",

@@ -21,7 +21,7 @@ from honeydue.errors import OpsError
 
 
 @dataclass(frozen=True)
-class Claim:
+class HostClaim:
     """A stack's claim to its hosts."""
 
     dns: DnsSettings
@@ -48,26 +48,26 @@ class Claim:
         ids.apply(ask, run_with_unknowns=True)
 
     def warnings(self, others: Sequence[Record]) -> list[str]:
-        """Returns one warning for each host and each maker of these records. Raises OpsError when
+        """Returns one warning for each host and each owner of these records. Raises OpsError when
         a stack other than production wants the host of another stack."""
         warnings = []
         for host in self.hosts:
-            by_maker = defaultdict(list)
+            by_owner = defaultdict(list)
             for record in others:
                 if record["name"] == host:
-                    by_maker[_maker(record)].append(record)
-            for maker, records in by_maker.items():
+                    by_owner[_owner(record)].append(record)
+            for owner, records in by_owner.items():
                 problem = (
                     f"{host} also leads to {', '.join(record['content'] for record in records)}"
                 )
-                if maker is None:
+                if owner is None:
                     warnings.append(_made_by_hand(problem, records[0]["type"]))
-                elif maker == (self.cluster, self.stack):
+                elif owner == (self.cluster, self.stack):
                     left = f"{problem}, which a broken run of this stack has left"
                     fix = f"ops repair; if it stays, delete it at {CONSOLE}"
                     warnings.append(f"{left}\n  fix: {fix}")
                 else:
-                    warnings.append(self._made_by_stack(problem, maker[1]))
+                    warnings.append(self._made_by_stack(problem, owner[1]))
         return warnings
 
     def _made_by_stack(self, problem: str, other: str) -> str:
@@ -100,7 +100,7 @@ async def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
     return [record for record in records if key(record) not in ours]
 
 
-def _maker(record: Record) -> tuple[str, str] | None:
+def _owner(record: Record) -> tuple[str, str] | None:
     """The cluster and the stack that made the record. None when this program did not."""
     match = re.fullmatch(rf"(.+)-\d+{MADE_BY}(.+)", record.get("comment") or "")
     return (match[1], match[2]) if match else None

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pulumi
 from pydantic import SecretStr
 
-from honeydue.cloudflare.check_conflicts import Claim
+from honeydue.cloudflare.check_conflicts import HostClaim
 from honeydue.cloudflare.protection import Protection, ProtectionArgs
 from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
@@ -85,5 +85,5 @@ class Edge(pulumi.ComponentResource):
             pulumi.ResourceOptions(parent=self),
         )
         if pulumi.runtime.is_dry_run() and not self._args.shared and not is_rollback():
-            claim = Claim(dns, self._args.hosts, self._args.stack, self._args.cluster)
+            claim = HostClaim(dns, self._args.hosts, self._args.stack, self._args.cluster)
             claim.check(self._token, names.records)

@@ -57,7 +57,7 @@ class Protection(pulumi.ComponentResource):
             name=host,
             domain=host,
             type="self_hosted",
-            policies=[
+            policies=[  # Cloudflare has stored their names since version 1.0.
                 {"name": "verbs", "decision": "bypass", "precedence": 1, "includes": operator},
                 {"name": "people", "decision": "allow", "precedence": 2, "includes": people},
             ],

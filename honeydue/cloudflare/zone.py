@@ -25,7 +25,7 @@ ORIGIN_PULL_CA_URL: Final = (
 ORIGIN_PULL_CA: Final = (
     _GIVEN if _GIVEN.is_file() else Path(__file__).with_name("origin_pull_ca.pem")
 ).read_text()
-"""The CA of the client certificate that Cloudflare shows to the nodes. It ends on 2029-11-01.
+"""The CA of the client certificate that Cloudflare shows to the nodes. It expires on 2029-11-01.
 HONEYDUE_ORIGIN_PULL_CA names another file, where a stand-in plays Cloudflare."""
 
 

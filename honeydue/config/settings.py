@@ -319,8 +319,8 @@ class RedisSettings(Section):
 
 
 class RegistryAuth(Section):
-    """The registry, with the login of everything that only reads images: nodes, pods, look-ups, and
-    Pulumi's docker plugin, which wants it under this name and in this form."""
+    """The registry, with the credentials of everything that only reads images: nodes, pods,
+    look-ups, and Pulumi's docker plugin, which wants it under this name and in this form."""
 
     address: Annotated[str, AfterValidator(validators.registry)]  # gitea.treytartt.com
     username: UserName

@@ -12,10 +12,10 @@ from typing import Final
 UPLOAD_SECONDS: Final = 600
 """How long a request may take to arrive. Traefik's own limit of 60 cuts off uploads from phones."""
 GRACE_SECONDS: Final = UPLOAD_SECONDS + 60
-"""How long a pod that ends may go on with the requests that it has. With nothing to do it ends at
-once."""
+"""How long a terminating pod may go on with the requests that it has. With nothing to do it exits
+at once."""
 TRAEFIK_DRAIN_SECONDS: Final = 60
-"""How long Traefik may finish its requests when it ends. Keep it short: its port is closed
+"""How long Traefik may finish its requests when it terminates. Keep it short: its port is closed
 meanwhile. Long uploads have ended before, while `ops nodes` drained the node."""
 
 TRAEFIK_IDLE_SECONDS: Final = 960

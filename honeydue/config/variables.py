@@ -79,7 +79,7 @@ ENVIRONMENT: Final = (
     Variable("EMAIL_HOST", validators.host, example="smtp.provider.net", meaning="the mail server"),
     Variable("EMAIL_PORT", _port, "587"),
     Variable("EMAIL_USE_TLS", _switch, "true"),
-    Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the login at the mail server"),
+    Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the user at the mail server"),
     Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>"),
     # Push messages of Apple; the key itself is the secret APNS_AUTH_KEY
     Variable("APNS_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the ten characters in the name of Apple's .p8 file"),

@@ -36,7 +36,7 @@ REDIS_IMAGE: Final = (
 )
 
 # What saves the database. PostgreSQL's must not be older than the server that it saves. These
-# registries let nodes pull without a login.
+# registries let nodes pull without credentials.
 DATABASE_IMAGES: Final = {
     "postgres": "public.ecr.aws/docker/library/postgres:18.7-alpine"
     "@sha256:b6972e1115a4ff8eba5d7f7d19184926d1e16d7d1136ae1e1a7ebf286da0f015",

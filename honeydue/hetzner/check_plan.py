@@ -19,7 +19,7 @@ from honeydue.config.mode import is_rollback
 from honeydue.config.settings import ClusterSettings, current_role
 from honeydue.errors import NodeError, OpsError
 from honeydue.k3s.pki import Pki
-from honeydue.k3s.releases import ended
+from honeydue.k3s.releases import end_of_life_warning
 
 CORES, MEMORY = 4, 8  # vCPU and GB (x86) of a manager
 
@@ -118,7 +118,7 @@ async def describe_new(
     cluster: ClusterSettings, k3s: str, project: Project, hetzner: Hetzner
 ) -> None:
     """Says what the new servers cost. Warns when they are sold out, or their K3s is old."""
-    if not project.ours and (old := ended(k3s)):
+    if not project.ours and (old := end_of_life_warning(k3s)):
         pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && ops init")
     new = {
         node.name: (node.server_type, cluster.location_of(node))

@@ -22,7 +22,7 @@ from honeydue.k3s.releases import K3s, check_step
 
 BOOT_SECONDS: Final = 1800
 """A new node takes two to four minutes."""
-NOTICE_SECONDS: Final = 90
+NODE_MONITOR_SECONDS: Final = 90
 """A cluster calls a node Ready for 40 seconds after its server is lost."""
 TRAEFIK_SECONDS: Final = 120
 """A new node pulls its image. If it does not start, `up` goes on: it may repair it."""
@@ -67,7 +67,7 @@ async def prepare(
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
     project, api = await at_hetzner.future(), await client.future()
     if project and project.ours and api:
-        refuse_to_drop(cluster, project.ours, nodes)
+        refuse_undrained_deletion(cluster, project.ours, nodes)
         lost = set() if pulumi.runtime.is_dry_run() else nodes.keys() - project.names
         if lost and not await new_servers(cluster):  # It is only in the way of new nodes.
             lost -= {node.name for node in cluster.nodes}
@@ -79,11 +79,11 @@ async def prepare(
 def remove_lost_node(api: Cluster, name: str) -> None:
     """K3s refuses a new node as long as etcd has a member with its name."""
 
-    def still_well() -> list[str]:
+    def still_ready() -> list[str]:
         node = api.nodes().get(name)
         return [f"{name} has no server, and is Ready"] if node and node.ready else []
 
-    if wait_until(still_well, NOTICE_SECONDS, _say):
+    if wait_until(still_ready, NODE_MONITOR_SECONDS, _say):
         return  # its server lives, and has another name at Hetzner
     pulumi.log.info(f"{name} has no server any more, and is removed from the cluster")
     api.remove(name, _say)
@@ -93,7 +93,7 @@ def _say(line: str) -> None:
     pulumi.log.info(line, ephemeral=True)
 
 
-def refuse_to_drop(
+def refuse_undrained_deletion(
     cluster: ClusterSettings, servers: Mapping[str, Resource], nodes: Mapping[str, Node]
 ) -> None:
     """Only a server that was protected has the hook by which its node leaves the cluster.
@@ -126,8 +126,8 @@ async def wait(
         return ids
     if all(name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS for name in ids):
         return ids
-    pools = await state.of_type("honeydue:hetzner:Nodes")
-    joined = {id_ for pool in pools for id_ in (pool.get("joined") or {}).values()}
+    components = await state.of_type("honeydue:hetzner:Nodes")
+    joined = {id_ for component in components for id_ in (component.get("joined") or {}).values()}
     if not (names := [name for name in ids if ids[name] not in joined]):
         return ids
     servers = await asyncio.to_thread(hetzner.all, "servers")
@@ -146,7 +146,7 @@ def _age(server: Resource) -> float:
 def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> None:
     def problems() -> list[str]:
         api.create_bootstrap_token(agent_key)
-        return api.missing(new)
+        return api.join_problems(new)
 
     def pods() -> list[str]:
         return [pod for name in new for pod in api.unready_pods(name)]

@@ -6,7 +6,7 @@ honeydue/images/release.py runs it with a `BuildRequest` as JSON. An image witho
 built. A tag is never trusted: whoever may write to the registry can push anything under the next
 commit's tag.
 
-git, docker and trivy are called as you would by hand, each with its own login in the environment.
+git, docker and trivy are called as you would by hand, each with credentials in its environment.
 So no secret is on a command line or on the disk.
 """
 
@@ -41,7 +41,7 @@ from honeydue.images import dockerfile
 
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
-READER: Final = "READER_AUTH_CONFIG"  # the login that only reads, as DOCKER_AUTH_CONFIG has one
+READER: Final = "READER_AUTH_CONFIG"  # read-only credentials, in the form of DOCKER_AUTH_CONFIG
 SECRET: Final = "BUILD_SECRET_"  # begins the variable of a build secret, which may be called PATH
 LINK, SUBMODULE, EXECUTABLE = "120000", "160000", "100755"  # git's modes
 LFS_POINTER: Final = rb"version https://git-lfs\S+\n(?:ext-.*\n)*oid sha256:(\w+)\nsize \d+\n"
@@ -79,7 +79,7 @@ CAUSES: Final = (
     (
         "docker",
         r"docker\.io.*(unauthorized|incorrect username)",
-        "Docker Hub refuses your login, and the build needs an image from there",
+        "Docker Hub refuses your credentials, and the build needs an image from there",
         "docker login",
     ),
     (

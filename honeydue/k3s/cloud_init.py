@@ -219,8 +219,8 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
 
 
 def registries(registry: Credentials | None) -> dict[str, Any]:
-    """/etc/rancher/k3s/registries.yaml: containerd's login to the registry. Our pods have a pull
-    secret, too; this also serves pods without one, and a node that boots alone."""
+    """/etc/rancher/k3s/registries.yaml: containerd's credentials for the registry. Our pods have a
+    pull secret, too; this also serves pods without one, and a node that boots alone."""
     if registry is None:
         return {}
     return {

@@ -29,8 +29,8 @@ def kubeconfig(
 ) -> str:
     """One cluster and context for each manager. Certificates and key are PEM.
 
-    `servers`: node → public address. `opens`: the node of the current context. `password`: of K3s's
-    token, which shows etcd's members. `alone`: it names no other node.
+    `servers`: node → public address. `current`: the node of the current context. `password`: of
+    K3s's token, which shows etcd's members. `only_this_node`: it names no other.
     """
     current = current or next(iter(servers))
     servers = {current: servers[current]} if only_this_node else servers

@@ -7,7 +7,7 @@ it), so it is protected like the data.
 
 Certificates last ten years and are never renewed early: a renewal would be shown as an unknown
 certificate in a preview, the kubeconfig with it, and then every Kubernetes resource. K3s rotates
-its own leaf certificates by itself, each time it starts within 120 days of their end.
+its own leaf certificates by itself, each time it starts within 120 days of their expiry.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ def check_step(running: Collection[str], wanted: str) -> None:
     )
 
 
-def ended(version: str, today: date | None = None) -> str:
+def end_of_life_warning(version: str, today: date | None = None) -> str:
     """Says since when this version gets no fixes; "" while it does. Beyond our table, a minor
     version ends every four months."""
     nearest = min(versions.SUPPORTED_UNTIL, key=lambda known: abs(minor(known) - minor(version)))

@@ -32,7 +32,7 @@ class Access:
     """All outputs are unknown in the first preview."""
 
     admin_kubeconfig: pulumi.Output[str]
-    """The kubeconfig of the verbs. No rule in the cluster can refuse it."""
+    """The kubeconfig of `ops`. No rule in the cluster can refuse it."""
     api: pulumi.Output[Cluster]
     nodes: pulumi.Output[Mapping[str, Node]]
     """The cluster's nodes when this run began. Empty when it does not answer."""
@@ -52,12 +52,14 @@ class Access:
         self.api = self.admin_kubeconfig.apply(Cluster)
         self.nodes = self.api.apply(_nodes_or_none)
         choices = pulumi.Output.all(managers=self._managers, nodes=self.nodes)
-        self._entry = choices.apply(lambda known: first_healthy(**known))
-        self.provider_kubeconfig = self._kubeconfig(admin, current=self._entry, only_this_node=True)
+        self._current_manager = choices.apply(lambda known: first_healthy(**known))
+        self.provider_kubeconfig = self._kubeconfig(
+            admin, current=self._current_manager, only_this_node=True
+        )
 
     def kubeconfig(self, user: User) -> pulumi.Output[str]:
         """A person's kubeconfig. It opens a healthy manager."""
-        return self._kubeconfig(user, current=self._entry, namespace=NAMESPACE)
+        return self._kubeconfig(user, current=self._current_manager, namespace=NAMESPACE)
 
     def _kubeconfig(self, user: User, **options: Any) -> pulumi.Output[str]:
         arguments = pulumi.Output.all(

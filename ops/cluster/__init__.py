@@ -1,1 +1,1 @@
-"""The running cluster: its health, the causes of its problems, and its locks."""
+"""The running cluster: the problems of its pods, its drift, its traffic, and its maintenance."""

@@ -73,7 +73,7 @@ _PULL: Final = (
     Explanation("no space left", "the node's disk is full", "ops nodes replace {node}"),
     Explanation(
         r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
-        "the registry refuses the nodes' login: their token is wrong, or has expired",
+        "the registry refuses the nodes' credentials: their token is wrong, or has expired",
         "pulumi config set --secret --path 'docker:registryAuth[0].password' && pulumi up",
         permanent=True,
     ),

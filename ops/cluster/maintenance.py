@@ -17,7 +17,7 @@ from ops.terminal import ago
 
 PLAN: Final = ("ConfigMap", "node-maintenance", "kube-system")
 _NODE: Final = r"[a-z][a-z0-9-]*-[0-9]+"
-_WORK: Final = {
+_ALLOWED_STEPS: Final = {
     "upgrade": ("rebuild", "reboot", "traefik"),
     "restart": ("reboot",),
     "replace": ("rebuild",),
@@ -26,7 +26,7 @@ _WORK: Final = {
 
 @dataclass(frozen=True)
 class MaintenancePlan:
-    """`steps`: node → what is done to it, and the boot that it ends: `reboot 3f2a…`."""
+    """`steps`: node → what is done to it, and its boot ID before that: `reboot 3f2a…`."""
 
     command: str
     began: datetime
@@ -46,18 +46,19 @@ class ForgedPlanError(OpsError):
 
 
 def unfinished(cluster: Cluster) -> MaintenancePlan | None:
-    """Raises ForgedPlanError: its words become a line to paste, settings and orders to Hetzner."""
+    """Raises ForgedPlanError: the content goes into commands, settings and requests to Hetzner."""
     config_map = cluster.find(*PLAN)
     if config_map is None:
         return None
     steps = dict(config_map.get("data") or {})
+    # The key has this name since version 1.0.
     command, k3s = steps.pop("verb", ""), steps.pop("k3s", "")
     action, _, node = command.partition(" ")
     is_valid = (
         re.fullmatch(rf"upgrade|restart|(restart|replace) {_NODE}", command)
         and re.fullmatch(rf"({K3S_PATTERN}@sha256:[0-9a-f]{{64}})?", k3s)
         and all(re.fullmatch(re.escape(node) or _NODE, name) for name in steps)
-        and all(step.partition(" ")[0] in _WORK[action] for step in steps.values())
+        and all(step.partition(" ")[0] in _ALLOWED_STEPS[action] for step in steps.values())
     )
     if not is_valid:
         raise ForgedPlanError
@@ -65,7 +66,7 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     return MaintenancePlan(command, began, steps, k3s)
 
 
-def refuse_second(plan: MaintenancePlan | None, command: str = "") -> None:
+def refuse_other_plan(plan: MaintenancePlan | None, command: str = "") -> None:
     """One maintenance at a time. `command` may go on with its own."""
     if plan and plan.command != command:
         raise OpsError(
@@ -80,7 +81,7 @@ def refuse_during_maintenance(stack: Stack) -> None:
     plan = None
     with suppress(OpsError):  # there may be no cluster that answers
         plan = unfinished(stack.connect())
-    refuse_second(plan)
+    refuse_other_plan(plan)
 
 
 def begin(

@@ -73,7 +73,7 @@ def run_once(
             for kind in ("Pod", "Secret"):
                 cluster.delete(kind, name)
         except OpsError:
-            note(f"Its pod is left. To end it: kubectl -n {NAMESPACE} delete pod {name}")
+            note(f"Its pod is left. To delete it: kubectl -n {NAMESPACE} delete pod {name}")
 
 
 def verbatim(words: Iterable[str]) -> list[str]:

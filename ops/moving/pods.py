@@ -35,7 +35,8 @@ def selects(selector: Object, labels: Mapping[str, str]) -> bool:
 
 
 def pods_of(cluster: Cluster, kind: str, namespace: str, name: str) -> list[Object]:
-    """The pods of a Service or a Deployment that have not ended, the healthiest and newest last."""
+    """The pods of a Service or a Deployment that have not terminated, the healthiest and newest
+    last."""
     selector = dig(cluster.find(kind, name, namespace), "spec", "selector")
     if not selector:
         raise OpsError(f"there is no {kind} {name} in {namespace}", f"kubectl get {kind} -A")

@@ -28,7 +28,7 @@ class RedisServer:
     def __init__(
         self, container: RunningContainer, credentials: Sequence[Credentials] = (), port: int = 6379
     ) -> None:
-        """Takes the first login that works. Raises OpsError."""
+        """Takes the first credentials that work. Raises OpsError."""
         self._container, self._main, self.ignores_its_url = container, 0, False
         self._port = port
         for self._user, self.password in dict.fromkeys([*credentials, ("", "")]):

@@ -187,22 +187,22 @@ def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) 
     theirs = [record for record in records if not is_ours(record)]
     addresses = {address["address"] for node in nodes for address in node}
     for name in (host, f"old-{host}", f"old.{host}"):
-        addresses |= _ends(name, theirs) if name not in ours else set()
+        addresses |= _resolve(name, theirs) if name not in ours else set()
     names = {record["name"] for record in theirs} | {rule.host for rule in rules_of(cluster)}
     return sorted(
         name
         for name in names - ours
         if f".{name}".endswith(f".{zone}") and not name.startswith(("*", "old-", f"old.{zone}"))
-        if _ends(name, theirs) & addresses
+        if _resolve(name, theirs) & addresses
     )
 
 
-def _ends(name: str, records: Sequence[Record], hops: int = 8) -> set[str]:
+def _resolve(name: str, records: Sequence[Record], hops: int = 8) -> set[str]:
     """The addresses, and the names outside of the zone, to which a name leads."""
     wildcard = f"*.{name.partition('.')[2]}"
     own = [record for record in records if record["name"] == name]
     return {
         end
         for record in own or [record for record in records if record["name"] == wildcard]
-        for end in (hops and _ends(record["content"], records, hops - 1)) or [record["content"]]
+        for end in (hops and _resolve(record["content"], records, hops - 1)) or [record["content"]]
     }

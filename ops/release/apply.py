@@ -37,7 +37,7 @@ from ops.pulumi.stack import Stack
 from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, pending_types, refresh_jobs
 from ops.release import exclusions, precautions, pruning
 from ops.release.plan import Plan, changing
-from ops.release.rollout import Rollout, refuse_beside_a_lost_singleton
+from ops.release.rollout import Rollout, require_no_singleton_on_lost_node
 from ops.terminal import Clock, say
 from ops.vendors import images
 from ops.vendors.inventory import VENDORS, require_vendors
@@ -96,9 +96,9 @@ def apply(stack: Stack, request: ReleaseRequest, recorded: Sequence[PastRelease]
     with stack.draft() as draft:
         write(draft, {**request.postponed, **request.change})
         if request.target:
-            notes = precautions.of_a_rollback(draft, cluster)
+            notes = precautions.for_rollback(draft, cluster)
         else:
-            notes = precautions.of_a_deploy(draft)
+            notes = precautions.for_deploy(draft)
         write(draft, notes)
         complete = replace(request, change={**request.change, **notes})
         plan = _plan(draft, cluster, request, recorded)
@@ -204,12 +204,12 @@ class Attempt:
         try:
             return self._run()
         except BaseException:
-            self._lock.stays = bool(self._stack.changes)
+            self._lock.keep_after_exit = bool(self._stack.changes)
             raise
 
     def _run(self) -> Outcome:
         request, last = self._request, self._plan.updates[:1]
-        refuse_beside_a_lost_singleton(self._cluster)
+        require_no_singleton_on_lost_node(self._cluster)
         if last and last[0].tag and not self._known_errors and not self._plan.drifts:
             forget_errors(self._stack, last[0])
             self._plan = replace(self._plan, updates=updates(self._stack, secrets=True))
@@ -220,7 +220,7 @@ class Attempt:
         known = digests.of_setting(self._plan.config.get(IMAGES)) if request.target else {}
         write(self._draft, {IMAGES: known | _digests(self._stack).get(IMAGES, {}) or None})
         failure = self._roll_out(
-            request.title, self._plan.drifts, back=bool(request.target), end_early=bool(good)
+            request.title, self._plan.drifts, back=bool(request.target), fail_fast=bool(good)
         )
         self._record_errors(failure)
         if not failure:
@@ -236,7 +236,7 @@ class Attempt:
         return self._end(Outcome.FAILED, f"{self._name(self._plan.config)} was not rolled back.")
 
     def _roll_out(
-        self, title: str, drifts: Sequence[drift.Drift], *, back: bool, end_early: bool = False
+        self, title: str, drifts: Sequence[drift.Drift], *, back: bool, fail_fast: bool = False
     ) -> Failure | None:
         """Runs `pulumi up`, which waits for the pods. Then it checks that the cluster has what
         was declared, and asks the public URLs. `back`: this is a rollback."""
@@ -244,13 +244,13 @@ class Attempt:
         mode: AbstractContextManager[list[str]] = (
             exclusions.without_vendors(draft) if back else nullcontext([])
         )
-        rollout = Rollout(draft, self._cluster, self._clock, end_early=end_early)
+        rollout = Rollout(draft, self._cluster, self._clock, fail_fast=fail_fast)
         try:
             with rollout.watched(canary_of="" if back else self._request.canary):
                 rollout.prepare(drifts)
                 with mode as excluded:
-                    draft.up(message=title, exclude=excluded, on_event=rollout.note, quiet=True)
-                rollout.make_live()
+                    draft.up(message=title, exclude=excluded, on_event=rollout.on_event, quiet=True)
+                rollout.revert_drift()
         except OpsError as error:
             return _cause(rollout, error)
         except KeyboardInterrupt:
@@ -336,7 +336,7 @@ class Attempt:
             jobs.wait_for_pre_deploy(self._cluster, say)
             back = way_back(self._plan.history, good, self._draft.config(secrets=True))
             write(self._draft, {**exclusions.waiting_edits(self._draft, None), **back})
-            notes = precautions.of_a_rollback(self._draft, self._cluster)
+            notes = precautions.for_rollback(self._draft, self._cluster)
             write(self._draft, notes)
             reason = failure.reason.partition("\n")[0]
             drifts = drift.compare(self._draft, self._cluster)
@@ -351,7 +351,7 @@ class Attempt:
         except OpsError as error:
             again = Failure(str(error))
         if again:
-            self._lock.stays = True
+            self._lock.keep_after_exit = True
             self._clock.say_once(f"the rollback failed too: {again.reason}", "red")
             return self._end(Outcome.FAILED, f"Production may still run {self._name(tried)}.")
         if failure.by_pre_deploy:

@@ -14,7 +14,7 @@ from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 
-def of_a_rollback(draft: Stack, cluster: Cluster) -> Change:
+def for_rollback(draft: Stack, cluster: Cluster) -> Change:
     """`draft`: with the settings that come back."""
     zone = PartialSettings(draft).zone
     with_records = [host for host in _hosts_with_records(draft) if host.endswith(zone)]
@@ -28,7 +28,7 @@ def of_a_rollback(draft: Stack, cluster: Cluster) -> Change:
     return _notes(draft, with_records, skipped)
 
 
-def of_a_deploy(draft: Stack) -> Change:
+def for_deploy(draft: Stack) -> Change:
     """Keeps those notes of a rollback that still apply."""
     config = draft.config()
     skipped = draft.config(secrets=True)[SKIP_PRE_DEPLOY] if config.get(SKIP_PRE_DEPLOY) else ""
@@ -51,8 +51,8 @@ def _fingerprints(draft: Stack) -> list[str]:
         return []
     settings = draft.settings()
     return [
-        settings.pre_deploy_fingerprint(pre_deploy_job)
-        for pre_deploy_job in services.pre_deploy_jobs(settings.services)
+        settings.pre_deploy_fingerprint(service)
+        for service in services.pre_deploy_jobs(settings.services)
     ]
 
 

@@ -23,15 +23,15 @@ from ops.pulumi.state import DEPLOYMENT, JOB
 from ops.release import canary
 from ops.terminal import Clock, say
 
-_EVERY: Final = 3.0  # seconds
-_SURE: Final = 30.0  # seconds for which a new pod must have failed for good
-_GAVE_UP: Final = "ProgressDeadlineExceeded"
+_POLL_SECONDS: Final = 3.0  # seconds
+_FAILURE_GRACE_SECONDS: Final = 30.0  # seconds for which a new pod must have failed for good
+_DEADLINE_EXCEEDED: Final = "ProgressDeadlineExceeded"
 
 
 class Rollout:
-    """Watches one `pulumi up`. `end_early`: it is interrupted when a new pod fails for good."""
+    """Watches one `pulumi up`. `fail_fast`: it is interrupted when a new pod fails for good."""
 
-    def __init__(self, stack: Stack, cluster: Cluster, clock: Clock, *, end_early: bool) -> None:
+    def __init__(self, stack: Stack, cluster: Cluster, clock: Clock, *, fail_fast: bool) -> None:
         self.begun: set[str] = set()
         """The Deployments that Pulumi has begun to change."""
         self.began_pre_deploy = False
@@ -40,13 +40,13 @@ class Rollout:
         self.failed_singleton = ""
         """Its name, when that was the reason. It has no old pod that goes on."""
         self._stack, self._cluster, self._clock = stack, cluster, clock
-        self._end_early = end_early
+        self._fail_fast = fail_fast
         self._old = {name_of(pod): _revision(pod) for pod in cluster.all("Pod")}
         self._failing_since: dict[str, float] = {}
         self._restored: set[str] = set()
-        self._over = Event()
+        self._done = Event()
 
-    def note(self, event: EngineEvent) -> None:
+    def on_event(self, event: EngineEvent) -> None:
         step = event.resource_pre_event.metadata if event.resource_pre_event else None
         if step and step.op.value != "same":
             if step.type == DEPLOYMENT:
@@ -64,33 +64,41 @@ class Rollout:
         watcher = Thread(target=self._watch, daemon=True)
         watcher.start()
         if canary_of:  # its question may never be answered, so nobody waits for it
-            Thread(target=self._ask, args=(canary_of,), daemon=True).start()
+            Thread(target=self._confirm_canary, args=(canary_of,), daemon=True).start()
         try:
             yield
         finally:
-            self._over.set()
+            self._done.set()
             watcher.join()
             if canary_of:
                 canary.end_pause(self._cluster, canary_of)
 
-    def make_live(self) -> None:
+    def revert_drift(self) -> None:
         """After `pulumi up`, which changes only what differs from its state: restores the other
         objects that differ in the cluster, and waits for their pods. Raises OpsError."""
         drifts = drift.compare(self._stack, self._cluster)
-        for item in drifts:
-            self._clock.say_once(f"{item.name} is {'restored' if item.manifest else 'deleted'}")
-            self._stack.changes.append(item.name)
-            drift.restore(self._cluster, item)
-        self._wait_for({one.name for one in drifts if one.kind == "Deployment" and one.manifest})
+        for drifted in drifts:
+            self._clock.say_once(
+                f"{drifted.name} is {'restored' if drifted.manifest else 'deleted'}"
+            )
+            self._stack.changes.append(drifted.name)
+            drift.restore(self._cluster, drifted)
+        self._wait_for(
+            {
+                drifted.name
+                for drifted in drifts
+                if drifted.kind == "Deployment" and drifted.manifest
+            }
+        )
         if drifts and (left := drift.compare(self._stack, self._cluster)):
             what = f"something in the cluster changes {left[0].name} again: {left[0]}"
             raise OpsError(what, "ops status")
 
     def prepare(self, drifts: Sequence[drift.Drift]) -> None:
         """Before `pulumi up`."""
-        self._stack.changes += [item.name for item in drifts]
+        self._stack.changes += [drifted.name for drifted in drifts]
         self._restored |= {
-            item.name for item in drifts if item.kind == "Deployment" and item.manifest
+            drifted.name for drifted in drifts if drifted.kind == "Deployment" and drifted.manifest
         }
         drift.prepare(self._cluster, drifts)
 
@@ -106,7 +114,9 @@ class Rollout:
                 is_seen = (
                     dig(live, "status", "observedGeneration") == live["metadata"]["generation"]
                 )
-                gave_up = is_seen and condition(live, "Progressing").get("reason") == _GAVE_UP
+                gave_up = (
+                    is_seen and condition(live, "Progressing").get("reason") == _DEADLINE_EXCEEDED
+                )
                 # Kubernetes has no deadline for more replicas of the same template.
                 is_late = time.monotonic() - began > live["spec"]["progressDeadlineSeconds"]
                 if gave_up or (is_late and not _is_rolling(live) and not _is_rolled_out(live)):
@@ -117,12 +127,12 @@ class Rollout:
             raise OpsError(self.failed)
 
     def _watch(self) -> None:
-        while not self._over.wait(_EVERY):
+        while not self._done.wait(_POLL_SECONDS):
             if (self.begun or self.began_pre_deploy) and not self.failed:
                 with suppress(OpsError):  # an API server may restart, and Pulumi waits for it too
-                    self._look()
+                    self._poll_pods()
 
-    def _look(self) -> None:
+    def _poll_pods(self) -> None:
         objects = self._cluster.get(*KINDS)
         new = [pod for pod in objects["Pod"] if name_of(pod) not in self._old]
         for pod in new:
@@ -133,12 +143,12 @@ class Rollout:
         ours += [pod for pod in new if label_of(pod).endswith(PRE_DEPLOY)]
         for problem in diagnose({**objects, "Pod": ours}):
             self._show(problem)
-            if problem.permanent and self._end_early:
+            if problem.permanent and self._fail_fast:
                 since = self._failing_since.setdefault(problem.about, time.monotonic())
-                if time.monotonic() - since >= _SURE:
+                if time.monotonic() - since >= _FAILURE_GRACE_SECONDS:
                     if problem.about in _singletons(objects["Deployment"]):
                         self.failed_singleton = problem.about
-                    self._end(f"{problem.about}: {problem.symptom}")
+                    self._abort(f"{problem.about}: {problem.symptom}")
 
     def _show(self, problem: Finding) -> None:
         who = (problem.pods or [problem.about])[0]
@@ -149,21 +159,21 @@ class Rollout:
             ):
                 say(f"        | {line}")
 
-    def _ask(self, name: str) -> None:
+    def _confirm_canary(self, name: str) -> None:
         try:
-            if not canary.accepted(self._cluster, name, self._old.values(), self._over):
-                self._end("you rejected the canary")
+            if not canary.accepted(self._cluster, name, self._old.values(), self._done):
+                self._abort("you rejected the canary")
         except OpsError as error:  # Else it would stay paused, or go on unasked.
-            if not self._over.is_set():
-                self._end(f"the canary could not be watched: {error.what}")
+            if not self._done.is_set():
+                self._abort(f"the canary could not be watched: {error.what}")
 
-    def _end(self, why: str) -> None:
+    def _abort(self, why: str) -> None:
         if not self.failed:  # at a second interrupt, Pulumi would not write down its state
             self.failed = why
             self._stack.interrupt()
 
 
-def refuse_beside_a_lost_singleton(cluster: Cluster) -> None:
+def require_no_singleton_on_lost_node(cluster: Cluster) -> None:
     """Its new pod waits until the old one has terminated, and a lost node never says so."""
     lost = {name_of(node) for node in cluster.all("Node") if not is_true(node, "Ready")}
     for name in _singletons(cluster.all("Deployment")) if lost else ():

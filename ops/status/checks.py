@@ -15,7 +15,7 @@ from honeydue.clients.kubernetes import NAME, NAMESPACE, dig, name_of
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config import messages, settings
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.k3s.releases import ended, minor, numbers
+from honeydue.k3s.releases import end_of_life_warning, minor, numbers
 from ops.cluster import traffic
 from ops.cluster.diagnosis import (
     BUILD_AGAIN,
@@ -66,7 +66,7 @@ def no_answer(whom: str, error: OpsError, *, critical: bool = True) -> Finding:
 # Without the cluster
 
 
-def _silent(snapshot: Snapshot) -> Iterator[Line]:
+def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
     for whom, error in snapshot.silent.items():
         if whom != "the cluster":
             yield no_answer(whom, error, critical=whom != "Hetzner")
@@ -263,7 +263,7 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """A plain `pulumi up` leaves it: Pulumi compares the settings with its state alone."""
     operation = snapshot.operation
     runs = operation if operation and not operation.killed else None
-    if runs and runs.is_here:
+    if runs and runs.is_local:
         return
     fix = f"ops deploy {EVERYTHING.commit(snapshot.stack.config())}".strip()
     if command := Command.of(runs):
@@ -333,7 +333,7 @@ def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 
 def _old_k3s(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     oldest = min((node.k3s for node in snapshot.nodes if node.k3s), key=numbers, default="")
-    if oldest and (cause := ended(oldest)):
+    if oldest and (cause := end_of_life_warning(oldest)):
         fix = f"ops nodes upgrade v1.{minor(oldest) + 1}"
         yield Finding("K3s", "old", "", cause, fix, critical=False)
 
@@ -350,15 +350,15 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 
 # In the order in which their fixes are tried: a lost server explains a pod that does not start.
-OF_THE_STACK: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
-    "the vendors": _silent,
+STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
+    "the vendors": _unreachable_sources,
     "the servers": _servers,
     "Pulumi's history": _updates,
     "the move": moving.check,
     "the settings": _secrets,
     "the database's backups": _database,
 }
-OF_THE_CLUSTER: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
+CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
     "nodes": _nodes,
     "DNS": _records,
     "objects": _drift,

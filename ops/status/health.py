@@ -1,4 +1,4 @@
-"""Is production well? If not, what is wrong, and which line fixes it."""
+"""Is production well? If not, what is wrong, and which command fixes it."""
 
 from __future__ import annotations
 
@@ -65,10 +65,10 @@ def _run_checks(snapshot: Snapshot) -> list[Line]:
         except OpsError as error:
             return [checks.no_answer(name, error)]
 
-    ready = {name: partial(check, snapshot) for name, check in checks.OF_THE_STACK.items()}
+    ready = {name: partial(check, snapshot) for name, check in checks.STACK_CHECKS.items()}
     if cluster := snapshot.cluster:
         ready |= {
-            name: partial(check, snapshot, cluster) for name, check in checks.OF_THE_CLUSTER.items()
+            name: partial(check, snapshot, cluster) for name, check in checks.CLUSTER_CHECKS.items()
         }
     with ThreadPoolExecutor(len(ready)) as pool:
         return [line for lines in pool.map(run, ready, ready.values()) for line in lines]

@@ -18,7 +18,7 @@ from honeydue.clients.kubernetes import NAME, Object, dig, name_of
 from ops.cluster.diagnosis import Finding, is_ours, moment
 from ops.terminal import ago
 
-# Where a node ends pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
+# Where a node evicts pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85
 FREE_MEMORY: Final = 256 * 2**20
 ETCD: Final = 2 * 2**30  # etcd's --quota-backend-bytes, which K3s does not change
@@ -44,11 +44,11 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
         dig(summary, "node", "fs", f"{field}Bytes") for field in ("available", "capacity")
     )
     if size:
-        cause = "when it is full, Kubernetes deletes images and ends pods there"
+        cause = "when it is full, Kubernetes deletes images and evicts pods there"
         fix = f"ops nodes replace {name}"
         yield from _warning(f"{name}'s disk", size - free, DISK * size, cause, fix)
     used, free = _memory(dig(summary, "node"))
-    cause = "when it is full, Kubernetes ends pods there"
+    cause = "when it is full, Kubernetes evicts pods there"
     fix = "add a node: docs/book/02-nodes-and-network.md#more-room"
     yield from _warning(f"{name}'s memory", used, used + free - FREE_MEMORY, cause, fix)
     for pod in dig(summary, "pods") or ():

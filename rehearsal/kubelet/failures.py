@@ -28,7 +28,7 @@ class ImageFault:
 
 
 def failure_of(home: Home, image: str) -> ImageFault:
-    file = home.clouds / "images" / f"{image.partition('@')[2]}.trouble"
+    file = home.clouds / "images" / f"{image.partition('@')[2]}.failure"
     match file.read_text().split() if file.exists() else []:
         case ["panic(", *_]:
             return ImageFault("crashes")

@@ -1,5 +1,5 @@
 """`make drill`: loses every server, Pulumi's state, the laptop and the database, and brings them
-back by the operator's own verbs. Writes docs/drill.md."""
+back by the operator's own commands. Writes docs/drill.md."""
 
 from __future__ import annotations
 

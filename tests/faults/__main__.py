@@ -1,6 +1,6 @@
-"""`make faults`: every trouble at every kind of step.
+"""`make faults`: every failure at every kind of step.
 
-python -m tests.faults [NUMBER…]       only these troubles, as TROUBLES has them
+python -m tests.faults [NUMBER…]       only these failures, as FAILURES has them
 """
 
 from __future__ import annotations

@@ -74,7 +74,7 @@ class Lab:
     def __init__(self, folder: Path) -> None:
         self.home, self.program = Home(folder), folder / "program"
         self.hit: list[str] = []
-        """The kinds of steps that have met this trouble, as `POST /servers`."""
+        """The kinds of steps that have met this failure, as `POST /servers`."""
         self._failure: Failure | None = None
         self._met = False
         self._pulumi: subprocess.Popen[str] | None = None
@@ -99,7 +99,7 @@ class Lab:
         return answer
 
     def _is_new(self, step: str) -> bool:
-        """Whether this kind of step meets the trouble now; after a kill nothing else can."""
+        """Whether this kind of step meets the failure now; after a kill nothing else can."""
         if (
             (self._met and self._failure and self._failure.kills)
             or step in self.hit
@@ -162,7 +162,7 @@ class Lab:
             self._failure = None
 
     def up_through(self, failure: Failure, *, only: tuple[str, ...] = ()) -> None:
-        """`up` again and again, each time with the trouble at another kind of step, and a repair
+        """`up` again and again, each time with the failure at another kind of step, and a repair
         after each, until there is none left (`only`: of these)."""
         self.hit, self._only = [], only
         while True:

@@ -32,12 +32,12 @@ from tests.program.fake_cluster import pod
 _UP = Stack.up
 
 
-def during(monkeypatch: pytest.MonkeyPatch, verb: str, happens: Callable[[], object]) -> None:
+def during(monkeypatch: pytest.MonkeyPatch, command: str, happens: Callable[[], object]) -> None:
     """Something happens at the end of each `pulumi up` whose message begins so."""
 
     def up(stack: Stack, *, message: str, **options: Any) -> None:
         _UP(stack, message=message, **options)
-        if message.startswith(verb):
+        if message.startswith(command):
             happens()
 
     monkeypatch.setattr(Stack, "up", up)
@@ -359,7 +359,7 @@ def test_replicas_that_never_get_ready_do_not_hold_the_lock_for_ever(
         "status": {"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3},
     }
     production.objects(api)
-    rollout = Rollout(production.stack, production.cluster, Clock(), end_early=False)
+    rollout = Rollout(production.stack, production.cluster, Clock(), fail_fast=False)
     with pytest.raises(OpsError, match="api: its new pods do not get ready"):
         rollout._wait_for({"api"})
 

@@ -134,7 +134,7 @@ def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
     def silent(*_: object) -> list[checks.Line]:
         raise OpsError("the bucket does not answer", "look at its vendor's page")
 
-    monkeypatch.setitem(checks.OF_THE_CLUSTER, "the backups", silent)
+    monkeypatch.setitem(checks.CLUSTER_CHECKS, "the backups", silent)
     production.objects(node("honeydue-1"), api(3))
     status = health.read(production.stack)
     assert status.verdict == "unknown"

@@ -1,4 +1,5 @@
-"""Something gets ill. The operator pastes the first fix of `status`, and production is well."""
+"""Something becomes unhealthy. The operator pastes the first fix of `status`, and production is
+well."""
 
 from __future__ import annotations
 

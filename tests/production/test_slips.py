@@ -59,7 +59,7 @@ SLIPS: Final = {
     "with 'services.admin.hosts[0]' panel; ops deploy --yes": "--yes does not cover",
     "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c pulumi up --yes": "unset CLOUDFLARE_EMAIL",
     "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c ops deploy --dry-run": "1 Ruleset",
-    # Verbs
+    # Commands
     "ops deploy 1234567": "has no commit 1234567",
     "with app.path ../nowhere; ops deploy": "is no git checkout",
     "with environment.EMAIL_PORT 2525; ops deploy": "there is no terminal to ask on",

@@ -9,7 +9,7 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.cloudflare import check_zone
-from honeydue.cloudflare.check_conflicts import Claim
+from honeydue.cloudflare.check_conflicts import HostClaim
 from honeydue.errors import OpsError, RefusedError
 from tests.settings import sample
 
@@ -33,13 +33,13 @@ def test_conflicting_records_are_reported_with_their_effect() -> None:
         record("myhoneydue.com", "pages.vendor.net", type_="CNAME"),
         record("mail.myhoneydue.com", "192.0.2.8"),
     ]
-    left, cname, by_hand, staging = Claim(DNS, HOSTS, "prod", "honeydue").warnings(records)
+    left, cname, by_hand, staging = HostClaim(DNS, HOSTS, "prod", "honeydue").warnings(records)
     assert "192.0.2.1, which a broken run" in left
     assert "192.0.2.9, which gets a part of your users" in by_hand
     assert "192.0.2.5, of the stack staging" in staging
     assert "beside a CNAME" in cname
     with pytest.raises(OpsError, match=r"192.0.2.1, of the stack prod.*\n.*Pulumi.try.yaml"):
-        Claim(DNS, HOSTS, "try", "honeydue-try").warnings(records)
+        HostClaim(DNS, HOSTS, "try", "honeydue-try").warnings(records)
 
 
 # --- what a zone has once ---

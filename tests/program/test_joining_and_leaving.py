@@ -135,7 +135,7 @@ def test_a_cluster_exists_as_long_as_another_manager_has_a_server(hetzner: Runni
     assert exists()
     for name in NODES[1:]:
         hetzner.operate("DELETE", f"/servers/{name}")
-    make(hetzner, "honeydue-4", role="worker")
+    make(hetzner, "honeydue-4", role="agent")
     assert not exists(), "so `ops rebuild` founds a new one"
     assert exists(nodes(5)), "the only manager is replaced by another one"
 
@@ -173,7 +173,9 @@ def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> 
     with pytest.raises(NodeError, match="honeydue-2 was removed from"):
         begin(fake_cluster, nodes(1))
     with pytest.raises(NodeError, match="honeydue-2 was removed from"):
-        join_cluster.refuse_to_drop(sample.settings(nodes(1)).cluster, project().ours, nodes={})
+        join_cluster.refuse_undrained_deletion(
+            sample.settings(nodes(1)).cluster, project().ours, nodes={}
+        )
     for name in NODES[1:]:
         del fake_cluster.listed[name]
     begin(fake_cluster, nodes(1))  # they have left, and `up` was killed

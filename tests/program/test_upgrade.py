@@ -5,7 +5,7 @@ from datetime import date
 import pytest
 
 from honeydue.errors import NodeError
-from honeydue.k3s.releases import check_step, ended
+from honeydue.k3s.releases import check_step, end_of_life_warning
 
 OLD = ["v1.34.6+k3s1"]
 HALF_WAY = [*OLD, "v1.35.2+k3s1"]
@@ -20,7 +20,7 @@ def test_only_the_same_and_the_next_minor_version_are_allowed() -> None:
 
 
 def test_end_of_support_is_estimated_for_an_unknown_version() -> None:
-    assert not ended("v1.34.6+k3s1", date(2026, 10, 27))
-    assert "since 2026-10-27" in ended("v1.34.6+k3s1", date(2026, 10, 28))
-    assert not ended("v1.40.1+k3s1", date(2028, 6, 1))
-    assert "since about October 2028" in ended("v1.40.1+k3s1", date(2029, 1, 1))
+    assert not end_of_life_warning("v1.34.6+k3s1", date(2026, 10, 27))
+    assert "since 2026-10-27" in end_of_life_warning("v1.34.6+k3s1", date(2026, 10, 28))
+    assert not end_of_life_warning("v1.40.1+k3s1", date(2028, 6, 1))
+    assert "since about October 2028" in end_of_life_warning("v1.40.1+k3s1", date(2029, 1, 1))

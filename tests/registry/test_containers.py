@@ -120,4 +120,4 @@ def test_a_wrong_pull_token_is_recognized_by_what_a_real_kubelet_says(
         objects = {kind: (items or {})["items"] for kind, items in lists.items()}
         return " ".join(finding.cause for finding in diagnose(objects))
 
-    soon(lambda: "the registry refuses the nodes' login" in causes())
+    soon(lambda: "the registry refuses the nodes' credentials" in causes())

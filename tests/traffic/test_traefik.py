@@ -203,7 +203,7 @@ def running(
 def test_terminating_traefik_finishes_uploads_and_refuses_new_connections(
     tmp_path: Path, grace: str, answer: bytes
 ) -> None:
-    """Traefik's own patience is ten seconds. With one second the same upload is cut off."""
+    """Traefik's own timeout is ten seconds. With one second the same upload is cut off."""
     pod = Pod()
     with (
         running(tmp_path, pod, "graceTimeOut=60s", f"graceTimeOut={grace}") as traefik,
