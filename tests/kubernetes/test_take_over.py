@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -14,6 +13,7 @@ import pytest
 import yaml
 
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.waiting import wait_until
 from honeydue.config.settings import Settings, parse
 from honeydue.config.variables import fingerprint
 from ops.moving import images
@@ -50,8 +50,10 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     kinds = [*definitions(), *(o for o in system if o["kind"] == "CustomResourceDefinition")]
     assert kubectl("create", "namespace", "shapes")
     assert kubectl("apply", "--server-side", "--force-conflicts", "-f-", typed=yaml.dump_all(kinds))
-    while not kubectl("apply", f"--filename={SHAPES}"):  # until the new kinds are served
-        time.sleep(1)
+    # Other tests of this cluster have put our admission policy into force. An old cluster has none.
+    assert kubectl("delete", "validatingadmissionpolicybindings", "--all")
+    apply = ("apply", f"--filename={SHAPES}")
+    assert not wait_until(lambda: [] if kubectl(*apply) else ["the new kinds are not served"], 120)
     assert kubectl("wait", "deployments", "--all", "--for=condition=Available", "--timeout=5m")
     config: dict[str, Any] = {"honeydue:dns": {"zone": HOST}}
     with (
