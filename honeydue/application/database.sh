@@ -42,13 +42,13 @@ database_sql() {
     sed -nE 's/^(CREATE DATABASE|ALTER DATABASE|ALTER ROLE .* IN DATABASE) (("[^"]*")+|[^ ]+) /\1 :"into" /p'
 }
 
-# The SQL of one section of the dump. Two settings of its head would fail: older servers
-# lack transaction_timeout, and with an empty search path a generated column's function may not find
-# what it calls. From there on `cat` passes everything on: users' data is never changed.
+# The SQL of the part of the dump that these options choose. Two settings of its head would fail:
+# older servers lack transaction_timeout, and with an empty search path a generated column's function
+# may not find what it calls. From there on `cat` passes everything on: users' data is never changed.
 sql() {
   echo "SET default_transaction_read_only = off;
     SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'transaction_timeout';"
-  pg_restore --no-owner --no-privileges --no-tablespaces --section="$1" --file=- database | {
+  pg_restore --no-owner --no-tablespaces "$@" --file=- database | {
     while IFS= read -r line; do
       case $line in
         *transaction_timeout* | *search_path*) ;;
@@ -73,12 +73,27 @@ create() {
   echo "$1 has another locale than the backup"
 }
 
-# Errors do not stop the schema: `compare` decides whether what they have left out may be missing.
+# The lines of the dump's table of contents that have one of these types.
+entries() { pg_restore --list database | { grep -E "^[0-9]+; [0-9]+ [0-9]+ ($1) " || true; }; }
+
+try() { ask --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse "$@"; }
+
+# No error stops it: `compare` decides whether what is left out may be missing. Each table gets a
+# psql of its own, which has to stop: after a COPY that fails, it would take the rows for commands.
 fill() {
-  sed '/^CREATE/d' settings | ask --set=into="$1" --set=ON_ERROR_STOP=0
-  sql pre-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse
-  sql data | ask --dbname="$1" --output=/dev/null
-  sql post-data | ask --dbname="$1" --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse
+  sed '/^CREATE/d' settings | try --set=into="$1"
+  sql --no-privileges --section=pre-data | try --dbname="$1"
+  entries 'TABLE DATA' | while IFS= read -r entry; do
+    printf '%s\n' "$entry" > list
+    sql --use-list=list | try --dbname="$1" --set=ON_ERROR_STOP=1 || true
+  done
+  entries 'SEQUENCE SET' > list
+  sql --use-list=list | try --dbname="$1"
+  pg_restore --list --section=data database | grep -vE ' (TABLE DATA|SEQUENCE SET) ' > list
+  sql --no-privileges --use-list=list | try --dbname="$1" --set=ON_ERROR_STOP=1 # large objects
+  sql --no-privileges --section=post-data | try --dbname="$1"
+  entries 'ACL|DEFAULT ACL' > list
+  sql --use-list=list | try --dbname="$1"
 }
 
 # A dump's own list: a line "type|schema.name|owner" for each object.
@@ -98,7 +113,7 @@ missing_objects() {
     ($1 $2) in has || $1 == "SCHEMA" || $1 == "COMMENT" { next }
     { theirs = $1 ~ /^(EXTENSION|PUBLICATION|SUBSCRIPTION|EVENT TRIGGER|POLICY|FOREIGN|SERVER|USER MAPPING|SECURITY LABEL)/ }
     $1 ~ /^(FUNCTION|PROCEDURE|AGGREGATE|VIEW)$/ { theirs = !($NF in application) }
-    { name = $2; sub(/^-\./, "", name); print (theirs ? "left out, of the vendor: " : "missing: ") $1 " " name }
+    { name = $2; sub(/^-\./, "", name); print (theirs ? "left out, of the vendor or an admin: " : "missing: ") $1 " " name }
   ' restored.list pass=1 database.list pass=2 database.list
 }
 
@@ -112,26 +127,36 @@ missing_settings() {
     ($0 in has) || !match($0, / SET [^ ]+/) { next }
     { name = substr($0, RSTART + 5, RLENGTH - 5); gsub(/"/, "", name) }
     { ours = (tolower(name) in allowed) && ($2 == "DATABASE" || $3 == role) }
-    { print (ours ? "missing: " : "left out, of the vendor: ") "the setting " name }
+    { print (ours ? "missing: " : "left out, of the vendor or an admin: ") "the setting " name }
   ' restored.settings allowed settings
 }
 
 # Counts the rows of each table in the dump, and asks the database for them and for its sequences.
+# `missing_objects` names a table that does not exist, or the extension that it belongs to.
 missing_rows() {
   pg_restore --data-only --file=- database | awk -v q="'" '
     function literal(text) { gsub(q, q q, text); return q text q }
-    /^SET client_encoding/ && table == "" { print }
-    table != "" && $0 != "\\." { rows++; next }
-    table != "" {
-      print "SELECT format(" literal("missing: %s of %s rows of %s") ", " rows " - count(*), " rows ", " \
-        literal(table) ") FROM ONLY " table " HAVING count(*) < " rows ";"
-      table = ""
+    table != "" { if ($0 == "\\.") table = ""; else rows[table]++; next }
+    /^SET client_encoding/ { print }
+    /^COPY / {
+      header = $0
+      while (header !~ / FROM stdin;$/ && (getline line) > 0) header = header "\n" line
+      match(header, /^COPY ("[^"]*"|[^ "])+/)
+      table = substr(header, 6, RLENGTH - 5)
     }
-    match($0, /^COPY ("[^"]*"|[^ "])+/) { table = substr($0, 6, RLENGTH - 5); rows = 0 }
     sub(/^SELECT pg_catalog.setval\(/, "") && sub(/, true\);$/, "") && match($0, /, -?[0-9]+$/) {
       name = substr($0, 1, RSTART - 1)
-      print "SELECT " literal("missing: the value of the sequence ") " || " name \
-        " WHERE pg_sequence_last_value(" name ") IS DISTINCT FROM " substr($0, RSTART + 2) ";"
+      print "SELECT " literal("missing: the value of the sequence ") " || " name " FROM pg_class" \
+        " WHERE oid = to_regclass(" name ") AND CASE WHEN oid = to_regclass(" name ") THEN" \
+        " pg_sequence_last_value(oid) IS DISTINCT FROM " substr($0, RSTART + 2) " END;"
+    }
+    END {
+      count = "SELECT concat(%1$L, %2$s - count(*), %3$L) FROM %4$s %5$s HAVING count(*) < %2$s"
+      for (table in rows) # The rows of some partitions are loaded through their parent.
+        print "SELECT format(" literal(count) ", " literal("missing: ") ", " rows[table] ", " \
+          literal(" of " rows[table] " rows of " table) ", CASE WHEN relkind <> " literal("p") \
+          " THEN " literal("ONLY") " END, oid::regclass) FROM pg_class" \
+          " WHERE oid = to_regclass(" literal(table) ") \\gexec"
     }' | ask --dbname="$1" --command='SET statement_timeout = 0' --file=-
 }
 
@@ -195,6 +220,8 @@ case $1 in
     createuser --createdb "${owner:=application}" # no superuser, as the real one
     export PGUSER="$owner"
     create restored anyway # This PostgreSQL need not know the vendor's locales.
+    entries EXTENSION > list # A vendor's admin may have made them, and the application uses them.
+    sql --use-list=list | try --dbname=restored --username=superuser 2> /dev/null
     fill restored
     compare restored
     [ "$is_whole" ] || { echo "the backup does not come back whole" && exit 1; }
@@ -228,7 +255,8 @@ case $1 in
     [ "$is_whole${FORCE-}" ] || { echo "the backup does not come back whole" && exit 1; }
     trap - EXIT
     if [ "$is_whole" ]; then
-      echo "$INTO on $PGHOST has all rows, tables, keys, indexes, sequences and settings."
+      rest=$([ ! -s differences ] || echo ", except what is left out above")
+      echo "$INTO on $PGHOST has all rows, tables, keys, indexes, sequences and settings$rest."
     else
       echo "$INTO on $PGHOST lacks what is missing above."
     fi

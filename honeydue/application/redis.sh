@@ -18,12 +18,33 @@ others() {
   getent ahosts "$SERVICE" | awk -v own="$POD_IP" '$1 != own && !seen[$1]++ { print $1 }'
 }
 
+# Fails when that pod is gone. A pod whose container restarts refuses connections, or loads its file.
+# A replica that has no keys yet gives it two minutes, because only that pod has them.
+is_there() {
+  answer=$(timeout 2 redis-cli -h "$1" PING 2>&1) || true
+  if [ "$answer" = PONG ] || others | grep -qxF "$1"; then seen=$(date +%s) && return; fi
+  echo "$answer" | grep -qE 'refused|LOADING' && replication master_link_down_since_seconds:-1 &&
+    [ $(($(date +%s) - seen)) -lt 120 ]
+}
+
+other_master() {
+  for peer in $(others); do
+    if timeout 2 redis-cli -h "$peer" ROLE 2> /dev/null | grep -qx master; then echo "$peer" && break; fi
+  done
+}
+
 # A master that ends without FAILOVER waits until its replica has everything. One on a lost node
-# leaves what has arrived.
+# leaves what has arrived. Of two new pods, one has become the master, and the other follows it.
 follow() {
+  seen=$(date +%s)
   until replication role:master; do
-    if ! timeout 2 redis-cli -e -h "$1" PING > /dev/null 2>&1 && ! others | grep -qxF "$1"; then
-      redis-cli REPLICAOF NO ONE > /dev/null 2>&1 || true
+    if ! is_there "$(cat master)"; then
+      if peer=$(other_master) && [ "$peer" ]; then
+        echo "$peer" > master
+        redis-cli REPLICAOF "$peer" 6379 > /dev/null 2>&1 || true
+      else
+        redis-cli REPLICAOF NO ONE > /dev/null 2>&1 || true
+      fi
     fi
     sleep 0.2
   done
@@ -35,7 +56,10 @@ repair() {
   redis-check-aof "$MANIFEST" > /dev/null 2>&1 && return
   rm -rf damaged
   cp -R appendonlydir damaged
-  if echo y | redis-check-aof --fix "$MANIFEST" > /dev/null 2>&1; then
+  for file in appendonlydir/*.incr.aof; do # During a rewrite there are two.
+    echo y | redis-check-aof --fix "$file" > /dev/null 2>&1 || true
+  done
+  if redis-check-aof "$MANIFEST" > /dev/null 2>&1; then
     echo "damaged file: its end could not be read, and was cut off"
   else
     rm -r appendonlydir
@@ -49,7 +73,7 @@ case $1 in
     role=""
     if [ -s master ]; then
       role="replicaof $(cat master) 6379"
-      follow "$(cat master)" &
+      follow &
     fi
     exec redis-server "${0%/*}/redis.conf" - << END
 requirepass $REDISCLI_AUTH

@@ -37,8 +37,8 @@ BLOCK: Final = 33
 
 
 WAIT_FOR_NO_NODE: Final = """
-from honeydue.hetzner import joining
-joining.BOOT_SECONDS = 0
+from honeydue.hetzner import join_cluster
+join_cluster.BOOT_SECONDS = 0
 """
 
 

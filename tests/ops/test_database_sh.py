@@ -275,7 +275,7 @@ def test_a_restored_database_has_the_settings_of_the_old_one(pods: Pods, server:
     server.admin(f"ALTER ROLE {NAME} IN DATABASE {old} SET default_transaction_read_only = on")
     output = pods.job("dump", "restore", "test", PGDATABASE='Shop "1"', INTO="restored")
     server.admin(f"DROP DATABASE {old}")
-    assert "left out, of the vendor: the setting log_statement" in output
+    assert "left out, of the vendor or an admin: the setting log_statement" in output
     names = ("TimeZone", "server_encoding", "default_transaction_read_only")
     query = (
         f"SELECT ascii(n), {', '.join(f'current_setting({name!r})' for name in names)} FROM orders"
@@ -365,9 +365,55 @@ def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server
     server.ask(gone, user="postgres")
     output = pods.step("restore", INTO="restored").stdout
     for lacks in ("POLICY public.notes theirs", "PUBLICATION sync", "EVENT TRIGGER watch"):
-        assert f"left out, of the vendor: {lacks}" in output
+        assert f"left out, of the vendor or an admin: {lacks}" in output
     assert server.ask("SELECT n, 'notes_pkey'::regclass FROM notes", database="restored")
     assert pods.step("test").returncode == 0
+
+
+def test_unusual_tables_and_grants_come_back_whole(pods: Pods, server: Postgres) -> None:
+    server.ask("CREATE EXTENSION pg_stat_statements; CREATE ROLE reader", user="postgres")
+    server.ask(
+        "CREATE TYPE kind AS ENUM ('a', 'b'); CREATE TABLE hashed (k kind) PARTITION BY HASH (k);"
+        "CREATE TABLE h0 PARTITION OF hashed FOR VALUES WITH (MODULUS 2, REMAINDER 0);"
+        "CREATE TABLE h1 PARTITION OF hashed FOR VALUES WITH (MODULUS 2, REMAINDER 1);"
+        "INSERT INTO hashed VALUES ('a'), ('b'); GRANT SELECT ON hashed TO reader;"
+        "CREATE TABLE \"two\nlines\" AS SELECT 1 AS n; SELECT lo_from_bytea(4242, 'abc')"
+    )
+    output = pods.job("dump", "restore", INTO="restored")
+    assert "except what is left out above" in output
+    question = "SELECT has_table_privilege('reader', 'hashed', 'select'), length(lo_get(4242))"
+    assert server.ask(question, database="restored") == "t|3"
+    server.ask("CREATE VIEW report AS SELECT query FROM pg_stat_statements")
+    assert "restored" in pods.job("dump", "test")
+
+
+def test_a_table_that_cannot_be_loaded_stops_no_other_one(pods: Pods, server: Postgres) -> None:
+    function = "CREATE OR REPLACE FUNCTION ok(int) RETURNS bool LANGUAGE sql AS 'SELECT {}';"
+    server.ask(
+        f"{function.format('true')} CREATE TABLE a (n int CHECK (ok(n))); INSERT INTO a VALUES (1);"
+        f"CREATE TABLE z AS SELECT 1 AS n; {function.format('false')}"
+    )
+    pods.job("dump")
+    refused = pods.step("restore", INTO="restored")
+    assert (refused.returncode, "missing: 1 of 1 rows of public.a" in refused.stdout) == (1, True)
+    assert pods.step("restore", INTO="restored", FORCE="yes").returncode == 0
+    assert server.ask("SELECT n FROM z", database="restored") == "1"
+
+
+def test_the_table_of_a_vendors_extension_stops_no_restore(
+    pods: Pods, server: Postgres, tmp_path: Path
+) -> None:
+    (folder := tmp_path / "extension").mkdir()
+    (folder / "cron.control").write_text("default_version = '1'\nschema = cron\n")
+    (folder / "cron--1.sql").write_text(
+        "CREATE TABLE job (id serial); INSERT INTO job DEFAULT VALUES;"
+        "GRANT USAGE ON SCHEMA cron TO public; GRANT SELECT ON job, job_id_seq TO public;"
+        "SELECT pg_extension_config_dump('job', ''), pg_extension_config_dump('job_id_seq', '');"
+    )
+    server.ask(f"SET extension_control_path = '{tmp_path}'; CREATE EXTENSION cron", user="postgres")
+    server.ask("CREATE TABLE notes AS SELECT 1 AS n")
+    assert "EXTENSION cron" in pods.job("dump", "restore", "test", INTO="restored")
+    assert server.ask("SELECT n FROM notes", database="restored") == "1"
 
 
 def test_a_table_that_hides_rows_is_named_with_the_role(pods: Pods, server: Postgres) -> None:

@@ -173,12 +173,59 @@ def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_silent(
 
 def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod]) -> None:
     old, new = pods
-    old.end()
+    assert old.process
+    old.process.send_signal(signal.SIGSTOP)  # A lost node refuses nothing: it is silent.
     new.start()
     soon(lambda: new.ask("ROLE").startswith("slave"))  # DNS still has the old address.
     new.dns.write_text("")
     soon(lambda: new.step("ready"))
     assert new.ask("SET", "a", "b") == "OK"
+
+
+def test_a_new_pod_waits_for_an_old_container_that_restarts_during_the_copy(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    old, new = pods
+    old.ask("CONFIG", "SET", "rdb-key-save-delay", "500")
+    new.start()
+    soon(lambda: "master_sync_in_progress:1" in new.ask("INFO", "replication"))
+    old.end()
+    old.dns.write_text("")
+    time.sleep(2)
+    old.start_and_wait()
+    old.dns.write_text(old.address)
+    soon(lambda: new.step("ready"))
+    assert new.ask("DBSIZE") == "20000"
+
+
+def test_of_two_new_pods_only_one_becomes_the_master(
+    pods: tuple[RedisPod, RedisPod], tmp_path: Path
+) -> None:
+    old, new = pods[0], [pods[1], RedisPod(tmp_path, 3)]
+    try:
+        for pod in new:
+            pod.start_and_wait()
+        old.dns.write_text("".join(f"{pod.address}\n" for pod in new))
+        assert old.step("stop")
+        old.end(signal.SIGTERM)
+        master, replica = sorted(new, key=lambda pod: pod.ask("ROLE"))
+        master.ask("SET", "after", "the handover")
+        soon(lambda: replica.ask("GET", "after") == "the handover")
+    finally:
+        new[1].end()
+
+
+def test_zeros_during_a_rewrite_of_the_append_only_file_cost_no_key(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    pod = pods[0]
+    pod.ask("CONFIG", "SET", "rdb-key-save-delay", "500")
+    pod.ask("BGREWRITEAOF")
+    pod.end()
+    first, _ = sorted(pod.folder.glob("appendonlydir/*.incr.aof"))
+    first.write_bytes(first.read_bytes() + bytes(4096))
+    pod.start_and_wait()
+    assert pod.ask("DBSIZE") == "20000"
 
 
 def test_redis_loses_no_key_to_zeros_at_the_end_of_its_append_only_file(

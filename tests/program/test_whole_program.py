@@ -90,7 +90,7 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     that it ignores. test_nodes.py asks Pulumi itself."""
     new = ("honeydue-4", "honeydue-5")
     monkeypatch.setattr(
-        "honeydue.cloudflare.check_conflicts.Claim.check", lambda *_: None
+        "honeydue.cloudflare.check_conflicts.HostClaim.check", lambda *_: None
     )  # it asks Pulumi
 
     def made(resource: Recorded) -> Mapping[str, Any]:
