@@ -127,12 +127,12 @@ class Production:
             else:
                 self.cluster.others[f"{kind.lower()}s/{name}"] = item
 
-    def maintain(self, message: str, minutes: float = 0, **steps: str) -> None:
+    def maintain(self, command: str, minutes: float = 0, **steps: str) -> None:
         """`ops nodes` has begun so many minutes ago, and has not ended."""
         began = datetime.now(UTC) - timedelta(minutes=minutes)
         plan = {
             "metadata": {"creationTimestamp": began.isoformat()},
-            "data": {"verb": message, **steps},
+            "data": {"verb": command, **steps},
         }
         self.cluster.others["configmaps/node-maintenance"] = plan
 

@@ -408,7 +408,8 @@ def test_the_table_of_a_vendors_extension_stops_no_restore(
     (folder / "cron--1.sql").write_text(
         "CREATE TABLE job (id serial); INSERT INTO job DEFAULT VALUES;"
         "GRANT USAGE ON SCHEMA cron TO public; GRANT SELECT ON job, job_id_seq TO public;"
-        "SELECT pg_extension_config_dump('job', ''), pg_extension_config_dump('job_id_seq', '');"
+        "SELECT pg_extension_config_dump('job', '');"
+        "SELECT pg_extension_config_dump('job_id_seq', '');"
     )
     server.ask(f"SET extension_control_path = '{tmp_path}'; CREATE EXTENSION cron", user="postgres")
     server.ask("CREATE TABLE notes AS SELECT 1 AS n")

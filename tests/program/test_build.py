@@ -36,13 +36,13 @@ STANDIN: Final = """\
     #!{python} -IS
     import hashlib, json, os, pathlib, re, sys
 
-    world = pathlib.Path(sys.argv[0]).parents[1]
+    workspace = pathlib.Path(sys.argv[0]).parents[1]
     program, words = pathlib.Path(sys.argv[0]).name, sys.argv[1:]
     line = " ".join([program, *words])
-    (world / f"{{program}}.env").write_text(json.dumps(dict(os.environ)))
-    with (world / "calls").open("a") as calls:
+    (workspace / f"{{program}}.env").write_text(json.dumps(dict(os.environ)))
+    with (workspace / "calls").open("a") as calls:
         calls.write(line + "\\n")
-    for part, (code, text) in json.loads((world / "fails.json").read_text()).items():
+    for part, (code, text) in json.loads((workspace / "fails.json").read_text()).items():
         if part in line:
             print(text, file=sys.stderr)
             sys.exit(code)
@@ -56,9 +56,9 @@ STANDIN: Final = """\
         metadata = pathlib.Path(words[words.index("--metadata-file") + 1])
         metadata.write_text(json.dumps({{"containerimage.digest": digest}}))
         for name, tag in re.findall("name=.*/(.+):(.+),push=true", line):
-            (world / "registry" / name).mkdir(parents=True, exist_ok=True)
-            (world / "registry" / name / tag).write_text(digest)
-        (world / "context").write_text(" ".join(path.name for path in files))
+            (workspace / "registry" / name).mkdir(parents=True, exist_ok=True)
+            (workspace / "registry" / name / tag).write_text(digest)
+        (workspace / "context").write_text(" ".join(path.name for path in files))
 """
 
 
@@ -153,7 +153,7 @@ class Workspace:
 
 @pytest.fixture
 def workspace(tmp_path: Path) -> Iterator[Workspace]:
-    listener = Listener(RegistryStandIn(tmp_path / "world/registry").wsgi_app).start()
+    listener = Listener(RegistryStandIn(tmp_path / "workspace/registry").wsgi_app).start()
     yield Workspace(tmp_path / "workspace", listener.url)
     listener.stop()
 
