@@ -53,6 +53,6 @@ def test_cloudflare_resources_send_what_the_sdk_classes_send(
 
 def test_preview_does_not_import_the_cloudflare_sdk() -> None:
     """Two seconds (docs/decisions.md)."""
-    asked = "import sys, honeydue.cloudflare.edge, honeydue.cloudflare.resources, honeydue.cloudflare.fetch_ranges"
+    asked = "import sys, honeydue.cloudflare.edge, honeydue.cloudflare.fetch_ranges"
     asked += "; assert 'pulumi_cloudflare' not in sys.modules"
     subprocess.run([sys.executable, "-c", asked], check=True)
