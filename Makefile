@@ -59,12 +59,12 @@ rehearse: $(STAMP) ## preview and deploy the whole production on this machine (I
 test: $(STAMP) ## the program, the commands, and one production's life (IMAGES=1: images too; ALL=1: every test)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal.tools $(IMAGES:%=images)
-	@$(PYTEST) -m "not images$(if $(ALL),, and not long)"
+	@$(PYTEST) -m "not images$(if $(ALL),, and not long and not gate)"
 ifdef IMAGES
 	@$(PYTEST) -m images
 endif
 
-test-gate: $(STAMP) ## what .ci/run adds: real containers, an upgrade of the nodes, a rebuild and a move
+test-gate: $(STAMP) ## what .ci/run adds: failures of releases and backups, real containers, an upgrade, a rebuild, a move
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
 	@$(BIN)/python -m rehearsal.tools images
 	@$(PYTEST) -m "gate or images"

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import pytest
+
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from ops.pulumi.state import complete_state
@@ -11,6 +13,8 @@ from ops.rebuild import forget
 from rehearsal.standins import ZONES
 from tests.clouds.contract import Contract
 from tests.faults.lab import Lab
+
+pytestmark = pytest.mark.gate
 
 
 def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
+from honeydue.hetzner import join_cluster
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import complete_state
 from rehearsal.clouds.cloudflare import CloudflareStandIn
@@ -128,7 +129,9 @@ class Lab:
             running.callback(start_plugins(home, at).stop)  # they outlive a killed Pulumi
             running.enter_context(mock.patch.dict(os.environ, variables(home)))
             self.pulumi("stack", "init", STACK)
-            yield
+            # The program may run in this process, and its WAIT_FOR_NO_NODE must not reach other tests.
+            with mock.patch.object(join_cluster, "BOOT_SECONDS", 0):
+                yield
 
     # The operator
 

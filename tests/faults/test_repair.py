@@ -15,6 +15,8 @@ from ops.rebuild import forget
 from rehearsal.environment import STACK
 from tests.faults.lab import FAILURES, Lab
 
+pytestmark = pytest.mark.gate
+
 KILLED, LOST_ANSWER = FAILURES[1], FAILURES[4]
 
 

@@ -26,6 +26,8 @@ from rehearsal.traffic.pods import splice
 from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner
 
+pytestmark = pytest.mark.gate
+
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 
 SCRIPT: Final = Path(__file__).parents[2] / "honeydue/application/database.sh"

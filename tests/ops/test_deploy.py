@@ -29,6 +29,8 @@ from tests.ops.production import Production
 from tests.ops.test_status import node
 from tests.program.fake_cluster import pod
 
+pytestmark = pytest.mark.gate
+
 _UP = Stack.up
 
 

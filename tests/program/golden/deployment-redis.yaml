@@ -132,5 +132,5 @@ spec:
           sizeLimit: 5Gi
         name: data
       - configMap:
-          name: honeydue-redis-config-4ffd616eef
+          name: honeydue-redis-config-b7df49fbbc
         name: config
