@@ -129,9 +129,9 @@ class Lab:
             running.callback(start_plugins(home, at).stop)  # they outlive a killed Pulumi
             running.enter_context(mock.patch.dict(os.environ, variables(home)))
             self.pulumi("stack", "init", STACK)
-            # The program may run in this process, and its WAIT_FOR_NO_NODE must not reach other tests.
-            with mock.patch.object(join_cluster, "BOOT_SECONDS", 0):
-                yield
+            # The program may run in this process, and WAIT_FOR_NO_NODE must not reach other tests.
+            running.enter_context(mock.patch.object(join_cluster, "BOOT_SECONDS", 0))
+            yield
 
     # The operator
 
