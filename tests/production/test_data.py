@@ -20,6 +20,7 @@ def test_the_backup_before_a_migration_has_the_new_password(operator: Operator) 
         Postgres(operator.home / "database"),
         operator.home / "database/data/pg_hba.conf",
     )
+    operator.must(*DATABASE, "backup")
     server.admin(f"ALTER ROLE {NAME} PASSWORD 'changed-this-morning'")
     rules.write_text("local all postgres trust\nlocal all all scram-sha-256\n")
     server.admin("SELECT pg_reload_conf()")
