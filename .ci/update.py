@@ -18,6 +18,7 @@ from typing import Final
 
 import httpx
 
+from rehearsal.home import RehearsalError
 from rehearsal.tools import binaries, conda, download
 
 ROOT: Final = Path(__file__).resolve().parent.parent
@@ -31,6 +32,7 @@ INDEX: Final = (  # of an image for several kinds of processor
     "application/vnd.oci.image.index.v1+json, "
     "application/vnd.docker.distribution.manifest.list.v2+json"
 )
+CONDA_FILE: Final = re.compile(r"/(\S+)-([^-\s]+)-[^-\s]+ ")  # its name, and its version
 ACTION: Final = re.compile(r"([\w-]+/[\w-]+)@(\w{40}) # v(\S+)")
 
 
@@ -128,10 +130,12 @@ def update_pulumi() -> None:
 
 def update_programs() -> None:
     """The rehearsal's: conda-forge's newest, and the checksums of the releases in binaries.py."""
+    before = dict(CONDA_FILE.findall(conda.LOCK.read_text()))
     conda.write_lock(binaries.OF_CONDA)
-    lines = download.PINNED.read_text().splitlines()
-    pinned = {line.split()[-1]: line.split()[0] for line in lines[1:]}
-    del lines[1:]
+    for package, version in sorted(dict(CONDA_FILE.findall(conda.LOCK.read_text())).items()):
+        show(f"{package} in the rehearsal", before.get(package, "none"), version)
+    pinned = download.pinned()
+    lines = download.PINNED.read_text().splitlines()[:1]
     for release, machine in itertools.product(binaries.RELEASES, download.MACHINES):
         url, _ = release.urls(machine)
         if checksum := pinned.get(url) or release.published_checksum(machine):  # A pin stays.
@@ -199,6 +203,8 @@ def main() -> None:
         update_actions()
     except (subprocess.CalledProcessError, httpx.HTTPError) as error:
         sys.exit(f"error: {error}\n  fix: check the network, then run this again")
+    except RehearsalError as error:
+        sys.exit(f"error: {error}")
     finally:
         if command := undo(before):
             print(f"To try it: make test. To take it back: {command}")

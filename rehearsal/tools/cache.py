@@ -7,6 +7,7 @@ filled where it stays, because conda's packages have their own path in them. Mea
 lets a second run wait for the first one's work.
 """
 
+import errno
 import fcntl
 import hashlib
 import platform
@@ -65,7 +66,9 @@ def make(*parts: Part) -> None:
         with ThreadPoolExecutor(len(parts) or 1) as pool:
             list(pool.map(_make, [part for part in parts if not part.is_made]))
     except OSError as error:
-        raise RehearsalError(f"{cache_folder()}: {error.strerror}\n  fix: {NO_SPACE}") from error
+        fix = NO_SPACE if error.errno == errno.ENOSPC else "correct that, then run this again"
+        where = error.filename or cache_folder()
+        raise RehearsalError(f"{where}: {error.strerror}\n  fix: {fix}") from error
 
 
 def _make(part: Part) -> None:

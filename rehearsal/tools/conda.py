@@ -8,6 +8,7 @@ import platform
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import filterfalse
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -35,12 +36,20 @@ class Packages(Part):
     def recipe(self) -> str:
         return repr(self) + "".join(self._locked())
 
+    @property
+    def is_made(self) -> bool:
+        """The links in `bin` lead nowhere when the cache was moved, or partly deleted."""
+        return super().is_made and all((self.bin / name).exists() for name in self.programs)
+
     def fill(self) -> None:
-        if self.releases and all(release.fetch(self.bin) for release in self.releases):
+        unreachable = next(filterfalse(Download.is_reachable, self.releases), None)
+        if self.releases and not unreachable:
+            for release in self.releases:
+                release.fetch(self.bin)
             return
         is_x86 = platform.machine() == "x86_64"
-        if self.releases and not is_x86:
-            url, _ = self.releases[0].urls(platform.machine())
+        if unreachable and not is_x86:
+            url, _ = unreachable.urls(platform.machine())
             raise RehearsalError(
                 f"{self.name} for Arm comes only from its makers, and {url} cannot be reached\n"
                 "  fix: check the network, then run this again"
@@ -53,10 +62,10 @@ class Packages(Part):
         except Exception as error:  # The library's errors have no common class.
             raise RehearsalError(
                 f"{self.name} cannot be installed from {CHANNEL}: {error}\n"
-                "  fix: check the network, then run this again (what came is kept)"
+                "  fix: check the network, then run this again (what came is kept). If it stays,"
+                f" delete {cache_folder() / 'conda'}"
             ) from None
         for program in self.programs:
-            (self.bin / program).unlink(missing_ok=True)  # Only some releases may have come.
             files = (
                 file for file in (self.folder / "packages").glob(f"**/{program}") if file.is_file()
             )
@@ -78,10 +87,14 @@ def write_lock(parts: Sequence[Packages]) -> None:
         "# `make update` writes this from binaries.py: the files of conda-forge, with checksums.\n"
     )
     for part in parts:
-        lines = [
-            f"{r.subdir}/{r.file_name} {(r.sha256 or b'').hex()}\n"
-            for r in _solve(part.specs, "linux-64")
-        ]
+        try:
+            records = _solve(part.specs, "linux-64")
+        except Exception as error:  # The library's errors have no common class.
+            raise RehearsalError(
+                f"{CHANNEL} gives no packages for {part.name}: {error}\n"
+                "  fix: check the network, then run this again"
+            ) from None
+        lines = [f"{r.subdir}/{r.file_name} {(r.sha256 or b'').hex()}\n" for r in records]
         text += f"\n[{part.name}]\n{''.join(sorted(lines))}"
     LOCK.write_text(text)
 

@@ -1,8 +1,9 @@
 """Programs as their makers release them."""
 
 import hashlib
-import os
 import platform
+import re
+import shutil
 import subprocess
 import tempfile
 from dataclasses import dataclass
@@ -15,6 +16,8 @@ PINNED: Final = Path(__file__).with_name("releases.sha256")
 """`make update` writes it: lines of a checksum and an address. For any other address, the maker's
 own list counts."""
 MACHINES: Final = ("x86_64", "aarch64")
+_CHECKSUM: Final = re.compile(r"(?m)^([0-9a-f]{64})\b[ *]*(?:\./)?(\S*)")
+"""A line as `sha256sum` writes it."""
 
 
 @dataclass(frozen=True)
@@ -32,28 +35,36 @@ class Download:
         return self.archive.format(arch=arch), self.checksums.format(arch=arch)
 
     def published_checksum(self, machine: str) -> str | None:
-        """None when its maker's site does not answer."""
+        """None when its maker's list cannot be had, or a proxy sends a page in its place.
+        Empty when the list lacks this archive."""
         url, checksums = self.urls(machine)
-        with tempfile.NamedTemporaryFile("r") as file:
-            lines = file.read().splitlines() if curl(checksums, Path(file.name)) else None
-        if lines is None:
+        text = _curl(checksums).stdout.decode(errors="replace")
+        lines = _CHECKSUM.findall(text)
+        if not lines:
             return None
-        name = url.rpartition("/")[2] if len(lines) > 1 else ""  # One file's own stands alone.
-        return next((line.split()[0] for line in lines if line.endswith(name)), "")
+        # The checksum of a single file may stand without its name.
+        return next((digest for digest, name in lines if url.endswith(name)), "")
 
-    def fetch(self, folder: Path) -> bool:
-        """False when its maker's site cannot be reached. Raises RehearsalError for a wrong file."""
+    def is_reachable(self) -> bool:
+        """Whether its maker's site answers this machine."""
+        return self.published_checksum(platform.machine()) is not None
+
+    def fetch(self, folder: Path) -> None:
+        """Puts its members into the folder. Raises RehearsalError for a missing or wrong file."""
         url, _ = self.urls(platform.machine())
-        pinned = {line.split()[-1]: line.split()[0] for line in PINNED.read_text().splitlines()}
-        expected = pinned.get(url) or self.published_checksum(platform.machine())
+        pin = pinned().get(url)
+        expected = pin or self.published_checksum(platform.machine())
         with tempfile.TemporaryDirectory(dir=folder.parent) as scratch:
             archive = Path(scratch, "archive")
-            if expected is None or not curl(url, archive):
-                return False
+            if (result := _curl(url, "--output", str(archive))).returncode:
+                raise RehearsalError(
+                    f"{url} could not be downloaded: {result.stderr.decode().strip()}\n"
+                    "  fix: check the network, then run this again"
+                )
             with archive.open("rb") as file:
                 digest = hashlib.file_digest(file, "sha256").hexdigest()
             if digest != expected:
-                source = PINNED.name if url in pinned else "its maker's list"
+                source = PINNED.name if pin else "its maker's list"
                 raise RehearsalError(
                     f"{url} has the checksum {digest}, and {source} says {expected or 'nothing'}\n"
                     "  fix: run this again. If it stays, somebody changes your downloads"
@@ -63,11 +74,20 @@ class Download:
                 next(file for file in Path(scratch).rglob(member) if file.is_file()).rename(
                     folder / member
                 )
-        return True
 
 
-def curl(url: str, file: Path = Path(os.devnull)) -> bool:
-    """Whether the file could be had. A machine without a way out notices that in seconds."""
-    command = ["curl", "--fail", "--silent", "--location", "--output", str(file), url]
-    command += ["--connect-timeout", "3"]
-    return subprocess.run(command, check=False).returncode == 0
+def pinned() -> dict[str, str]:
+    """The address of an archive → its SHA-256."""
+    return {url: digest for digest, url in _CHECKSUM.findall(PINNED.read_text())}
+
+
+def _curl(url: str, *options: str) -> subprocess.CompletedProcess[bytes]:
+    """A machine without a way out notices that in seconds, and a stalled download in a minute."""
+    if not shutil.which("curl"):
+        raise RehearsalError("curl is not installed\n  fix: sudo apt-get install curl")
+    command = ["curl", "--fail", "--silent", "--show-error", "--location", *options, url]
+    command += ["--connect-timeout", "3", "--speed-time", "60"]
+    result = subprocess.run(command, capture_output=True, check=False)
+    if result.returncode < 0:  # Ctrl-C does not mean that the site cannot be reached.
+        raise KeyboardInterrupt
+    return result

@@ -53,7 +53,8 @@ class GoProgram(Part):
         return repr(self) + "".join(file.read_text() for file in files)
 
     def fill(self) -> None:
-        if self.release and self.release.fetch(self.bin):
+        if self.release and self.release.is_reachable():
+            self.release.fetch(self.bin)
             return
         options = [f"-ldflags=-s -w {self.ldflags}", f"-tags={','.join(self.tags)}"]
         self._go(

@@ -14,7 +14,6 @@ from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 from rehearsal.plugins import PACKAGES
 from rehearsal.tools.binaries import PULUMI, PULUMI_RELEASE
 from rehearsal.tools.cache import Part, make
-from rehearsal.tools.download import curl
 from rehearsal.tools.go import numbers
 
 
@@ -82,7 +81,7 @@ def download_plugins(home: Home, environment: Mapping[str, str]) -> None:
         home.pulumi.mkdir(parents=True, exist_ok=True)
         plugins.symlink_to(shared)
     missing = without_official_plugin(home)
-    if missing and curl(PULUMI_RELEASE.checksums):
+    if missing and PULUMI_RELEASE.is_reachable():
         for package in missing:
             install = ["pulumi", "plugin", "install", "resource", package, _sdk(package)]
             subprocess.run(install, env=os.environ | environment, stdout=sys.stderr, check=False)

@@ -14,57 +14,89 @@ from rehearsal.home import REPOSITORY, RehearsalError
 from rehearsal.tools import binaries, cache, conda, download, go
 from rehearsal.tools.download import Download
 
-URL = "https://r/x.tar.gz"
-RELEASE = Download(URL, "https://r/sums", ("pulumi",))
+WRONG = "0" * 64
+
+
+@pytest.fixture(autouse=True)
+def _own_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HONEYDUE_REHEARSAL_CACHE", str(tmp_path / "cache"))
 
 
 @pytest.fixture
-def served(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, bytes]:
-    """What the maker's site has: an archive, and a list with its checksum."""
-    with tarfile.open(tmp_path / "x.tar.gz", "w:gz") as tar:
+def release(tmp_path: Path) -> Download:
+    """Its maker's site is a folder, with an archive and a list of checksums."""
+    archive, checksums = tmp_path / "x.tar.gz", tmp_path / "sums"
+    with tarfile.open(archive, "w:gz") as tar:
         tar.add(__file__, "pulumi/pulumi")
-    archive = (tmp_path / "x.tar.gz").read_bytes()
-    checksums = f"1  y.tar.gz\n{hashlib.sha256(archive).hexdigest()}  x.tar.gz\n"
-    files = {URL: archive, RELEASE.checksums: checksums.encode()}
-    monkeypatch.setattr(
-        download, "curl", lambda url, to: url in files and to.write_bytes(files[url])
-    )
-    monkeypatch.setenv("HONEYDUE_REHEARSAL_CACHE", str(tmp_path / "cache"))
-    return files
+    digest = hashlib.sha256(archive.read_bytes()).hexdigest()
+    checksums.write_text(f"{WRONG}  y.tar.gz\n{digest}  x.tar.gz\n")
+    return Download(archive.as_uri(), checksums.as_uri(), ("pulumi",))
 
 
-@pytest.mark.usefixtures("served")
-def test_a_makers_release_comes_before_conda_forge() -> None:
-    cache.make(part := conda.Packages("made-up", (), (), (RELEASE,)))
+def test_a_makers_release_comes_before_conda_forge(release: Download) -> None:
+    cache.make(part := conda.Packages("made-up", (), (), (release,)))
     assert [file.name for file in part.bin.iterdir()] == ["pulumi"]
 
 
-def test_a_wrong_checksum_is_an_error_and_starts_no_build(served: dict[str, bytes]) -> None:
-    served[RELEASE.checksums] = b"00\n"
-    with pytest.raises(RehearsalError, match="its maker's list says 00"):
-        cache.make(replace(binaries.PULUMI, release=RELEASE))
-
-
-@pytest.mark.usefixtures("served")
-def test_a_pinned_checksum_counts_whatever_the_site_says(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_a_wrong_checksum_is_an_error_and_starts_no_build(
+    release: Download, tmp_path: Path
 ) -> None:
-    (tmp_path / "pinned").write_text(f"00  {URL}\n")
+    (tmp_path / "sums").write_text(WRONG)
+    with pytest.raises(RehearsalError, match=f"its maker's list says {WRONG}"):
+        cache.make(replace(binaries.PULUMI, release=release))
+
+
+def test_a_failed_download_is_an_error_and_starts_no_build(
+    release: Download, tmp_path: Path
+) -> None:
+    (tmp_path / "x.tar.gz").unlink()
+    with pytest.raises(RehearsalError, match=r"x\.tar\.gz could not be downloaded: curl"):
+        cache.make(replace(binaries.PULUMI, release=release))
+
+
+@pytest.mark.parametrize("page", [b"", b"\n", b"<!DOCTYPE html><p>Blocked</p>", b"\xff\xfe"])
+def test_a_page_in_place_of_the_checksums_means_that_the_maker_cannot_be_reached(
+    release: Download, tmp_path: Path, page: bytes
+) -> None:
+    (tmp_path / "sums").write_bytes(page)
+    assert not release.is_reachable()
+
+
+def test_an_interrupted_download_starts_no_build(
+    release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "curl").write_text("#!/bin/sh\nkill -INT $$\n")
+    (tmp_path / "curl").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(KeyboardInterrupt):
+        cache.make(replace(binaries.PULUMI, release=release))
+
+
+def test_a_pinned_checksum_counts_whatever_the_site_says(
+    release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "pinned").write_text(f"# A comment.\n\n{WRONG}  {release.archive}\n")
     monkeypatch.setattr(download, "PINNED", tmp_path / "pinned")
-    with pytest.raises(RehearsalError, match="pinned says 00"):
-        RELEASE.fetch(tmp_path / "bin")
+    with pytest.raises(RehearsalError, match=f"pinned says {WRONG}"):
+        release.fetch(tmp_path / "bin")
 
 
 def test_on_arm_kubernetes_comes_only_from_its_makers(
-    served: dict[str, bytes], monkeypatch: pytest.MonkeyPatch
+    release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    served.clear()
+    absent = Download("etcd-{arch}.tar.gz", (tmp_path / "absent").as_uri(), ("etcd",))
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
-    with pytest.raises(RehearsalError, match=r"kubernetes-server-linux-arm64\.tar\.gz cannot be"):
-        cache.make(binaries.KUBERNETES)
+    with pytest.raises(RehearsalError, match=r"etcd-arm64\.tar\.gz cannot be reached"):
+        cache.make(replace(binaries.KUBERNETES, releases=(release, absent)))
 
 
-@pytest.mark.usefixtures("served")
+def test_a_program_that_is_gone_from_the_cache_is_installed_again(release: Download) -> None:
+    cache.make(part := conda.Packages("made-up", (), ("pulumi",), (release,)))
+    (part.bin / "pulumi").unlink()
+    cache.make(part)
+    assert (part.bin / "pulumi").exists()
+
+
 def test_an_installation_that_was_killed_begins_again() -> None:
     @dataclass(frozen=True)
     class Killed(cache.Part):
