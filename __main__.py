@@ -13,6 +13,7 @@ from honeydue.cloudflare.resources import CloudflareProvider
 from honeydue.config.middlewares import expected_statuses
 from honeydue.config.services import pre_deploy_jobs, urls
 from honeydue.config.settings import load
+from honeydue.errors import hide_interrupt_traceback
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
 from honeydue.hetzner.provider import hetzner_provider
@@ -24,6 +25,7 @@ from honeydue.kubernetes.coredns import CoreDns
 from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.moving import standby
 
+hide_interrupt_traceback()
 settings = load()
 on_standby = standby.read(settings)
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect

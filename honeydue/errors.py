@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import sys
+from types import TracebackType
+
 from pulumi import RunError
 
 
@@ -28,3 +31,15 @@ class RefusedError(OpsError):
 
 class NodeError(OpsError):
     """A node may not be changed now, or did not do what it should."""
+
+
+def hide_interrupt_traceback() -> None:
+    """After a failed step, Pulumi ends the program with SIGINT. Python's stack trace of that would
+    bury the error of the step."""
+    show = sys.excepthook
+
+    def hook(kind: type[BaseException], error: BaseException, trace: TracebackType | None) -> None:
+        if kind is not KeyboardInterrupt:
+            show(kind, error, trace)
+
+    sys.excepthook = hook

@@ -6,6 +6,8 @@ import base64
 import json
 import re
 import runpy
+import subprocess
+import sys
 from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any
@@ -229,3 +231,16 @@ def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
         run_anew(monkeypatch, preview=True, outputs=planned)
     monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: check_zone.LEFT)
     run_anew(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
+
+
+@pytest.mark.parametrize(("error", "is_shown"), [("KeyboardInterrupt", False), ("KeyError", True)])
+def test_an_interrupted_program_prints_no_traceback(error: str, is_shown: bool) -> None:
+    script = f"""
+import runpy, unittest.mock
+with unittest.mock.patch("honeydue.config.settings.load", side_effect={error}):
+    runpy.run_path("__main__.py")
+"""
+    command = [sys.executable, "-c", script]
+    result = subprocess.run(command, cwd=MAIN.parent, capture_output=True, text=True, check=False)
+    assert result.returncode != 0
+    assert ("Traceback" in result.stderr) == is_shown
