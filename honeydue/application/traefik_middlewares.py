@@ -72,9 +72,11 @@ class Middlewares:
             return
         after = [*self._args.after, *([self._secret(entry.secret)] if entry.secret else ())]
         if pulumi.runtime.is_dry_run():
-            self._args.api.apply(
+            # The plugin would refuse it too, without the setting's name. So it waits for the check.
+            checked = self._args.api.apply(
                 lambda api: middleware_trial.check_schema(api, setting, name, spec)
             )
+            after.append(checked.apply(lambda _: self._args.namespace.resource))
         self._settings[name] = setting
         self._objects[name] = apiextensions.CustomResource(
             name,
