@@ -7,7 +7,7 @@ from rehearsal.clouds.http import Call, Reply, RestApi
 
 RELEASES: Final = {
     "v1.34.10+k3s1": "e63a3511b2603fd1436a1ea8d228348a3b47334b45024801d41a8c0e2d22e8c4",
-    "v1.35.7+k3s1": "5fc25309c53031e0cf03f7ee85f6f60969381ff3649039ffda19e30f5c26947a",
+    "v1.35.8+k3s1": "35" * 32,  # Its checksum is made up.
     "v1.36.5+k3s1": "d73847bcd3c5fccef0115b372e2f9a91f3032dc84bbf71518a4617565294d313",
     "v1.36.6+k3s1": "66ceb8e67edfa547195135d74783bfadc2ecc04a91059e90ae5f70a3dbc98c15",
     "v1.37.2+k3s1": "37" * 32,  # The channel `stable`. Its checksum is made up.

@@ -92,7 +92,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill
         assert "ops nodes upgrade" in unfinished.err
         operator.kill_at("it is healthy again", *upgrade)
         assert "goes on with" in operator.must(*upgrade)
-        assert versions(operator) == ["v1.35.7+k3s1"] * 4
+        assert versions(operator) == ["v1.35.8+k3s1"] * 4
         lines(operator, *NODES)
         operator.up()
         print(operator.must(*upgrade, "v1.36"))
