@@ -233,10 +233,13 @@ def pulumi(home: Home, *command: str) -> Iterator[Event]:
         if process.returncode:
             text.seek(begin)
             essence = "\n".join(errors) or "".join(text.readlines()[-15:])
+            fix = "correct the cause, then run `make rehearse` again: it goes on from here"
+            if "currently locked" in essence:
+                fix = "wait for that run; if it was killed: make reset && make rehearse"
             raise RehearsalError(
                 f"`pulumi {command[0]}` failed:\n\n{textwrap.indent(essence, '  ')}\n\n"
                 f"All that Pulumi has said: {readable(log(home))}\n"
-                "  fix: correct the cause, then run `make rehearse` again: it goes on from here"
+                f"  fix: {fix}"
             )
 
 
