@@ -88,6 +88,9 @@ def test_on_arm_kubernetes_comes_only_from_its_makers(
     monkeypatch.setattr("platform.machine", lambda: "aarch64")
     with pytest.raises(RehearsalError, match=r"etcd-arm64\.tar\.gz cannot be reached"):
         cache.make(replace(binaries.KUBERNETES, releases=(release, absent)))
+    monkeypatch.setattr(Download, "is_reachable", lambda _: False)
+    with pytest.raises(RehearsalError, match=r"kubernetes-server-linux-arm64\.tar\.gz cannot be"):
+        cache.make(binaries.KUBERNETES)
 
 
 def test_a_program_that_is_gone_from_the_cache_is_installed_again(release: Download) -> None:
