@@ -13,6 +13,8 @@ Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret
 _CREDENTIALS: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
+# The kubelet writes its own errors into an answer of status 200. Only they have no timestamp.
+_CONTAINER_LINE: Final = re.compile(r"(?m)^\d{4}-\S+ (.*\S.*)")
 
 
 def plain(text: str) -> str:
@@ -26,10 +28,11 @@ def sanitize(text: str) -> str:
 
 
 def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) -> tuple[str, ...]:
-    """The last lines of the container before its last restart, or else of the present one."""
+    """The last lines of the container before its last restart, or else of the present one.
+    The kubelet deletes the former as soon as the latter has terminated, too."""
     for previous in ("true", "false"):
-        log = cluster.log(pod, tailLines=100, previous=previous)
-        if lines := [line for line in log.splitlines() if line.strip()]:
+        log = cluster.log(pod, tailLines=100, previous=previous, timestamps="true")
+        if lines := _CONTAINER_LINE.findall(log):
             # Go writes the reason of a crash before a long stack trace.
             panics = [
                 n for n, line in enumerate(lines) if line.startswith(("panic:", "fatal error:"))

@@ -46,7 +46,7 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
     pod = crash(2, 1) | {"spec": {"nodeName": "honeydue-2"}}
     production.objects(node("honeydue-1", "False"), api(0), pod, secret)
     production.cluster.others[f"{pod['metadata']['name']}/log"] = (
-        "panic: postgres://app:hunter2hunter2@db\x1b[2K\x9b"
+        "2026-12-26T03:00:00.1Z panic: postgres://app:hunter2hunter2@db\x1b[2K\x9b"
     )
     production.unhealthy = {"aaaaaaa"}
     status = health.read(production.stack)
@@ -57,6 +57,25 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
     assert screen.replace("\n", "").isprintable(), "a log line draws on the terminal"
     assert re.findall("fix +(.*)", screen) == ["PULUMI_STACK=test ops nodes replace honeydue-1"]
     assert "hunter2" not in screen
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        "unable to retrieve container logs for containerd://47cb0a64",
+        'failed to try resolving symlinks in path "/var/log/pods/api/0.log": no such file',
+    ],
+)
+def test_kubelet_error_is_not_taken_for_the_log_of_a_crash(
+    production: Production, monkeypatch: pytest.MonkeyPatch, error: str
+) -> None:
+    """The kubelet answers so, with status 200, for a container that it has deleted."""
+    logs = {"true": error, "false": "2026-12-26T03:00:00.1Z the schema is old\n"}
+    monkeypatch.setattr(production.cluster, "log", lambda _, previous, **__: logs[previous])
+    production.objects(api(0), crash(2, 1) | {"spec": {"nodeName": "honeydue-2"}})
+    screen = health.screen(health.read(production.stack))
+    assert "| the schema is old" in screen
+    assert error not in screen
 
 
 def test_node_under_maintenance_raises_no_alarm(
