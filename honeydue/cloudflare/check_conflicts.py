@@ -38,7 +38,7 @@ class HostClaim:
                 return
             try:
                 cloudflare = Cloudflare(token, self.dns.zone_id, optional=True)
-                others = await _not_in_the_state(await asyncio.to_thread(cloudflare.records))
+                others = _not_in_the_state(await asyncio.to_thread(cloudflare.records))
             except Exception as error:  # Pulumi's invoke raises a bare Exception
                 pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")
                 return
@@ -91,11 +91,11 @@ def _made_by_hand(problem: str, type_: str) -> str:
     return f"{problem}, {effect}\n  fix: {fix}"
 
 
-async def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
+def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
     def key(record: Record) -> tuple[str, str]:
         return record["name"], record["content"]
 
-    resources = await state.resources()
+    resources = state.resources()
     ours = {key(outputs) for type_, outputs in resources if type_.endswith(":DnsRecord")}
     return [record for record in records if key(record) not in ours]
 

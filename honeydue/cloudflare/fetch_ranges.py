@@ -104,7 +104,7 @@ async def _current() -> list[str]:
     except (httpx.HTTPError, ValueError, LookupError, TypeError) as error:
         cause = error if isinstance(error, UnusableRangesError) else "Cloudflare does not answer"
         pulumi.log.warn(f"{cause}. The firewall keeps Cloudflare's last known ranges.")
-    firewalls = await state.of_type("firewall:Firewall")
+    firewalls = state.of_type("firewall:Firewall")
     rules = [rule for firewall in firewalls for rule in firewall.get("rules") or ()]
     last = next((rule["sourceIps"] for rule in rules if rule.get("port") == "443"), PINNED)
     try:

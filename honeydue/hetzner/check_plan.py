@@ -57,15 +57,15 @@ async def read_project(
     try:
         return await asyncio.to_thread(Project.read, Hetzner(secret, optional=True), labels)
     except OpsError as error:
-        if not await new_servers(cluster):
+        if not new_servers(cluster):
             pulumi.log.warn(f"could not check the servers: {error.what}")
             return None
     return await asyncio.to_thread(Project.read, Hetzner(secret), labels)
 
 
-async def new_servers(cluster: ClusterSettings) -> set[str]:
+def new_servers(cluster: ClusterSettings) -> set[str]:
     """The names of the servers that this run creates."""
-    known = {server["name"] for server in await state.of_type("server:Server")}
+    known = {server["name"] for server in state.of_type("server:Server")}
     return {node.name for node in cluster.nodes} - known
 
 

@@ -69,7 +69,7 @@ async def prepare(
     if project and project.ours and api:
         refuse_undrained_deletion(cluster, project.ours, nodes)
         lost = set() if pulumi.runtime.is_dry_run() else nodes.keys() - project.names
-        if lost and not await new_servers(cluster):  # It is only in the way of new nodes.
+        if lost and not new_servers(cluster):  # It is only in the way of new nodes.
             lost -= {node.name for node in cluster.nodes}
         for name in sorted(lost):
             await asyncio.to_thread(remove_lost_node, api, name)
@@ -126,7 +126,7 @@ async def wait(
         return ids
     if all(name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS for name in ids):
         return ids
-    components = await state.of_type("honeydue:hetzner:Nodes")
+    components = state.of_type("honeydue:hetzner:Nodes")
     joined = {id_ for component in components for id_ in (component.get("joined") or {}).values()}
     if not (names := [name for name in ids if ids[name] not in joined]):
         return ids

@@ -53,13 +53,11 @@ class Release(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:images:Release", name, None, opts)
         self._began, self.images = time.time(), {}
-        known: pulumi.Output[Digests] = pulumi.Output.all().apply(
-            lambda _: _known_digests(settings)
-        )
+        known = _known_digests(settings)
         for suffix, builds in by_command(settings).items():
             run = command.local.Command(
                 name + suffix,
-                create=known.apply(partial(_command_line, settings, builds)),
+                create=_command_line(settings, builds, known),
                 environment=pulumi.Output.secret(credentials(settings, builds)),
                 triggers=_triggers(settings, builds),
                 opts=pulumi.ResourceOptions(
@@ -163,11 +161,11 @@ def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, st
     return build.credentials(reader=reader, writer=writer, secrets=secrets)
 
 
-async def _known_digests(settings: Settings) -> Digests:
+def _known_digests(settings: Settings) -> Digests:
     """A new row must not build the others again, also when only the state has their digests."""
     known = dict(settings.images)
     if {digests.key(*entry) for entry in settings.builds.items()} - known.keys():
-        known |= digests.of_outputs(await state.outputs())
+        known |= digests.of_outputs(state.outputs())
     return known
 
 

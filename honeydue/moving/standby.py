@@ -38,7 +38,7 @@ class Standby:
 def read(settings: Settings) -> Standby:
     """Raises OpsError when this run would move users or workers. Call it before any resource."""
     move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
-    resources = state.resources_now()
+    resources = state.resources()
     in_state = {outputs["name"] for kind, outputs in resources if kind.endswith(":DnsRecord")}
     names = {host: parked("new", host, zone) for host in hosts}
     waiting = [host for host in hosts if names[host] in in_state]
@@ -49,7 +49,7 @@ def read(settings: Settings) -> Standby:
         # A host that is added to the table later waits for the next `ops move`, too.
         old = {record["name"] for record in records if side_of(record) == "old"}
         waiting = [host for host in hosts if host in old or users_of(host, records, zone) == "old"]
-    outputs = next((values for kind, values in resources if kind == state.ROOT), {})
+    outputs = state.outputs()
     if "adminKubeconfig" in outputs:
         check_progress(move, progress(Kubernetes(outputs["adminKubeconfig"])))
     if not move:

@@ -39,7 +39,7 @@ def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeClust
 
 
 def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
-    monkeypatch.setattr(state, "resources", lambda: asyncio.sleep(0, resources))
+    monkeypatch.setattr(state, "resources", lambda: resources)
 
 
 def make(hetzner: Running, name: str, role: str = "manager") -> None:

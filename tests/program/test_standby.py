@@ -49,7 +49,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     if is_rollback:
         monkeypatch.setenv(ROLLBACK, "1")
     root: Any = ("pulumi:pulumi:Stack", {"adminKubeconfig": ""})
-    monkeypatch.setattr("honeydue.clients.state.resources_now", lambda: [root])
+    monkeypatch.setattr("honeydue.clients.state.resources", lambda: [root])
     monkeypatch.setattr(standby, "Kubernetes", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
