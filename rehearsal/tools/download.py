@@ -77,8 +77,17 @@ class Download:
 
 
 def pinned() -> dict[str, str]:
-    """The address of an archive → its SHA-256."""
-    return {url: digest for digest, url in _CHECKSUM.findall(PINNED.read_text())}
+    """The address of an archive → its SHA-256. Raises RehearsalError for a line that is no pin."""
+    pins = {}
+    for number, line in enumerate(PINNED.read_text().splitlines(), 1):
+        if pin := re.fullmatch(r"([0-9a-f]{64}) +(\S+)", line.strip()):
+            pins[pin[2]] = pin[1]
+        elif line.strip() and not line.startswith("#"):
+            raise RehearsalError(
+                f"line {number} of {PINNED} is not a SHA-256 checksum followed by an address\n"
+                "  fix: correct that line, or delete it and run: make update"
+            )
+    return pins
 
 
 def _curl(url: str, *options: str) -> subprocess.CompletedProcess[bytes]:

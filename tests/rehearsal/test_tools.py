@@ -81,6 +81,16 @@ def test_a_pinned_checksum_counts_whatever_the_site_says(
         release.fetch(tmp_path / "bin")
 
 
+@pytest.mark.parametrize("line", [f"{WRONG[1:]}  https://a.test/b", WRONG, "<<<<<<< HEAD"])
+def test_a_damaged_pin_is_an_error_and_not_a_missing_pin(
+    release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, line: str
+) -> None:
+    (tmp_path / "pinned").write_text(f"# A comment.\n{line}\n")
+    monkeypatch.setattr(download, "PINNED", tmp_path / "pinned")
+    with pytest.raises(RehearsalError, match=r"line 2 of .*pinned is not a SHA-256"):
+        release.fetch(tmp_path / "bin")
+
+
 def test_on_arm_kubernetes_comes_only_from_its_makers(
     release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
