@@ -62,5 +62,6 @@ def variables(home: Home) -> dict[str, str]:
         "PULUMI_CONFIG_PASSPHRASE": PASSPHRASE,
         "PULUMI_SKIP_UPDATE_CHECK": "true",
         "KUBECONFIG": str(home.kubeconfig),
+        **serve.GO_RUNTIME,
         **serve.addresses(home),
     }
