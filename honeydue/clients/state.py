@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 import pulumi
 
@@ -14,6 +14,8 @@ _READ: Final = "pulumi:pulumi:readStackResourceOutputs"
 
 Resources = list[tuple[str, Mapping[str, Any]]]
 """The type and the outputs of each resource."""
+_answers: Final = WeakKeyDictionary[Any, Resources]()
+"""By the root resource of a run: `ops` runs the program several times in one process."""
 
 
 def outputs() -> Mapping[str, Any]:
@@ -22,19 +24,16 @@ def outputs() -> Mapping[str, Any]:
 
 
 def resources() -> Resources:
-    """Every resource that the state had when this run first asked."""
-    return _read_once(pulumi.runtime.get_root_resource())
+    """Every resource that the state had when this run first asked. Pulumi is asked only once,
+    because it loads and decrypts the whole state for each answer."""
+    root = pulumi.runtime.get_root_resource()
+    if root not in _answers:
+        stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
+        answer: Any = pulumi.runtime.invoke(_READ, {"stackName": stack}).value
+        _answers[root] = [(entry["type"], entry["outputs"]) for entry in answer["outputs"].values()]
+    return _answers[root]
 
 
 def of_type(name: str) -> list[Mapping[str, Any]]:
     """The outputs of each resource whose type ends with this name, such as `server:Server`."""
     return [values for kind, values in resources() if kind.endswith(name)]
-
-
-@lru_cache(maxsize=1)
-def _read_once(_root: pulumi.Resource | None) -> Resources:
-    """Pulumi loads and decrypts the whole state for each answer. `ops` runs the program several
-    times in one process, each time with a new root."""
-    stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
-    answer: Any = pulumi.runtime.invoke(_READ, {"stackName": stack}).value
-    return [(resource["type"], resource["outputs"]) for resource in answer["outputs"].values()]
