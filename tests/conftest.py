@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
+from ops.__main__ import hide_abandoned_program
 from rehearsal.tools import binaries
 from tests.registry.forge import forge, forge_home
 
@@ -26,6 +27,11 @@ _SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_life.py": 2, "test_destroy.py
 _OWN_PRODUCTION = (
     *("test_moving_in.py", "test_redis.py", "test_table.py", "test_upgrade.py", "test_miniflux.py"),
 )
+
+
+def pytest_sessionstart() -> None:
+    """Tests run programs in this process, as `ops` does. By now pytest has set its own hook."""
+    hide_abandoned_program()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
