@@ -3,12 +3,20 @@
 from __future__ import annotations
 
 import re
+import ssl
+from functools import cache
 from typing import Final
 
 import httpx
 
 HEADERS: Final = {"User-Agent": "honeydue-infrastructure"}
 """Cloudflare's Browser Integrity Check refuses the names of some libraries."""
+
+
+@cache
+def trusted_authorities() -> ssl.SSLContext:
+    """For `verify=`. Without it, httpx reads them anew for each client, which takes 50 ms."""
+    return httpx.create_ssl_context()
 
 
 def stopped_by_cloudflare(response: httpx.Response) -> str:

@@ -13,7 +13,7 @@ from typing import Final, Literal
 
 import httpx
 
-from honeydue.clients.https import HEADERS, stopped_by_cloudflare
+from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
 from honeydue.config.settings import Settings
 
 TIMEOUT_SECONDS: Final = 10  # seconds
@@ -65,7 +65,12 @@ class Credentials:
         credentials = (self.username, self.token)
         try:
             answer = httpx.request(
-                method, url, auth=credentials, headers=HEADERS, timeout=self.timeout
+                method,
+                url,
+                auth=credentials,
+                headers=HEADERS,
+                timeout=self.timeout,
+                verify=trusted_authorities(),
             )
         except httpx.HTTPError as error:
             raise RegistryError(str(error)) from None

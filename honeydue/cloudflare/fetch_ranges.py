@@ -18,7 +18,7 @@ import httpx
 import pulumi
 
 from honeydue.clients import state
-from honeydue.clients.https import HEADERS
+from honeydue.clients.https import HEADERS, trusted_authorities
 from honeydue.config.mode import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 
@@ -116,6 +116,9 @@ async def _current() -> list[str]:
 def published() -> list[str]:
     """Needs no token. Importing Cloudflare's client for this would slow every preview."""
     url = f"{os.environ.get('CLOUDFLARE_BASE_URL', API).rstrip('/')}/ips"
-    response = httpx.get(url, headers=HEADERS, timeout=OPTIONAL_SECONDS).raise_for_status()
+    response = httpx.get(
+        url, headers=HEADERS, timeout=OPTIONAL_SECONDS, verify=trusted_authorities()
+    )
+    response.raise_for_status()
     result = response.json()["result"]
     return [*result["ipv4_cidrs"], *result["ipv6_cidrs"]]

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import httpx
 
-from honeydue.clients.https import HEADERS, stopped_by_cloudflare
+from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
 from ops.terminal import aligned, paint
 
 Statuses = Mapping[str, Sequence[int]]
@@ -116,7 +116,7 @@ class _Transport(httpx.HTTPTransport):
 
     def __init__(self) -> None:
         self._edge, _, authority = os.environ.get("HONEYDUE_EDGE", "").partition(",")
-        trust = ssl.create_default_context(cafile=authority) if authority else True
+        trust = ssl.create_default_context(cafile=authority) if authority else trusted_authorities()
         super().__init__(verify=trust, local_address="0.0.0.0")
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
