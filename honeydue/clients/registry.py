@@ -9,14 +9,16 @@ import base64
 import json
 import os
 from dataclasses import dataclass, field
-from typing import Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 
 import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
-from honeydue.config.settings import Settings
 
-TIMEOUT_SECONDS: Final = 10  # seconds
+if TYPE_CHECKING:  # A build needs neither the settings nor Pulumi, which take a second to import.
+    from honeydue.config.settings import Settings
+
+TIMEOUT_SECONDS: Final = 10
 
 
 class RegistryError(Exception):
