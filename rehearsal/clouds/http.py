@@ -295,7 +295,7 @@ def _strict(handler: Handler) -> Handler:
         return handler(call)
 
     has_body = len(inspect.signature(handler).parameters) > 1
-    config = ConfigDict(strict=True, extra="forbid", arbitrary_types_allowed=True)
+    config = ConfigDict(strict=True, extra="forbid", arbitrary_types_allowed=True, defer_build=True)
     return validate_call(config=config)(handler if has_body else without_body)
 
 
