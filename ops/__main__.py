@@ -17,9 +17,7 @@ def main() -> int:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # a terminal without "…" shows "?"
 
-    # The providers' types are so many objects that looking for unused ones takes a fifth of
-    # Python's time in a preview, and a third of a second at the end. So that is done less often.
-    gc.set_threshold(70_000)
+    # Looking for unused objects among the providers' types takes a third of a second at the end.
     atexit.register(gc.freeze)
 
     # Pulumi's gRPC runs in this process. On a Mac it would write into the pipes of the programs
