@@ -47,10 +47,13 @@ def _place(item: pytest.Item) -> int:
 
 class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
     """`make test` has two processes, as CI has cores, and shares the files out to them. Those of
-    two folders stay together: one production serves the first, one Kubernetes the second."""
+    two folders stay together: one production serves the first, one Kubernetes the second. The
+    gate's last file is shared out test by test, so that both processes end together."""
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
+        if file == "tests/ops/test_deploy.py":
+            return nodeid
         folder, _, name = file.rpartition("/")
         is_shared = folder in ("tests/production", "tests/kubernetes")
         return folder if is_shared and name not in _OWN_PRODUCTION else file
