@@ -330,27 +330,6 @@ def test_a_rollback_after_a_typo_takes_back_the_setting_and_not_the_code(
     assert "it was rolled back at" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("times", [1, pytest.param(20, marks=pytest.mark.long)])
-def test_a_release_that_came_during_the_question_is_the_one_to_go_back_to(
-    production: Production, monkeypatch: pytest.MonkeyPatch, times: int
-) -> None:
-    production.unhealthy, waiting, questions = {"bbbbbbb"}, list[str](), []
-
-    def confirmed(question: str, **_: bool) -> bool:
-        questions.append(question)
-        if waiting:
-            with production.stack.draft() as other_clone:
-                assert deploy(other_clone, waiting.pop()) == 0
-        return True
-
-    monkeypatch.setattr(plan, "confirmed", confirmed)
-    for number in range(times):
-        waiting.append(f"ccccc{number:02}")
-        assert deploy(production.stack, "bbbbbbb") == 3
-        assert production.running == production.release == f"ccccc{number:02}"
-    assert questions.count("deploy bbbbbbb?") == 2 * times
-
-
 def test_replicas_that_never_get_ready_do_not_hold_the_lock_for_ever(
     production: Production,
 ) -> None:

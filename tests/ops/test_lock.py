@@ -18,6 +18,7 @@ from ops.lock import NAME, acquire_lock, current
 from ops.pulumi.failures import LockedError
 from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
+from ops.release import plan
 from ops.release.unfinished import unfinished_release
 from tests.ops.production import Production
 
@@ -144,3 +145,26 @@ def test_a_forged_lock_is_read_and_names_no_commit_to_deploy(production: Product
     killed = lock.break_cluster_lock(production.stack, force=True)
     stack, drifts = production.stack, [mock.Mock(by_hand=False)]
     assert unfinished_release(killed, updates(stack), stack.state(), drifts) is None
+
+
+@pytest.mark.parametrize(
+    "times", [pytest.param(1, marks=pytest.mark.gate), pytest.param(20, marks=pytest.mark.long)]
+)
+def test_a_release_that_came_during_the_question_is_the_one_to_go_back_to(
+    production: Production, monkeypatch: pytest.MonkeyPatch, times: int
+) -> None:
+    production.unhealthy, waiting, questions = {"bbbbbbb"}, list[str](), []
+
+    def confirmed(question: str, **_: bool) -> bool:
+        questions.append(question)
+        if waiting:
+            with production.stack.draft() as other_clone:
+                assert deploy(other_clone, waiting.pop()) == 0
+        return True
+
+    monkeypatch.setattr(plan, "confirmed", confirmed)
+    for number in range(times):
+        waiting.append(f"ccccc{number:02}")
+        assert deploy(production.stack, "bbbbbbb") == 3
+        assert production.running == production.release == f"ccccc{number:02}"
+    assert questions.count("deploy bbbbbbb?") == 2 * times
