@@ -16,7 +16,7 @@ from rehearsal.tools import binaries, cache
 from tests.rehearsal.machines import machine, real_keys, user_data
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     home = Home(tmp_path_factory.mktemp("kubernetes"))
     cache.make(*binaries.PRODUCTION)

@@ -11,7 +11,7 @@ from tests.production.operator import OPS, STACK_FILE, Operator
 from tests.production.user import User
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def begun(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Operator, str]]:
     """A newcomer, and what his first command printed: `make rehearse`."""
     newcomer = Operator.in_folder(tmp_path_factory.mktemp("production"))
@@ -23,13 +23,13 @@ def begun(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Operator, 
         newcomer.rehearsal("reset")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def operator(begun: tuple[Operator, str]) -> Operator:
     """Production runs."""
     return begun[0]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def user(operator: Operator) -> User:
     return User(operator)
 
