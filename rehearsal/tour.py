@@ -49,11 +49,14 @@ Where to look
     source .venv/bin/activate
     eval "$(python -m rehearsal env)"
 
-  ops status                          is production well?
+  ops status                                    is production well?
   kubectl get pods --all-namespaces
-  pulumi up                                     after a change of Pulumi.rehearsal.yaml
+  ops deploy                                    after a change of Pulumi.rehearsal.yaml
+  ops rollback                                  takes that change back
   python -m rehearsal lose server honeydue-2    ops rebuild brings it back
   make down                                     end every process; the state stays
+  make reset                                    delete the state, too
+  git restore Pulumi.rehearsal.yaml             discard the changes of the settings
 """
 
 

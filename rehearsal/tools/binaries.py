@@ -103,7 +103,7 @@ def other_versions() -> str:
         ("Traefik", SERVERS.version("traefik"), TRAEFIK_VERSION),
     )
     others = [
-        f"{name} {rehearsed} for {real}"
+        f"{name} {rehearsed} instead of {real}"
         for name, rehearsed, real in versions
         if rehearsed not in ("", real)
     ]
