@@ -95,8 +95,7 @@ def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
     def key(record: Record) -> tuple[str, str]:
         return record["name"], record["content"]
 
-    resources = state.resources()
-    ours = {key(outputs) for type_, outputs in resources if type_.endswith(":DnsRecord")}
+    ours = {key(record) for record in state.of_type(":DnsRecord")}
     return [record for record in records if key(record) not in ours]
 
 

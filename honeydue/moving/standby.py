@@ -38,8 +38,7 @@ class Standby:
 def read(settings: Settings) -> Standby:
     """Raises OpsError when this run would move users or workers. Call it before any resource."""
     move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
-    resources = state.resources()
-    in_state = {outputs["name"] for kind, outputs in resources if kind.endswith(":DnsRecord")}
+    in_state = {record["name"] for record in state.of_type(":DnsRecord")}
     names = {host: parked("new", host, zone) for host in hosts}
     waiting = [host for host in hosts if names[host] in in_state]
     if not (move or waiting) or not hosts:
