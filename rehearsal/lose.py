@@ -21,7 +21,7 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
         shutil.rmtree(home.state / ".pulumi", ignore_errors=True)
         lost.append(str(home.state))
     names = ", ".join(lost) or "nothing"
-    return f"lost, without Pulumi's knowledge: {names}. Next: ops rebuild (docs/rebuild.md)"
+    return f"lost, without Pulumi's knowledge: {names}. Next: ops rebuild"
 
 
 def lose_servers(home: Home, name: str | None) -> list[str]:
