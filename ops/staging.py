@@ -6,9 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-import yaml
-
-from honeydue.config import services, stacks
+from honeydue.config import go_yaml, services, stacks
 from honeydue.config.base import INHERITED
 from honeydue.config.variables import SECRETS as KNOWN_SECRETS
 from honeydue.errors import OpsError
@@ -43,9 +41,7 @@ def begin(stack: Stack) -> Mapping[str, str]:
     """Writes its settings. Returns the secrets that it shares with production, by their paths."""
     production = Stack(stacks.PRODUCTION, stack.folder)
     if not stack.file.exists():
-        text = yaml.safe_dump(
-            {"config": _settings(stack.name, production.config())}, sort_keys=False
-        )
+        text = go_yaml.dump({"config": _settings(stack.name, production.config())})
         stack.file.write_text(
             f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
         )

@@ -21,7 +21,7 @@ from typing import Any, Final
 import yaml
 
 from honeydue.clients.registry import Credentials
-from honeydue.config import networks
+from honeydue.config import go_yaml, networks
 from honeydue.k3s.releases import K3s
 
 LIMIT: Final = 32 * 1024
@@ -402,19 +402,12 @@ def _entry(file: File) -> dict[str, str]:
 # --- YAML ------------------------------------------------------------------------------------
 
 
-# Texts such as `004e12` or `00489`, which a registry's token may be. K3s's YAML library (1.2) reads
-# them as numbers. PyYAML (1.1) does not, and so would write them without quotes.
-_GOS_NUMBER: Final = re.compile(
-    r"[-+]?([0-9_]+(\.[0-9_]*)?|\.[0-9_]+)([eE][-+]?[0-9_]+)?|0o[0-7_]+"
-)
-
-
-class _Dumper(yaml.SafeDumper):
+class _Dumper(go_yaml.Dumper):
     """Texts of several lines as blocks, so that a person can read what a node gets."""
 
 
 def _text(dumper: yaml.SafeDumper, value: str) -> yaml.Node:
-    style = "|" if "\n" in value else "'" if _GOS_NUMBER.fullmatch(value) else None
+    style = "|" if "\n" in value else None
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style=style)
 
 

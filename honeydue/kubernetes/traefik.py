@@ -7,13 +7,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import pulumi
-import yaml
 from pulumi_kubernetes import apiextensions
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.clients.cluster import Cluster
+from honeydue.config import go_yaml
 from honeydue.config.mode import is_rollback
 from honeydue.kubernetes import chart_job
 from honeydue.kubernetes.namespace import Namespace
@@ -83,7 +83,7 @@ class Traefik(pulumi.ComponentResource):
             # Both names are K3s's own: any other would configure nothing.
             metadata={"name": "traefik", "namespace": SYSTEM},
             spec={
-                "valuesContent": values.apply(lambda v: yaml.safe_dump(v, sort_keys=False)),
+                "valuesContent": values.apply(go_yaml.dump),
                 # Without this, K3s uninstalls Traefik after a value that Kubernetes refuses.
                 "failurePolicy": "retry",
             },

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from honeydue.errors import OpsError
+from ops import staging
 from ops.pulumi.stack import Stack, keep
 from tests.ops.production import Production
 
@@ -125,3 +126,16 @@ def test_only_old_logs_are_deleted_and_no_kept_file_replaces_another(
         os.utime(file, (0, 0))
     keep("prod.log", "")
     assert (old[0].exists(), sum(file.exists() for file in old[1:])) == (True, 100)
+
+
+@pytest.mark.parametrize("commit", ["0924653", "12345e6", "1234567"])
+def test_pulumi_reads_a_commit_that_staging_has_copied_as_text(
+    production: Production, commit: str
+) -> None:
+    settings = f'config:\n  honeydue:release: "{commit}"\n  honeydue:dns: {{zone: a.test}}\n'
+    settings += f'  honeydue:app: {{commit: "{commit}"}}\n'
+    (production.folder / "Pulumi.prod.yaml").write_text(settings)
+    production.stack.file.unlink()
+    staging.begin(production.stack)
+    config = production.stack.config(secrets=True)
+    assert (config["honeydue:release"], config["honeydue:app"]) == (commit, {"commit": commit})

@@ -19,6 +19,7 @@ from typing import Any
 
 import yaml
 
+from honeydue.config import go_yaml
 from rehearsal import serve
 from rehearsal.environment import variables
 from rehearsal.home import Home
@@ -183,7 +184,7 @@ class Operator:
         path = self.checkout / STACK_FILE
         stack = yaml.safe_load(path.read_text())
         stack["config"][key] = change(stack["config"].get(key))
-        path.write_text(yaml.safe_dump(stack, sort_keys=False))
+        path.write_text(go_yaml.dump(stack))
 
     def stand_in(self, vendor: str) -> dict[str, Any]:
         """All that a vendor's stand-in knows; `hcloud` or `cloudflare`."""
