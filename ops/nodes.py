@@ -301,17 +301,18 @@ class Maintenance:
         self._stack.changes.append(name)
 
         def problems() -> list[str]:
-            try:
-                node = self.cluster.nodes().get(name)
-            except NoAnswerError:  # etcd may choose another leader just now
-                return ["the cluster does not answer"]
+            node = self.cluster.nodes().get(name)
             if node is None or node.boot_id == boot_id:
                 return [f"{name} has not started"]
-            return [node.problem] if node.problem else self.cluster.unready_pods(name)
+            return [node.problem] if node.problem else []
 
         with phase("it is healthy again"):
-            if left := wait_until(problems, BOOT_SECONDS):
-                raise OpsError("; ".join(left), f"{WHERE_TO_LOOK}, then {AGAIN}")
+            self._send_users(name, serves=False)  # An interrupted run may have sent them back.
+            _wait_for_node(problems)
+            # A pod from before the boot is reported as Ready until the kubelet corrects that, and a
+            # Traefik that is starting has no certificate. Only a new pod's status is certain.
+            self.cluster.terminate_traefik(name)
+            _wait_for_node(lambda: self.cluster.unready_pods(name))
             self._hetzner.protect("servers", self._server(name), on=self._settings.protect)
             self.cluster.patch("Node", name, spec={"unschedulable": None})
         with phase("Cloudflare sends users to it again"):
@@ -381,6 +382,17 @@ class Maintenance:
         old = f"app.kubernetes.io/name=traefik,pod-template-generation!={newest}"
         pods = self.cluster.all("Pod", "kube-system", labelSelector=old) if newest else []
         return {pod["spec"].get("nodeName") for pod in pods}
+
+
+def _wait_for_node(problems: Callable[[], list[str]]) -> None:
+    def check() -> list[str]:
+        try:
+            return problems()
+        except NoAnswerError:  # etcd may choose another leader just now
+            return ["the cluster does not answer"]
+
+    if left := wait_until(check, BOOT_SECONDS):
+        raise OpsError("; ".join(left), f"{WHERE_TO_LOOK}, then {AGAIN}")
 
 
 def newest_kernel(log: str) -> str:

@@ -122,7 +122,10 @@ class Cluster(Kubernetes):
         return [f"{name}: {problem}" for name, problem in problems.items() if problem]
 
     def unready_pods(self, name: str) -> list[str]:
-        """Looks only at the pods that every node has, such as Traefik's."""
+        """Looks only at the pods that every node has, such as Traefik's. A DaemonSet makes its pod
+        after the node is Ready, so Traefik's counts as unready while it is missing."""
+        if not self._traefik_pods(name) and self.find("DaemonSet", "traefik", "kube-system"):
+            return [f"{name} has no pod of Traefik yet"]
         return [
             f"{name_of(pod)} is not ready"
             for pod in self._pods(name)
@@ -167,16 +170,21 @@ class Cluster(Kubernetes):
         self.patch("Node", name, spec={"unschedulable": True})
         self._hand_over(name, report)
         _wait(f"{name} cannot be drained", lambda: self._evict(name), DRAIN_SECONDS, report)
-        traefik = self._pods(name, labelSelector="app.kubernetes.io/name=traefik")
-        for pod in traefik:
-            self.ask("DELETE", _path(pod))
-        old = {pod["metadata"]["uid"] for pod in traefik}
-        _wait(
-            f"{name} still answers users",
-            lambda: [name_of(pod) for pod in self._pods(name) if pod["metadata"]["uid"] in old],
-            DRAIN_SECONDS,
-            report,
-        )
+        self.terminate_traefik(name, report)
+
+    def terminate_traefik(self, name: str, report: Report = no_report) -> None:
+        """Deletes the node's pod of Traefik, and waits until it is gone. The DaemonSet then makes a
+        new one. Raises NodeError."""
+        old = {pod["metadata"]["uid"] for pod in self._traefik_pods(name)}
+
+        def left() -> list[str]:
+            pods = [pod for pod in self._traefik_pods(name) if pod["metadata"]["uid"] in old]
+            for pod in pods:
+                if "deletionTimestamp" not in pod["metadata"]:
+                    self.ask("DELETE", _path(pod))
+            return [name_of(pod) for pod in pods]
+
+        _wait(f"Traefik does not terminate on {name}", left, DRAIN_SECONDS, report)
 
     def _hand_over(self, name: str, report: Report) -> None:
         """In a drain, a new pod starts when the old one is gone. In a rollout it starts before.
@@ -247,6 +255,9 @@ class Cluster(Kubernetes):
 
     def _pods(self, node: str, **selectors: str) -> list[Any]:
         return self.all("Pod", "", fieldSelector=f"spec.nodeName={node}", **selectors)
+
+    def _traefik_pods(self, node: str) -> list[Any]:
+        return self._pods(node, labelSelector=f"{NAME}=traefik")
 
     def _readiness(self, node: Any) -> Answer:
         """Asks the manager's own API server."""

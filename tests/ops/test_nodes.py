@@ -3,14 +3,15 @@ tests/production/test_nodes.py does it with a real Kubernetes."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from pathlib import Path
 from types import SimpleNamespace
-from typing import cast
+from typing import Any, cast
 
 import pytest
 
+from honeydue.clients.kubernetes import NAME
 from honeydue.errors import OpsError
 from honeydue.k3s.releases import CARRIED
 from ops import nodes
@@ -70,11 +71,14 @@ class Lab:
 def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
     with running(tmp_path) as hetzner:
         fixture = Lab(hetzner)
+        without_users: set[str] = set()
 
         def send_users(_: Maintenance, name: str, *, serves: bool) -> None:
             if serves and not fixture.fake_cluster.nodes()[name].cordoned:
                 fixture.events.append(f"{name} takes pods")
-            fixture.events.append(f"{name} {'has' if serves else 'loses'} its users")
+            if serves or name not in without_users:
+                fixture.events.append(f"{name} {'has' if serves else 'loses'} its users")
+            (without_users.discard if serves else without_users.add)(name)
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))
@@ -113,6 +117,54 @@ def test_killed_restart_resumes_and_reboots_no_node_twice(
         upgrade(lab.stack, yes=True)
     assert restart(lab.stack, yes=True)
     assert lab.events == [event for name in NODES for event in one(name, "reboots")]
+
+
+@pytest.mark.parametrize("command", [restart, replace])
+@pytest.mark.parametrize("has_stale_pod", [True, False])
+def test_a_node_gets_users_only_when_a_traefik_has_become_ready_since_its_boot(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch, command: Callable[..., bool], has_stale_pod: bool
+) -> None:
+    """A node is Ready before its kubelet has corrected the status of a pod from the last boot, and
+    before the DaemonSet has made a pod that is missing."""
+    cluster, boot = lab.fake_cluster, lab.start
+    cluster.others["daemonsets/traefik"] = {"kind": "DaemonSet"}
+
+    def add_traefik(name: str) -> None:
+        cluster.pods.append(pod(name, "honeydue-1", "DaemonSet", **{NAME: "traefik"}))
+
+    def become_ready() -> None:
+        add_traefik("traefik-new")
+        lab.events.append("Traefik is ready")
+
+    def start(how: str, name: str) -> None:
+        boot(how, name)
+        if has_stale_pod:
+            add_traefik("traefik-stale")
+        cluster.later = {cluster.clock + 20: become_ready}
+
+    monkeypatch.setattr(lab, "start", start)
+    assert command(lab.stack, "honeydue-1", yes=True)
+    assert lab.events[-3:] == ["Traefik is ready", *BACK]
+
+
+def test_a_resumed_restart_terminates_no_traefik_that_has_users(
+    lab: Lab, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    patch = lab.fake_cluster.patch
+
+    def killed_at_the_plan(kind: str, *args: Any, **fields: Any) -> None:
+        if kind == "ConfigMap":
+            raise KeyboardInterrupt
+        patch(kind, *args, **fields)
+
+    with monkeypatch.context() as once:
+        once.setattr(lab.fake_cluster, "patch", killed_at_the_plan)
+        with pytest.raises(KeyboardInterrupt):
+            restart(lab.stack, "honeydue-1", yes=True)
+    lab.events.clear()
+    monkeypatch.setattr(lab.fake_cluster, "terminate_traefik", lab.events.append, raising=False)
+    assert restart(lab.stack, "honeydue-1", yes=True)
+    assert lab.events == ["honeydue-1 loses its users", "honeydue-1", *BACK]
 
 
 def test_a_node_that_cannot_be_drained_gets_its_users_back(lab: Lab) -> None:

@@ -13,11 +13,12 @@ import pytest
 
 from honeydue.clients import state
 from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.kubernetes import NAME
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.leave_cluster import NodeRemoval
 from tests.clouds.hetzner_cloud import BASE, Running
-from tests.program.fake_cluster import SILENT, FakeCluster
+from tests.program.fake_cluster import SILENT, FakeCluster, pod
 from tests.settings import sample
 
 NODES = ("honeydue-1", "honeydue-2", "honeydue-3")
@@ -198,6 +199,18 @@ def test_up_waits_for_new_servers_and_for_no_others(
     state_has(monkeypatch)
     monkeypatch.setattr(join_cluster, "BOOT_SECONDS", 0)  # they are older
     wait(fake_cluster)
+
+
+def test_up_waits_for_the_traefik_of_a_new_node_unless_the_cluster_has_none_yet(
+    fake_cluster: FakeCluster,
+) -> None:
+    wait(fake_cluster)
+    assert fake_cluster.clock == 0
+    fake_cluster.others["daemonsets/traefik"] = {"kind": "DaemonSet"}
+    pods = [pod(f"traefik-{name}", name, "DaemonSet", **{NAME: "traefik"}) for name in NODES]
+    fake_cluster.later = {20.0: lambda: fake_cluster.pods.extend(pods)}
+    wait(fake_cluster)
+    assert 20 <= fake_cluster.clock < join_cluster.TRAEFIK_SECONDS
 
 
 # --- leaving ---
