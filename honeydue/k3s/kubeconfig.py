@@ -7,7 +7,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Any
 
-import yaml
+from honeydue.config import go_yaml
 
 
 def group(person: str, public_key: str) -> str:
@@ -50,7 +50,7 @@ def kubeconfig(
         "current-context": current,
         "users": [{"name": user, "user": credentials}],
     }
-    return yaml.safe_dump(document, sort_keys=False)
+    return go_yaml.dump(document)
 
 
 def _base64(text: str) -> str:

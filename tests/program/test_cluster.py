@@ -170,3 +170,8 @@ def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     answer = Cluster(text.replace(":6443", f":{listener.port}")).ask("GET", "/api/v1/nodes")
     listener.stop()
     assert answer == Answer(0, "honeydue-1: its certificate is another cluster's")
+
+
+def test_a_kubeconfig_quotes_a_name_that_kubectl_would_read_as_a_number() -> None:
+    pem: Any = dict.fromkeys(("server_ca", "certificate", "key"), "pem")
+    assert "user: '12e3'" in kubeconfig(servers={"honeydue-1": "127.0.0.1"}, user="12e3", **pem)
