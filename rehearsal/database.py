@@ -13,19 +13,28 @@ from pathlib import Path
 from typing import Final, Self
 
 from rehearsal.cluster.processes import Supervised
+from rehearsal.home import RehearsalError
 from rehearsal.kubelet.addresses import Container, Kubelets, Program, Start
 from rehearsal.tools.binaries import path
 
 NAME: Final = "honeydue"
 """Of the database, and of the user that the application has there."""
+NOBODY: Final = 65534
+START_SECONDS: Final = 60
 
 
 def as_postgres(*command: str) -> list[str]:
-    """PostgreSQL refuses to run as root. In a namespace of its own root has another number, and may
-    still read root's files."""
+    """Return the command, so that it does not run as root, which PostgreSQL refuses.
+
+    In place of root it runs as nobody, and may still open root's files. That needs only
+    capabilities that root has in an unprivileged container.
+    """
     if os.geteuid():
         return list(command)
-    return ["unshare", "--user", "--map-user=1", "--map-group=1", *command]
+    user = [f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups", "--pdeathsig=keep"]
+    files = ["--inh-caps=+dac_override", "--ambient-caps=+dac_override"]
+    # Without this bit, access(2) ignores the capability.
+    return ["setpriv", *user, *files, "--securebits=+no_setuid_fixup", "--", *command]
 
 
 class Postgres:
@@ -44,6 +53,8 @@ class Postgres:
         first = not (self._data / "PG_VERSION").exists()
         if first:
             self._run("initdb", f"--pgdata={self._data}", "--username=postgres", "--auth=trust")
+        elif not os.geteuid():  # In a rehearsal of version 2.0, the data belongs to root.
+            os.chown(self._data, NOBODY, NOBODY)
         own = {"listen_addresses": "", "unix_socket_directories": self._folder, "fsync": "off"}
         options = [f"--{name}={value}" for name, value in own.items()]
         # The server of a killed rehearsal may need a moment to end, and lets no other begin.
@@ -53,14 +64,24 @@ class Postgres:
             log=self._folder / "log",
             environment={"PATH": self._path},
         ).start()
-        while subprocess.run(
-            ["pg_isready", "--quiet"], env={**self.address, "PATH": self._path}, check=False
-        ).returncode:
-            time.sleep(0.05)
+        self._wait_until_ready(self._process)
         if first:
             self.admin(f"CREATE ROLE {NAME} LOGIN CREATEDB")
             self.admin(f"CREATE DATABASE {NAME} OWNER {NAME}")
         return self
+
+    def _wait_until_ready(self, process: Supervised) -> None:
+        limit = time.monotonic() + START_SECONDS
+        variables = {**self.address, "PATH": self._path}
+        while subprocess.run(["pg_isready", "--quiet"], env=variables, check=False).returncode:
+            if time.monotonic() > limit:
+                process.stop()
+                raise RehearsalError(
+                    f"PostgreSQL does not start: {process.reason()}\n"
+                    f"  fix: see {self._folder / 'log'}. If the path of its socket is too long,"
+                    " set HONEYDUE_REHEARSAL_HOME to a shorter one"
+                )
+            time.sleep(0.05)
 
     def __exit__(self, *_: object) -> None:
         assert self._process  # it was started
