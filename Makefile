@@ -82,7 +82,7 @@ faults: $(STAMP) ## break deployments in every way, and repair each (half an hou
 endif
 
 test-program: $(STAMP) ## the program's own tests: two minutes, no Go, no network
-	@$(BIN)/python -m rehearsal.tools.system rehearsal tests
+	@$(BIN)/python -m rehearsal.tools.system rehearsal
 	@$(PYTEST) tests/program tests/settings
 
 lint: $(STAMP) ## ruff, import-linter, and mypy --strict, for a Mac too

@@ -155,8 +155,10 @@ def _commit(folder: Path, message: str) -> None:
 def _git(folder: Path, *words: str) -> None:
     author = {"NAME": "honeyDue", "EMAIL": "rehearsal@honeydue.test", "DATE": "2026-11-01T00:00Z"}
     who = {f"GIT_{role}_{k}": v for role in ("AUTHOR", "COMMITTER") for k, v in author.items()}
+    # The operator's own hooks and ignored files would give the commit another name.
+    no_settings = dict.fromkeys(("GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM"), os.devnull)
     done = subprocess.run(
-        ["git", "-c", "core.autocrlf=false", *words], cwd=folder, env=os.environ | who,
+        ["git", *words], cwd=folder, env=os.environ | who | no_settings,
         capture_output=True, text=True, check=False,
     )  # fmt: skip
     if done.returncode:

@@ -8,9 +8,9 @@ import base64
 import contextlib
 import http.client
 import json
-import os
 import socket
 import ssl
+import tempfile
 import urllib.parse
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -98,8 +98,8 @@ class Api(Https):
                 cadata=base64.b64decode(cluster["certificate-authority-data"]).decode()
             )
             tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `tls_context`
-            # OpenSSL reads keys from files only. This one has no name and is never on a disk.
-            with os.fdopen(os.memfd_create("kubeconfig"), "wb") as file:
+            # OpenSSL reads keys from files only. This one has no name.
+            with tempfile.TemporaryFile() as file:
                 for part in ("client-certificate-data", "client-key-data"):
                     file.write(base64.b64decode(user[part]) + b"\n")
                 file.flush()

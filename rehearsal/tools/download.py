@@ -91,11 +91,11 @@ def pinned() -> dict[str, str]:
 
 
 def _curl(url: str, *options: str) -> subprocess.CompletedProcess[bytes]:
-    """A machine without a way out notices that in seconds, and a stalled download in a minute."""
+    """The timeout outlasts a slow DNS look-up, which must not cost minutes of compiling."""
     if not shutil.which("curl"):
         raise RehearsalError("curl is not installed\n  fix: sudo apt-get install curl")
     command = ["curl", "--fail", "--silent", "--show-error", "--location", *options, url]
-    command += ["--connect-timeout", "3", "--speed-time", "60"]
+    command += ["--connect-timeout", "20", "--speed-time", "60"]
     result = subprocess.run(command, capture_output=True, check=False)
     if result.returncode < 0:  # Ctrl-C does not mean that the site cannot be reached.
         raise KeyboardInterrupt

@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -56,6 +57,11 @@ class GoProgram(Part):
         if self.release and self.release.is_reachable():
             self.release.fetch(self.bin)
             return
+        why = "cannot be downloaded here, and is" if self.release else "is"
+        print(
+            f"\r{self.name} {why} built from its Go module. That takes minutes, once.",
+            file=sys.stderr,
+        )
         options = [f"-ldflags=-s -w {self.ldflags}", f"-tags={','.join(self.tags)}"]
         self._go(
             "build", "-trimpath", *COMPILER_FLAGS, *options, "-o", str(self.path), self.package

@@ -3,7 +3,7 @@
     python -m rehearsal.tools.system rehearsal tests images
 
 As root on Debian or Ubuntu it installs what is missing. Elsewhere it names it, with the line that
-installs it: what then cannot run says so by itself, and tests of it are skipped.
+installs it, and fails.
 """
 
 import os
@@ -15,11 +15,15 @@ from typing import Final
 
 PACKAGES: Final = {
     # Downloads need curl, nodes openssl, and the scripts of the pods run in busybox's shell.
+    # The lock of `ops` needs ps, `ops init` ssh-keygen, and the audit jq.
     "rehearsal": {
         "git": "git",
         "curl": "curl",
         "openssl": "openssl",
         "setpriv": "util-linux",
+        "ps": "procps",
+        "ssh-keygen": "openssh-client",
+        "jq": "jq",
         "busybox": "busybox-static",
     },
     "tests": {"shellcheck": "shellcheck", "pgbouncer": "pgbouncer"},
@@ -30,6 +34,7 @@ PACKAGES: Final = {
         "ip": "iproute2",
         "/usr/lib/cni/bridge": "containernetworking-plugins",
         "vmagent": "victoria-metrics",
+        "debootstrap": "debootstrap",  # for the test of the Mac's container
     },
 }
 """Program → Debian's packages, by what uses it."""
@@ -48,7 +53,7 @@ def missing(uses: Sequence[str]) -> list[str]:
 
 
 def install(packages: Sequence[str]) -> None:
-    """By apt where that can be done, else it says how."""
+    """Install them by apt. Where that cannot be done, exit with the line that does it."""
     command = ["apt-get", "install", "--yes", "--no-install-recommends", *packages]
     why = ""
     if os.geteuid() == 0 and shutil.which("apt-get"):
@@ -61,10 +66,8 @@ def install(packages: Sequence[str]) -> None:
             why = "".join(f"  {line}\n" for line in done.stderr.splitlines()[-1:])
         if done.returncode == 0:
             return
-    print(
-        f"missing on this machine: {', '.join(packages)}; tests that need them are skipped\n"
-        f"{why}  fix: sudo {' '.join(command)}",
-        file=sys.stderr,
+    sys.exit(
+        f"error: this machine lacks {', '.join(packages)}\n{why}  fix: sudo {' '.join(command)}"
     )
 
 
