@@ -7,6 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Final
+from urllib.request import getproxies
 
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
@@ -25,7 +26,7 @@ def environment(home: Home) -> dict[str, str]:
         more = binaries.IMAGES if images.is_on(home) else ()
         pulumi.install(home, *binaries.PRODUCTION, *more)
     if not serve.serving(home):
-        pulumi.download_plugins(home, variables(home))
+        pulumi.install_plugins(home, variables(home))
     images.prepare(home)
     if not (home.state / ".pulumi" / "stacks" / "honeydue" / f"{STACK}.json").exists():
         _begin_with_the_first_release(home)
@@ -62,6 +63,22 @@ def variables(home: Home) -> dict[str, str]:
         "PULUMI_CONFIG_PASSPHRASE": PASSPHRASE,
         "PULUMI_SKIP_UPDATE_CHECK": "true",
         "KUBECONFIG": str(home.kubeconfig),
+        **_without_proxy(home),
         **serve.GO_RUNTIME,
         **serve.addresses(home),
     }
+
+
+def _without_proxy(home: Home) -> dict[str, str]:
+    """Keep requests to the stand-ins away from this machine's HTTP proxy, if it has one."""
+    proxies = getproxies()
+    if not proxies.keys() - {"no"}:
+        return {}
+    # Some clients know no ranges of addresses.
+    hosts = [
+        *proxies.get("no", "").split(","),
+        "127.0.0.1",
+        "127.0.0.0/8",
+        serve.place(home).images,
+    ]
+    return dict.fromkeys(("NO_PROXY", "no_proxy"), ",".join(dict.fromkeys(filter(None, hosts))))

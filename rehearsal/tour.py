@@ -24,6 +24,7 @@ from rehearsal.container import readable
 from rehearsal.home import REPOSITORY, Home, RehearsalError
 from rehearsal.tools import binaries
 from rehearsal.tools.cache import waiting
+from rehearsal.tools.pulumi import describe
 
 Event = Mapping[str, Any]
 PROGRAM: Final = "pulumi:pulumi:Stack"
@@ -65,7 +66,10 @@ def rehearse(home: Home, *, with_images: bool) -> int:
     clock = Progress()
     if line := binaries.other_versions():
         print(f"{line}\n")
-    print("What is planned (pulumi preview)\n")
+    print("Pulumi and its plugins\n")
+    for kind, parts in describe(home).items():
+        print(fill(parts, f"  {kind:<22}"))
+    print("\nWhat is planned (pulumi preview)\n")
     plan = preview(home, clock)
     if with_images:
         with waiting("Gitea and BuildKit start (they are fetched or built once)"):
@@ -179,12 +183,25 @@ def fill(text: str, first: str) -> str:
 def up(home: Home, clock: "Progress", plan: Mapping[str, Change]) -> None:
     """Prints a line whenever a part of the plan is complete."""
     left = dict(plan)
+    failures = boot_failures(home)
     for event in pulumi(home, "up", "--yes", "--skip-preview", "--message=make rehearse"):
         clock.show(f"{len(left)} of {len(plan)} resources are left")
+        for failure in sorted(boot_failures(home) - failures):
+            failures.add(failure)
+            clock.print(failure)
         step = event.get("resOutputsEvent", {}).get("metadata", {})
         change = left.pop(step.get("urn"), None)
         if change and change.part not in {other.part for other in left.values()}:
             clock.print(change.part)
+
+
+def boot_failures(home: Home) -> set[str]:
+    """Return why nodes do not start. Pulumi sees no console, and waits for them for minutes."""
+    return {
+        f"A node does not start: {cause} ({readable(console)})"
+        for console in home.nodes.glob("*/console.log")
+        for cause in re.findall(r"(?m)^\S+ failed: (.*)", console.read_text())
+    }
 
 
 class Progress:

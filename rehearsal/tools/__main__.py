@@ -2,6 +2,7 @@
 
 import sys
 
+from rehearsal.environment import variables
 from rehearsal.home import Home, RehearsalError
 from rehearsal.tools import binaries, pulumi
 from rehearsal.tools.cache import waiting
@@ -9,6 +10,8 @@ from rehearsal.tools.cache import waiting
 try:
     with waiting("The programs of the tests are fetched or built (once)"):
         more = binaries.IMAGES if "images" in sys.argv else ()
-        pulumi.install(Home.current(), *binaries.PRODUCTION, binaries.WORKFLOWS, *more)
+        home = Home.current()
+        pulumi.install(home, *binaries.PRODUCTION, binaries.WORKFLOWS, *more)
+        pulumi.install_plugins(home, variables(home), build=True)
 except RehearsalError as error:
     sys.exit(f"error: {error}")

@@ -5,6 +5,7 @@ a build from its Go module. `make update` writes conda.lock and releases.sha256 
 """
 
 import os
+from importlib import metadata
 from typing import Final
 
 from rehearsal.tools.conda import Packages
@@ -40,6 +41,14 @@ PULUMI: Final = GoProgram(
     release=PULUMI_RELEASE,
     tags=("disable_grpc_modules", "grpcnotrace"),  # Google's own, which leave out 146 packages
     scripts=(("github.com/pulumi/pulumi/sdk/v3", "python/cmd/pulumi-language-python-exec"),),
+)
+PLUGIN_MODULE: Final = "github.com/pulumi/pulumi-kubernetes/provider/v4"
+KUBERNETES_PLUGIN: Final = GoProgram(
+    "pulumi-resource-kubernetes",
+    WRAPPERS / "kubernetes",
+    # Pulumi warns in every run of a plugin that is older than its SDK. go.mod has the true version.
+    ldflags=f"-X {PLUGIN_MODULE}/pkg/version.Version={metadata.version('pulumi-kubernetes')}",
+    tags=PULUMI.tags,
 )
 KUBERNETES: Final = Packages(
     "kubernetes",
@@ -78,9 +87,10 @@ IMAGES: Final = (REGISTRY, BUILDKITD)
 """Those of `make rehearse IMAGES=1`."""
 
 WORKFLOWS: Final = Packages("workflows", ("act", "actionlint"), ("act", "actionlint"))
+PYTHON: Final = Packages("python", ("python=3.14",), ("python3.14",))
 """Those of the tests."""
 
-OF_CONDA: Final = (KUBERNETES, SERVERS, REGISTRY, WORKFLOWS, GO)
+OF_CONDA: Final = (KUBERNETES, SERVERS, REGISTRY, WORKFLOWS, GO, PYTHON)
 RELEASES: Final = (PULUMI_RELEASE, *KUBERNETES.releases)
 
 

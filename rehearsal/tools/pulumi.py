@@ -1,34 +1,38 @@
 """Pulumi's CLI and plugins: the official ones where they can be had."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
 from collections.abc import Mapping
 from importlib import metadata
 from pathlib import Path
+from typing import Final
 
-import yaml
-
-from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
+from rehearsal import serve
+from rehearsal.home import Home, cache_folder, replace_file
 from rehearsal.plugins import PACKAGES
-from rehearsal.tools.binaries import PULUMI, PULUMI_RELEASE
+from rehearsal.tools.binaries import (
+    KUBERNETES_PLUGIN,
+    PLUGIN_MODULE,
+    PULUMI,
+    PULUMI_RELEASE,
+    PULUMI_VERSION,
+)
 from rehearsal.tools.cache import Part, make
-from rehearsal.tools.go import numbers
+
+BUILT_FROM: Final = "built-from"
+"""The file beside a plugin that was built here, with the version of its Go module."""
 
 
 def install(home: Home, *beside: Part) -> None:
-    """Puts `pulumi` among the home's programs, unless the operator has one: the official release,
-    else one built from its Go module. `beside`: other programs to make meanwhile."""
+    """Put the `pulumi` that suits the SDK among the home's programs: the official release, else
+    one built from its Go module. `beside`: other programs to make meanwhile."""
     home.programs.mkdir(parents=True, exist_ok=True)
-    if installed := home.machines_own("pulumi"):
-        _check_version(installed)
-        (home.programs / "pulumi").unlink(missing_ok=True)
-        make(*beside)
-        return
     make(PULUMI, *beside)
     for program in PULUMI.bin.iterdir():
-        _place(program, home)
+        _place(program, home.programs)
     if not (PULUMI.bin / "pulumi-language-python").exists():  # only the official release has it
         server = Path(__file__).with_name("language_host.py")
         script = PULUMI.bin / "pulumi-language-python-exec"
@@ -37,54 +41,72 @@ def install(home: Home, *beside: Part) -> None:
         replace_file(home.programs / "pulumi-language-python", host, 0o755)
 
 
-def _place(program: Path, home: Home) -> None:
+def _place(program: Path, folder: Path) -> None:
     """Replaces it whole: a `pulumi` that runs meanwhile goes on. No symbolic link: the CLI warns of
     a language host that is not in its own folder."""
-    fresh = home.programs / f".{program.name}.{os.getpid()}"
+    fresh = folder / f".{program.name}.{os.getpid()}"
     try:
         fresh.hardlink_to(program)
     except OSError:  # on another disk
         shutil.copy2(program, fresh)
-    fresh.replace(home.programs / program.name)
+    fresh.replace(folder / program.name)
     fresh.unlink(missing_ok=True)  # it stays when both are links to the same file: rename(2)
 
 
-def _check_version(cli: str) -> None:
-    """Said here, because an old CLI does not know `requiredPulumiVersion` either."""
-    needed = yaml.safe_load((REPOSITORY / "Pulumi.yaml").read_text())["requiredPulumiVersion"]
-    result = subprocess.run([cli, "version"], capture_output=True, text=True, check=False).stdout
-    if numbers(result) < numbers(needed):
-        raise RehearsalError(
-            f"{cli} is {result.strip() or 'broken'}, but requiredPulumiVersion in Pulumi.yaml is"
-            f" {needed}\n  fix: install a newer one (https://www.pulumi.com/docs/install/), or take"
-            " this one off the PATH: then the rehearsal gets its own"
-        )
-
-
 def without_official_plugin(home: Home) -> list[str]:
-    """The packages whose official plugin is not installed in the version that the SDK asks for, and
-    docker: its own would look for made-up images in a registry that does not run."""
-    return [
-        package
-        for package in PACKAGES
-        if package == "docker"
-        or not (home.pulumi / "plugins" / f"resource-{package}-v{_sdk(package)}").is_dir()
-    ]
+    """Return the packages that our imitations serve.
+
+    A home keeps an imitation until it is reset, because the official plugin would replace what the
+    imitation has made. Docker's own plugin would look for images in a registry that does not run.
+    """
+    imitated = {"docker", *serve.read(home).get("plugins", ())}
+    return [name for name in PACKAGES if name in imitated or not _plugin(home, name).exists()]
 
 
-def download_plugins(home: Home, environment: Mapping[str, str]) -> None:
-    """The official plugins, where there is a network; what then is missing is served by ours."""
-    plugins = home.pulumi / "plugins"
-    if not plugins.is_symlink():  # shared with production: the same plugins in the same versions
-        shared = Path.home() / ".pulumi" / "plugins"
-        shared.mkdir(parents=True, exist_ok=True)
-        home.pulumi.mkdir(parents=True, exist_ok=True)
-        plugins.symlink_to(shared)
-    missing = without_official_plugin(home)
+def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool = False) -> None:
+    """Download the official plugins into the cache, where that is possible.
+
+    Else Kubernetes' plugin is taken from an earlier build. With `build`, it is built now.
+    """
+    shared = cache_folder() / "plugins"
+    shared.mkdir(parents=True, exist_ok=True)
+    home.pulumi.mkdir(parents=True, exist_ok=True)
+    link = home.pulumi / "plugins"
+    link.unlink(missing_ok=True)
+    link.symlink_to(shared)
+    missing = [name for name in PACKAGES if not _plugin(home, name).exists()]
     if missing and PULUMI_RELEASE.is_reachable():
         for package in missing:
             install = ["pulumi", "plugin", "install", "resource", package, _sdk(package)]
             subprocess.run(install, env=os.environ | environment, stdout=sys.stderr, check=False)
+    plugin = _plugin(home, "kubernetes")
+    is_downloaded = plugin.exists() and not plugin.with_name(BUILT_FROM).exists()
+    if not is_downloaded and (build or KUBERNETES_PLUGIN.is_made):
+        make(KUBERNETES_PLUGIN)
+        requirements = (KUBERNETES_PLUGIN.wrapper / "go.mod").read_text()
+        (version,) = re.findall(rf"{PLUGIN_MODULE} (\S+)", requirements)
+        replace_file(plugin.with_name(BUILT_FROM), version)
+        _place(KUBERNETES_PLUGIN.path, plugin.parent)
+
+
+def describe(home: Home) -> dict[str, str]:
+    """Say which of Pulumi's parts are official, in their true versions, and which are imitated."""
+    official = [f"CLI {PULUMI_VERSION}"]
+    imitated = without_official_plugin(home)
+    for package in PACKAGES:
+        if package not in imitated:
+            source = _plugin(home, package).with_name(BUILT_FROM)
+            version = f"{source.read_text()} (built)" if source.exists() else f"v{_sdk(package)}"
+            official.append(f"{package} {version}")
+    has_its_host = (PULUMI.bin / "pulumi-language-python").exists()
+    (official if has_its_host else imitated).append("the Python host")
+    return {"Official": ", ".join(official), "Imitated": ", ".join(imitated)}
+
+
+def _plugin(home: Home, package: str) -> Path:
+    """Return where Pulumi looks for the plugin that the SDK asks for."""
+    folder = home.pulumi / "plugins" / f"resource-{package}-v{_sdk(package)}"
+    return folder / f"pulumi-resource-{package}"
 
 
 def _sdk(package: str) -> str:

@@ -122,7 +122,7 @@ class Lab:
         """Stand-ins and plugins, and the environment that leads Pulumi to them."""
         home, at = self.home, self._at
         pulumi.install(home)
-        pulumi.download_plugins(home, variables(home))
+        pulumi.install_plugins(home, variables(home))
         with ExitStack() as running:
             for app, port in ((self.hetzner.app, at.hcloud), (self.cloudflare.app, at.cloudflare)):
                 running.callback(Listener(self._injecting_the_failure(app), port=port).start().stop)
