@@ -1,8 +1,8 @@
 """The kubernetes plugin: server-side apply on the real API server, as the official plugin does it.
 
 It plays the kinds and the settings that the program uses: an object that exists already is taken
-over, and a Secret that is not immutable is changed in place. It waits for Deployments and
-Jobs, and leaves fields alone that kubectl has added.
+over, and a Secret that is not immutable is changed in place. It waits only for Deployments, and
+leaves fields alone that kubectl has added. tests/kubernetes/test_plugins.py runs both plugins.
 """
 
 import json
@@ -22,6 +22,7 @@ from rehearsal.plugins.provider import (
     Provider,
     ProviderError,
     Step,
+    secret,
 )
 
 # Kind → what cannot be changed in place (pulumi-kubernetes, provider/pkg/provider/diff.go). That
@@ -35,6 +36,7 @@ REPLACES: Final[Mapping[str, tuple[str, ...]]] = {
 }
 WAIT_SECONDS: Final = 600.0  # to be ready, or deleted, unless the program says otherwise
 LOOK_SECONDS: Final = 0.2
+REVISION: Final = "deployment.kubernetes.io/revision"
 CONTROLLER: Final = "its controller"
 
 
@@ -66,10 +68,6 @@ class KubernetesProvider(Provider):
             fields = ("type",)
         fields += ("metadata.name", "metadata.namespace")
         replaces = [path for path in fields if _at(step.old, path) != _at(step.new, path)]
-        if kind == "Job" and _mark(step.new, "replaceUnready") == "true" and self._api:
-            live = self._api.get(path_of(step.type, step.id))
-            if live and not _has(live, "Complete"):  # also one that still runs
-                replaces.append("metadata.annotations")
         # Two objects cannot have one name, not even while one replaces the other.
         return replaces, id_of(step.old) == id_of(step.new)
 
@@ -77,7 +75,7 @@ class KubernetesProvider(Provider):
         if step.is_preview:
             self._try(step)
             return "", step.new
-        return id_of(step.new), self._put(step)
+        return id_of(step.new), _with_inputs(self._put(step), step.new)
 
     def read(self, step: Step) -> tuple[Properties, Properties]:
         path = path_of(step.type, step.id)
@@ -88,13 +86,17 @@ class KubernetesProvider(Provider):
             meant = self._apply(path, step.old, is_preview=True)
         except Refused:  # what is there cannot become ours any more: show all that differs
             meant = step.old
-        return as_live(step.old, meant, live), live
+        inputs = as_live(step.old, meant, live)
+        return inputs, _with_inputs(live, inputs)
 
     def update(self, step: Step) -> Properties:
+        is_known = UNKNOWN not in json.dumps(step.new)
+        if self._api and is_known and not self._api.get(path_of(step.type, step.id)):
+            raise ProviderError(f'{step.new["kind"]} "{step.id}" not found')
         if step.is_preview:
             self._try(step)
-            return {**step.outputs, **step.new}
-        return self._put(step)
+            return _with_inputs({**step.outputs, **step.new}, step.new)
+        return _with_inputs(self._put(step), step.new)
 
     def delete(self, step: Step) -> None:
         path = path_of(step.type, step.id)
@@ -150,27 +152,42 @@ class KubernetesProvider(Provider):
                     raise
                 time.sleep(LOOK_SECONDS)
         until = time.monotonic() + (step.timeout or WAIT_SECONDS)
-        while waits_for := _waits_for(live):
-            # Until its controller has seen a change, the status is about what was there before.
-            late = "ProgressDeadlineExceeded" in str(live.get("status"))
-            if _has(live, "Failed"):
-                reason = "[BackoffLimitExceeded] Job has reached the specified backoff limit"
-                raise HalfMadeError(reason, id_of(step.new), live)
-            if (late and waits_for != CONTROLLER) or time.monotonic() > until or step.cancelled():
-                reason = f"it is not ready: it waits for {waits_for}\n  fix: ops status"
-                raise HalfMadeError(reason, id_of(step.new), live)
+        while (waits_for := _waits_for(live)) and not (step.id and self._is_overlooked(live)):
+            if step.cancelled() and step.id:  # The official plugin records nothing of it.
+                raise ProviderError("Resource operation was cancelled")
+            if time.monotonic() > until or step.cancelled():
+                reason = f"it is not ready: it waits for {waits_for}"
+                raise HalfMadeError(reason, id_of(step.new), _with_inputs(live, step.new))
             time.sleep(LOOK_SECONDS)
             with suppress(NoAnswer):  # a node may restart meanwhile
                 live = self._reach().get(path) or live
         return live
 
+    def _is_overlooked(self, deployment: Properties) -> bool:
+        """The official plugin takes a ReplicaSet without replicas for ready. So it mostly does not
+        wait for a `Recreate`, nor for a ReplicaSet that comes back."""
+        if deployment["spec"]["strategy"]["type"] == "Recreate":
+            return True
+        metadata = deployment["metadata"]
+        listed = self._reach().get(f"/apis/apps/v1/namespaces/{metadata['namespace']}/replicasets")
+        own = [
+            item["metadata"]["annotations"]
+            for item in (listed or {}).get("items", ())
+            if metadata["uid"] in str(item["metadata"].get("ownerReferences"))
+        ]
+        newest: Properties = max(own, key=lambda notes: int(notes[REVISION]), default={})
+        return _waits_for(deployment) != CONTROLLER and f"{REVISION}-history" in newest
+
+
+def _with_inputs(live: Properties, inputs: Properties) -> Properties:
+    """The official plugin keeps the inputs among the outputs. We do not know which are secret."""
+    return {**live, "__inputs": secret(inputs)}
+
 
 def _waits_for(live: Properties) -> str:
-    """Says why a Job is not complete yet, or why a Deployment is not rolled out."""
-    if live["kind"] not in ("Deployment", "Job") or _mark(live, "skipAwait") == "true":
+    """Says why a Deployment is not rolled out."""
+    if live["kind"] != "Deployment" or _mark(live, "skipAwait") == "true":
         return ""
-    if live["kind"] == "Job":
-        return "" if _has(live, "Complete") else "its pod to succeed"
     status, wanted = live.get("status") or {}, live["spec"]["replicas"]
     if status.get("observedGeneration", 0) < live["metadata"]["generation"]:
         return CONTROLLER
@@ -179,11 +196,6 @@ def _waits_for(live: Properties) -> str:
     if ready < wanted:
         return f"pods, {ready} of {wanted} ready"
     return "old pods to end" if status.get("replicas", 0) > updated else ""
-
-
-def _has(live: Properties, condition: str) -> bool:
-    conditions = (live.get("status") or {}).get("conditions") or ()
-    return any((one["type"], one["status"]) == (condition, "True") for one in conditions)
 
 
 def id_of(inputs: Properties) -> str:

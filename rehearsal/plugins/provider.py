@@ -27,6 +27,11 @@ UNKNOWN: Final = rpc.UNKNOWN
 """Stands for a value that is not known until `up`."""
 
 
+def secret(value: Any) -> Properties:
+    """Mark an output as secret."""
+    return {rpc._special_sig_key: rpc._special_secret_sig, "value": value}
+
+
 class ProviderError(Exception):
     """Why something failed, in one sentence for the operator."""
 

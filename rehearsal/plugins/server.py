@@ -11,11 +11,12 @@ from __future__ import annotations
 
 import functools
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from importlib import import_module
 from importlib.metadata import version
+from itertools import zip_longest
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -149,8 +150,8 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
         return _checked(request, {})
 
     def DiffConfig(self, request: Any, context: Any) -> Any:
-        changed = self.configured(context).step(request).changed
-        return _diff(changed, [name for name in changed if name in self._kind.replaced_with])
+        step = self.configured(context).step(request)
+        return _diff(step, [name for name in step.changed if name in self._kind.replaced_with])
 
     @_of_resource
     def Configure(self, request: Any, configured: Configured) -> Any:
@@ -167,7 +168,7 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
     @_of_resource
     def Diff(self, request: Any, configured: Configured) -> Any:
         step = configured.step(request)
-        return _diff(step.changed, *configured.provider.replaces(step))
+        return _diff(step, *configured.provider.replaces(step))
 
     @_of_resource
     def Create(self, request: Any, configured: Configured) -> Any:
@@ -206,15 +207,37 @@ def _checked(request: Any, wrong: Mapping[str, str]) -> Any:
     return provider_pb2.CheckResponse(inputs=request.news, failures=failures)
 
 
-def _diff(changed: list[str], replaces: list[str], deletes_first: bool = False) -> Any:
-    """Without `detailedDiff` the engine itself finds what differs in a changed input."""
+def _diff(step: Step, replaces: list[str], deletes_first: bool = False) -> Any:
+    """Without `detailedDiff`, the engine would show the whole of each changed input."""
     some, none = provider_pb2.DiffResponse.DIFF_SOME, provider_pb2.DiffResponse.DIFF_NONE
+    details = {}
+    for path, kind in _differences(step.old, step.new):
+        suffix = "_REPLACE" if path.startswith(tuple(replaces)) else ""
+        number = provider_pb2.PropertyDiff.Kind.Value(kind + suffix)
+        details[path] = provider_pb2.PropertyDiff(kind=number, inputDiff=True)
     return provider_pb2.DiffResponse(
-        changes=some if changed or replaces else none,
-        diffs=changed,
+        changes=some if step.changed or replaces else none,
+        diffs=step.changed,
         replaces=replaces,
         deleteBeforeReplace=deletes_first,
+        detailedDiff=details,
+        hasDetailedDiff=True,
     )
+
+
+def _differences(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, str]]:
+    """Yield Pulumi's property path of each value that differs, with ADD, DELETE or UPDATE."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        for key in old | new:
+            inner = f"{path}.{key}".lstrip(".") if key.isidentifier() else f'{path}["{key}"]'
+            yield from _differences(old.get(key), new.get(key), inner)
+    elif isinstance(old, list) and isinstance(new, list):
+        for index, (before, after) in enumerate(zip_longest(old, new)):
+            yield from _differences(before, after, f"{path}[{index}]")
+    elif old is None and new is not None:
+        yield path, "ADD"
+    elif old != new:
+        yield path, "DELETE" if new is None else "UPDATE"
 
 
 def _properties(struct: Struct | None) -> Properties:

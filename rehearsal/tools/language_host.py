@@ -10,6 +10,7 @@ The official release brings its own, a small server that runs each program by Pu
 
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -24,6 +25,13 @@ from pulumi.runtime.proto import language_pb2, language_pb2_grpc, plugin_pb2
 SCRIPT, ENGINE = sys.argv[1], sys.argv[-1]
 LARGEST_MESSAGE: Final = 400 << 20  # bytes, the engine's own limit
 ALREADY_EXPLAINED: Final = 32  # the script's exit code for an error that it has shown
+
+
+def choose_python(info: Any) -> str:
+    """Choose as the official host does (pulumi/pulumi, sdk/python/toolchain/pip.go)."""
+    if "virtualenv" in info.options:
+        return os.path.join(info.root_directory, info.options["virtualenv"], "bin", "python")
+    return os.environ.get("PULUMI_PYTHON_CMD") or "python3"
 
 
 class Host(language_pb2_grpc.LanguageRuntimeServicer):
@@ -55,9 +63,12 @@ class Host(language_pb2_grpc.LanguageRuntimeServicer):
             "parallel": request.parallel,
         }
         program = os.path.join(request.info.program_directory, request.info.entry_point)
+        python = choose_python(request.info)
+        if not shutil.which(python):
+            return language_pb2.RunResponse(error=f"there is no Python at {python}")
         self.program = subprocess.Popen(
             [
-                *(sys.executable, "-u", SCRIPT),
+                *(python, "-u", SCRIPT),
                 *(f"--{name}={value}" for name, value in options.items()),
                 *(program, *request.args),
             ],

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
@@ -22,6 +23,7 @@ from ops.pulumi.stack import Stack
 from rehearsal.clouds.http import Listener
 from tests.program.fake_cluster import FakeCluster
 
+PROJECT = f"name: honeydue\nruntime: {{name: python, options: {{virtualenv: {sys.prefix}}}}}\n"
 PROGRAM = """
 import json
 import time
@@ -72,7 +74,7 @@ class Production:
         self.unhealthy: set[str] = set()
         self.hiccups = 0  # so many answers are errors, whatever runs
         files = {
-            "Pulumi.yaml": "name: honeydue\nruntime: python\n",
+            "Pulumi.yaml": PROJECT,
             "Pulumi.test.yaml": SETTINGS,
             "__main__.py": PROGRAM,
             "running": "aaaaaaa",
