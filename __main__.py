@@ -6,6 +6,7 @@ import pulumi_random
 import pulumi_tls
 
 from honeydue.application.application import Application, ApplicationArgs
+from honeydue.clients.pulumi_cli import warn_of_a_newer_cli
 from honeydue.clients.registry import read_only_credentials
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
@@ -26,6 +27,7 @@ from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.moving import standby
 
 hide_interrupt_traceback()
+warn_of_a_newer_cli()
 settings = load()
 on_standby = standby.read(settings)
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect

@@ -19,7 +19,8 @@ ROOT = Path(__file__).resolve().parent.parent
 # the others.
 PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
 PROGRAM |= {"cloudflare", "hcloud", "cronsim"}
-OPS = PROGRAM | {"ops", "ruamel", "typer", "semver"}
+PROGRAM |= {"semver", "google"}  # of Pulumi's SDK
+OPS = PROGRAM | {"ops", "ruamel", "typer"}
 
 
 def nodes(part: str) -> Iterator[tuple[str, ast.AST]]:

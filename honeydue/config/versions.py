@@ -43,3 +43,6 @@ DATABASE_IMAGES: Final = {
     "restic": "ghcr.io/restic/restic:0.19.1"
     "@sha256:2f0373803493361f9304a57150d464677f69a9dad487afec202105aafb2592f2",
 }
+
+PULUMI_CLI: Final = "3.277.0"
+"""The newest CLI that is known to suit an SDK older than itself."""

@@ -1,0 +1,52 @@
+"""Pulumi's CLI and its Python host, whether that is the official one or ours."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+from honeydue.config import versions
+from rehearsal.home import REPOSITORY
+from rehearsal.tools import binaries
+from tests.ops.conftest import programs
+from tests.ops.production import PROJECT, environment
+
+__all__ = ["programs"]
+
+
+def preview(folder: Path, programs: Path, project: str, program: str, **more: str) -> str:
+    (folder / "Pulumi.yaml").write_text(project)
+    (folder / "__main__.py").write_text(program)
+    variables = os.environ | environment(folder, programs) | more
+    return subprocess.run(
+        ["sh", "-c", "pulumi stack select --create test && pulumi preview 2>&1"],
+        cwd=folder, env=variables, capture_output=True, text=True, check=False,
+    ).stdout  # fmt: skip
+
+
+def test_the_host_takes_the_virtualenv_or_the_variable_or_else_the_path(
+    tmp_path: Path, programs: Path
+) -> None:
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", tmp_path], check=True)
+    plain = "name: honeydue\nruntime: python\n"
+    program = "print('it runs')"
+    assert "it runs" not in preview(tmp_path, programs, plain, program)
+    assert "it runs" in preview(
+        tmp_path, programs, plain, program, PULUMI_PYTHON_CMD=sys.executable
+    )
+    assert "it runs" in preview(tmp_path, programs, PROJECT, program)
+
+
+def test_only_a_newer_cli_gets_a_sentence_with_the_fix(tmp_path: Path, programs: Path) -> None:
+    assert f"v{versions.PULUMI_CLI}" == binaries.PULUMI_VERSION
+    program = """
+from honeydue.clients import pulumi_cli
+pulumi_cli.warn_of_a_newer_cli()
+pulumi_cli.versions.PULUMI_CLI = "3.200.0"
+pulumi_cli.metadata.version = lambda _: "3.201.0"
+pulumi_cli.warn_of_a_newer_cli()
+"""
+    text = preview(tmp_path, programs, PROJECT, program, PYTHONPATH=str(REPOSITORY))
+    assert text.count("newer than") == text.count("newer than 3.201.0") > 0, text
