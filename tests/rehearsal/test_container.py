@@ -1,19 +1,14 @@
 """`make rehearse` on a Mac: what runs in the container, and how the Mac's own shell gets there.
 
-The checkout is a small one, whose rehearsal only says that it ran. Docker is pretended, and once
-real: then its image is made from Debian's packages.
+The checkout is a small one, whose rehearsal only says that it ran. Docker is pretended.
+test_other_machines.py has the real rehearsal in a real container.
 """
 
 from __future__ import annotations
 
 import json
-import os
-import shutil
 import subprocess
 import sys
-import tempfile
-import time
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -113,46 +108,6 @@ def mac(tmp_path: Path) -> Mac:
     return Mac(checkout, docker, {"PATH": f"{docker}:/usr/bin:/bin", "CONTAINER": "1"})
 
 
-@pytest.fixture
-def real(mac: Mac) -> Iterator[Mac]:
-    """The same with a dockerd of its own, and an image made from Debian's packages."""
-    path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-    if os.geteuid() or not all(
-        shutil.which(name, path=path) for name in ("dockerd", "debootstrap")
-    ):
-        pytest.skip("needs root, and: apt-get install docker.io debootstrap")
-    folder = Path(tempfile.mkdtemp())  # a short name, as a socket must have
-    host = f"unix://{folder}/socket"
-    environment = mac.environment | {"PATH": path, "DOCKER_HOST": host}
-    places = [f"--{name}={folder / name}" for name in ("data-root", "exec-root", "pidfile")]
-    command = ["dockerd", "--iptables=false", "--bridge=none", f"--host={host}", *places]
-    with (folder / "log").open("w") as log:
-        daemon = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
-    try:
-        ask = ["docker", "version"]
-        while subprocess.run(ask, env=environment, capture_output=True, check=False).returncode:
-            if daemon.poll() is not None:
-                pytest.skip(f"dockerd does not run here: {(folder / 'log').read_text()[-300:]}")
-            time.sleep(0.1)
-        image = folder / "image"
-        for step in (
-            f"debootstrap --variant=minbase bookworm {image} >{folder}/log",
-            f"tar -C {image} -c . | docker import - debian:bookworm-slim",
-        ):
-            subprocess.run(["sh", "-c", step], env=environment, check=True)
-        yield Mac(mac.checkout, folder, environment)
-    finally:
-        subprocess.run(
-            ["sh", "-c", "docker rm --force $(docker ps --all --quiet)"],
-            env=environment, capture_output=True, check=False,
-        )  # fmt: skip
-        daemon.terminate()
-        daemon.wait()
-        # What the containers had for their network stays mounted.
-        subprocess.run(["umount", folder / "exec-root/netns/default"], check=False)
-        shutil.rmtree(folder, ignore_errors=True)
-
-
 def check_the_operators_way(mac: Mac) -> None:
     code, out, err = mac.run("make rehearse")
     assert (code, out.splitlines()[-1]) == (0, "ran: "), err
@@ -174,11 +129,6 @@ def test_the_operators_commands_run_in_one_container(mac: Mac) -> None:
     check_the_operators_way(mac)
     asked = [words[0] for words in mac.calls()]
     assert [word for word in asked if word != "exec"] == ["run", "stop", "rm"]
-
-
-@pytest.mark.images
-def test_the_operators_commands_run_in_a_real_container(real: Mac) -> None:
-    check_the_operators_way(real)
 
 
 def test_container_keeps_its_own_virtualenv_and_caches(mac: Mac) -> None:

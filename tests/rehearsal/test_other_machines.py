@@ -1,0 +1,116 @@
+"""The real `make rehearse` in a minimal Debian, which runc confines as Docker does by default.
+
+The container shares this machine's network, its trusted authorities and the rehearsal's cache.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from rehearsal import container
+from rehearsal.home import REPOSITORY, cache_folder
+from rehearsal.tools import binaries, cache
+from tests.production.operator import Operator
+
+pytestmark = [pytest.mark.cluster, pytest.mark.skipif(os.geteuid() != 0, reason="runc needs root")]
+
+# https://docs.docker.com/engine/containers/run/#runtime-privilege-and-linux-capabilities
+CAPABILITIES: Final = (
+    *("AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_RAW"),
+    *("NET_BIND_SERVICE", "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT"),
+)
+REFUSED: Final = ("unshare", "setns", "mount", "umount2", "pivot_root")
+AUTHORITIES: Final = "/authorities.pem"
+WELL: Final = "honeyDue rehearsal: well"
+BACK_UP: Final = (
+    'eval "$(.venv/bin/python -m rehearsal env)"; '
+    'psql -h "$PWD/.rehearsal/database" -U honeydue -c "CREATE TABLE notes ()"; '
+    "ops database backup; ops database verify"
+)
+
+
+@pytest.fixture
+def root(tmp_path: Path) -> Iterator[Path]:
+    """The root file system, with a checkout of one node in /checkout."""
+    root = tmp_path / "rootfs"
+    subprocess.run(["debootstrap", "--variant=minbase", "bookworm", root], check=True)
+    shutil.copy("/etc/ssl/certs/ca-certificates.crt", f"{root}{AUTHORITIES}")
+    shutil.copy("/etc/hosts", root / "etc")
+    operator = Operator.in_folder(root)
+    (operator.checkout / ".venv").unlink()
+    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
+    yield root
+    shutil.rmtree(root)
+
+
+def run(root: Path, *command: str, user: int = 0) -> str:
+    """Run a command that must succeed. All its processes end with it."""
+    file = root.with_name("config.json")
+    file.unlink(missing_ok=True)
+    subprocess.run(["runc", "spec"], cwd=root.parent, check=True)
+    spec = json.loads(file.read_text())
+    capabilities = [] if user else [f"CAP_{name}" for name in CAPABILITIES]
+    variables = {
+        "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+        "HONEYDUE_REHEARSAL_CACHE": cache_folder(),
+        **dict.fromkeys(("SSL_CERT_FILE", "PIP_CERT", "CURL_CA_BUNDLE"), AUTHORITIES),
+    }
+    spec["process"] = {
+        "args": command,
+        "cwd": "/checkout",
+        "env": [f"{name}={value}" for name, value in variables.items()],
+        "user": {"uid": user, "gid": user},
+        "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
+    }
+    spec["root"]["readonly"] = False
+    # Without the plugins, so that this is also the test of a first run on our imitations.
+    for made in cache_folder().glob("*/.made"):
+        if not made.parent.name.startswith(binaries.KUBERNETES_PLUGIN.name):
+            folder = str(made.parent)
+            spec["mounts"].append(
+                {"source": folder, "destination": folder, "options": ["bind", "ro"]}
+            )
+    linux = spec["linux"]
+    linux["namespaces"].remove({"type": "network"})
+    refusal = {"names": REFUSED, "action": "SCMP_ACT_ERRNO"}
+    linux["seccomp"] = {"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [refusal]}
+    file.write_text(json.dumps(spec))
+    done = subprocess.run(
+        ["runc", f"--root={root.parent}/runc", "run", f"honeydue-test-{os.getpid()}"],
+        cwd=root.parent, input="", capture_output=True, text=True, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.mark.images
+def test_the_rehearsal_comes_up_in_the_container_of_a_mac(root: Path) -> None:
+    assert "not permitted" in run(root, "sh", "-c", "! unshare --user true 2>&1")
+    script = f"make rehearse; {BACK_UP}"
+    assert WELL in run(root, "sh", "-c", container.RUN, "sh", "sh", "-ec", script)
+
+
+@pytest.mark.long
+def test_the_rehearsal_and_the_fast_tests_need_no_root_and_take_python_3_14(root: Path) -> None:
+    cache.make(binaries.PYTHON)
+    shutil.copytree(REPOSITORY / "tests", root / "checkout/tests")
+    shutil.copytree(REPOSITORY / "docs", root / "checkout/docs")
+    install = "apt-get update; apt-get install --yes --no-install-recommends"
+    run(
+        root, "sh", "-ec", f"{install} make; useradd --create-home --uid=1000 anna; chmod 755 /root"
+    )
+    run(root, "sh", "-ec", f"chown --recursive anna /checkout; chown anna {cache_folder()}")
+    make = f"make PYTHON={binaries.PYTHON.bin}/python3.14"
+    refusal = run(root, "sh", "-c", f"! {make} rehearse 2>&1", user=1000)
+    assert "busybox" in refusal
+    run(root, *refusal.partition("fix: sudo ")[2].splitlines()[0].split())
+    script = f"{make} test-program rehearse; {BACK_UP}"
+    assert WELL in run(root, "sh", "-ec", script, user=1000)
