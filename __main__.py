@@ -18,7 +18,7 @@ from honeydue.errors import hide_interrupt_traceback
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
 from honeydue.hetzner.provider import hetzner_provider
-from honeydue.images.release import Release
+from honeydue.images.images import Images
 from honeydue.k3s.pki import Pki
 from honeydue.kubernetes import provider
 from honeydue.kubernetes.access import Access
@@ -44,7 +44,7 @@ options = pulumi.ResourceOptions(providers=providers)
 cloudflare_cidrs = ranges()
 
 # Images, keys and addresses. None of them needs a server.
-release = Release("release", settings, options)
+images = Images("release", settings, options)
 pki = Pki("cluster", protect=protect, opts=options)
 addresses_args = AddressesArgs(cluster=cluster, labels=labels, protect=protect)
 addresses = Addresses("addresses", addresses_args, options).nodes
@@ -91,7 +91,7 @@ CoreDns("coredns", len(cluster.nodes), in_cluster)
 # The application: every row of honeydue:services.
 application_args = ApplicationArgs(
     settings=settings,
-    release=release,
+    images=images,
     origin=edge.origin,
     api=access.api,
     running=access.nodes,
@@ -110,7 +110,7 @@ for user in kubeconfigs.users:
 pulumi.export("urls", urls(settings.services))
 pulumi.export("expectedStatuses", expected_statuses(settings.services))
 pulumi.export("release", settings.release)
-pulumi.export("images", release.images)
-pulumi.export("digests", release.digests)
+pulumi.export("images", images.images)
+pulumi.export("digests", images.digests)
 if pre_deploy_jobs(settings.services):
     pulumi.export("preDeploy", application.pre_deploy_jobs)

@@ -19,6 +19,7 @@ from pydantic.alias_generators import to_camel
 
 from honeydue.application.database_jobs import USER, job_credentials, libpq_variables
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import Object, dig, is_true, name_of
 from honeydue.clients.log_lines import sanitize
 from honeydue.config.settings import Settings
@@ -30,7 +31,7 @@ from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption, Yes
 from ops.pulumi.changes import ENVIRONMENT
 from ops.pulumi.stack import Stack
-from ops.terminal import Clock, ago, confirmed, table
+from ops.terminal import Clock, confirmed, table
 from ops.vendors.backups import BACKUP, BOOK, snapshots
 
 FIXES: Final = (

@@ -26,13 +26,14 @@ from datetime import datetime
 from typing import Final
 
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE, Object, path
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.processes import run
 from honeydue.errors import OpsError
-from ops.processes import run
 from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack
-from ops.terminal import ago, confirmed
+from ops.terminal import confirmed
 
 NAME: Final = "operation"
 

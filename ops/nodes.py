@@ -21,6 +21,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from honeydue.clients.cluster import WHERE_TO_LOOK, Node
+from honeydue.clients.durations import ago
 from honeydue.clients.hetzner import Resource
 from honeydue.clients.kubernetes import HANDS_OVER, dig
 from honeydue.clients.waiting import wait_until
@@ -37,7 +38,7 @@ from ops.lock import acquire_lock, break_cluster_lock
 from ops.pulumi.changes import K3S
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
-from ops.terminal import ago, confirmed, paint, phase, table
+from ops.terminal import confirmed, paint, phase, table
 from ops.vendors import images, k3s
 
 WORK: Final = {

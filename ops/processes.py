@@ -1,9 +1,8 @@
-"""Another program, such as `git`, to its end."""
+"""Runs kubectl with the stack's own certificate."""
 
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 import tempfile
 from base64 import b64decode
@@ -12,19 +11,8 @@ from contextlib import contextmanager
 from typing import Any
 
 from honeydue.clients.kubernetes import Kubernetes
-from honeydue.clients.tools import environment, install
-from honeydue.errors import OpsError
-
-
-def run(
-    program: str, *arguments: str, content: bytes | None = None, **secret: str
-) -> subprocess.CompletedProcess[Any]:
-    """`content`: standard input; then the output is bytes, too. `secret`: an environment variable
-    for this program only."""
-    command, variables = [program, *arguments], environment(program, **secret)
-    piped: Any = {"input": content, "text": content is None, "capture_output": True}
-    require(program)
-    return subprocess.run(command, env=variables, check=False, **piped)
+from honeydue.clients.processes import require
+from honeydue.clients.tools import environment
 
 
 def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.CompletedProcess[bytes]:
@@ -32,12 +20,6 @@ def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.Comple
     with started_kubectl(cluster, *words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         output, errors = process.communicate(typed)
     return subprocess.CompletedProcess(words, process.returncode, output, errors)
-
-
-def require(program: str) -> None:
-    """Raises OpsError, with the line that installs it, unless the program is on the PATH."""
-    if not shutil.which(program):
-        raise OpsError(f"the program `{program}` is not on the PATH", install(program))
 
 
 @contextmanager

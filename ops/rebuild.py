@@ -15,6 +15,7 @@ from typing import Annotated, Final
 import typer
 from pulumi.automation.events import EngineEvent
 
+from honeydue.clients import urls
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import RegistryError
 from honeydue.clients.waiting import wait_until
@@ -23,9 +24,9 @@ from honeydue.config.middlewares import expected_statuses
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.check_plan import sold_out
-from honeydue.images import build, release
+from honeydue.images import build
+from honeydue.images.images import by_command, credentials, request
 from honeydue.k3s.releases import K3s
-from ops.cluster import urls
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.command import BreakLock, Commands, StackOption, Yes
@@ -34,7 +35,7 @@ from ops.pulumi.changes import IMAGES, write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
 from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, drop_dead_links
-from ops.terminal import Clock, aligned, confirmed, paint
+from ops.terminal import Clock, aligned, confirmed, paint, url_table
 from ops.vendors import k3s
 from ops.vendors.inventory import CLOUDFLARE, require_vendors
 
@@ -213,11 +214,11 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
     settings = stack.settings()
     known = digests.of_outputs(stack.outputs()) | settings.images
     needed: digests.Digests = {}
-    for builds in release.by_command(settings).values():
+    for builds in by_command(settings).values():
         try:
-            with variables(**release.credentials(settings, builds)), chdir(stack.folder):
-                request = release.request(settings, builds, known)
-                images = build.main(request, must_answer=must_answer)["images"]
+            with variables(**credentials(settings, builds)), chdir(stack.folder):
+                wanted = request(settings, builds, known)
+                images = build.main(wanted, must_answer=must_answer)["images"]
         except RegistryError as error:
             raise NoAnswerError(f"the registry does not answer ({error})") from None
         except build.BuildError as error:
@@ -244,7 +245,7 @@ def _bring_back(stack: Stack) -> None:
         raise OpsError(error.what, error.fix or "ops status") from None
     clock.say_once("the public URLs")
     answers = urls.check_outputs(stack.outputs(), timeout=_TIMEOUT_SECONDS)
-    print(urls.as_table(answers))
+    print(url_table(answers))
     unhealthy = stack.connect().join_problems(stack.outputs()["nodes"])
     if left := unhealthy + [f"{answer.url}: {answer.wrong}" for answer in answers if answer.wrong]:
         raise OpsError("; ".join(left), "ops status")

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from honeydue.clients.durations import ago
 from ops.command import Commands, StackOption
 from ops.pulumi.history import releases
-from ops.terminal import ago, paint, table
+from ops.terminal import paint, table
 
 _COLORS = {"succeeded": "green", "in-progress": "yellow"}
 app = Commands()

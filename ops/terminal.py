@@ -11,7 +11,9 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from typing import Final
 
+from honeydue.clients.durations import duration
 from honeydue.clients.log_lines import plain, sanitize
+from honeydue.clients.urls import UrlAnswer
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
 
@@ -60,19 +62,6 @@ def report(error: Exception) -> None:
     if isinstance(error, OSError):  # a full disk, for example
         error = OpsError(str(error), "correct that, then run the same again")
     print("error:", "\n".join(map(sanitize, str(error).split("\n"))), file=sys.stderr)
-
-
-def duration(seconds: float) -> str:
-    """`45 s`, `10 min`, `5 h`, `12 d`."""
-    for size, unit in ((86400, "d"), (3600, "h"), (60, "min")):
-        if seconds >= 2 * size:
-            return f"{seconds / size:.0f} {unit}"
-    return f"{max(seconds, 0):.0f} s"
-
-
-def ago(then: datetime) -> str:
-    """`5 h ago`."""
-    return f"{duration((datetime.now(UTC) - then.astimezone(UTC)).total_seconds())} ago"
 
 
 def confirmed(question: str, *, yes: bool) -> bool:
@@ -142,3 +131,14 @@ class Clock:
         minutes, seconds = divmod(round((datetime.now(UTC) - self.began).total_seconds()), 60)
         say(f"{minutes:3}:{seconds:02}  {line}", color)
         return True
+
+
+def url_table(answers: Iterable[UrlAnswer]) -> str:
+    return "\n".join(aligned([(answer.url, _url_result(answer)) for answer in answers]))
+
+
+def _url_result(answer: UrlAnswer) -> str:
+    text = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
+    if answer.by_middleware:
+        return f"{text}, by its middleware"
+    return paint(text, "red") if answer.wrong else text

@@ -19,7 +19,7 @@ from honeydue.clients.cluster import Cluster, Node
 from honeydue.config import services
 from honeydue.config.mode import is_rollback
 from honeydue.config.settings import Settings
-from honeydue.images.release import Release
+from honeydue.images.images import Images
 from honeydue.k3s.releases import K3s, numbers
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
 from honeydue.kubernetes.namespace import Namespace
@@ -29,7 +29,7 @@ from honeydue.kubernetes.traefik import Traefik, TraefikArgs
 @dataclass(frozen=True, kw_only=True)
 class ApplicationArgs:
     settings: Settings
-    release: Release
+    images: Images
     origin: Origin | None
     api: pulumi.Output[Cluster]
     running: pulumi.Input[Mapping[str, Node]]
@@ -87,12 +87,12 @@ class Application(pulumi.ComponentResource):
         workloads_args = WorkloadsArgs(
             namespace=namespace,
             settings=settings,
-            images=args.release.images,
+            images=args.images.images,
             configuration=configuration,
             stopped=args.stopped,
             api=args.api,
             after=[
-                args.release,
+                args.images,
                 policies,
                 admission,
                 *([redis] if redis else ()),

@@ -2,7 +2,7 @@
 
     python -m honeydue.images.build '{"commit": "237c6b8", "images": [{"row": "web", …}], …}'
 
-honeydue/images/release.py runs it with a `BuildRequest` as JSON. An image without a known digest is
+honeydue/images/images.py runs it with a `BuildRequest` as JSON. An image without a known digest is
 built. A tag is never trusted: whoever may write to the registry can push anything under the next
 commit's tag.
 

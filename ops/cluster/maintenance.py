@@ -10,10 +10,10 @@ from datetime import datetime
 from typing import Final
 
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.durations import ago
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
-from ops.terminal import ago
 
 PLAN: Final = ("ConfigMap", "node-maintenance", "kube-system")
 _NODE: Final = r"[a-z][a-z0-9-]*-[0-9]+"

@@ -22,13 +22,14 @@ from datetime import UTC, datetime, timedelta
 from threading import Thread, Timer
 from typing import Final
 
+from honeydue.clients.diagnosis import diagnose_pod, is_one_off, moment, short
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, name_of, path
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.processes import require
 from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog
-from ops.cluster.diagnosis import diagnose_pod, is_one_off, moment, short
-from ops.processes import require, started_kubectl
+from ops.processes import started_kubectl
 from ops.terminal import note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod

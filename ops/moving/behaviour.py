@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import httpx
 
+from honeydue.clients import urls
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.clients.kubernetes import APPLY, NAMESPACE, Object
@@ -24,7 +25,6 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.moving.records import parked
-from ops.cluster import urls
 from ops.moving import routes
 from ops.moving.routes import IngressRule
 from ops.terminal import aligned

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.errors import OpsError
 from honeydue.moving import standby
-from ops.cluster.diagnosis import Fact, Finding
 from ops.moving import progress
 from ops.moving.sides import ClusterSide, NewSide, OldSide
 from ops.status.snapshot import Snapshot

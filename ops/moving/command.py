@@ -17,6 +17,7 @@ from typing import Annotated, Final
 
 import typer
 
+from honeydue.clients import urls
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.log_lines import sanitize
 from honeydue.cloudflare.zone import EDGE_SECONDS
@@ -24,7 +25,6 @@ from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, side_of, users_of
-from ops.cluster import urls
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.lock import acquire_lock_if_possible, break_locks
 from ops.moving import behaviour, progress, routes
@@ -35,7 +35,7 @@ from ops.moving.sides import ClusterSide, NewSide, OldSide
 from ops.moving.subtraction import Subtraction, as_text
 from ops.pulumi.stack import Stack
 from ops.release.apply import Outcome
-from ops.terminal import confirmed, paint, phase
+from ops.terminal import confirmed, paint, phase, url_table
 
 QUIET_MINUTES: Final = range(1, 55)  # reminders are due at the full hour
 
@@ -291,7 +291,7 @@ class Mover:
                     self._replies, behaviour.as_a_user, self._accepted, seconds=urls.TIMEOUT_SECONDS
                 )
         answers = urls.check_outputs(self._stack.outputs(), timeout=urls.TIMEOUT_SECONDS)
-        print(f"\n{urls.as_table(answers)}\n")
+        print(f"\n{url_table(answers)}\n")
         left_out = self._redis.left_out if self._redis else {}
         keys = sanitize(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)
         if left_out:

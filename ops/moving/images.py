@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import Any, Final
 
 from honeydue.clients.kubernetes import dig
+from honeydue.clients.processes import run
 from honeydue.config.base import INHERITED
 from ops.moving.application import OldApplication
 from ops.moving.workloads import Workload, repository_of
-from ops.processes import run
 from ops.terminal import ask
 
 _DIGEST: Final = r"@(sha256:[0-9a-f]{64})"

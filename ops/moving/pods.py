@@ -9,8 +9,9 @@ from subprocess import CompletedProcess
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import Object, dig, is_true, name_of
+from honeydue.clients.processes import run
 from honeydue.errors import OpsError
-from ops.processes import kubectl, run
+from ops.processes import kubectl
 
 
 def old_cluster(kubeconfig: str) -> Cluster:

@@ -38,12 +38,12 @@ from ruamel.yaml.comments import CommentedMap, CommentedSeq
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString
 
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.processes import run
 from honeydue.clients.tools import environment
 from honeydue.config import stacks
 from honeydue.config.messages import SettingsError
 from honeydue.config.settings import Settings, parse
 from honeydue.errors import OpsError
-from ops.processes import run
 from ops.pulumi.failures import (
     OLDEST_CLI,
     LockedError,

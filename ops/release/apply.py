@@ -14,12 +14,12 @@ from dataclasses import dataclass, field, replace
 from enum import IntEnum
 from urllib.parse import urlsplit
 
-from honeydue.clients import jobs
+from honeydue.clients import jobs, urls
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import digests
 from honeydue.errors import OpsError
-from ops.cluster import drift, traffic, urls
+from ops.cluster import drift, traffic
 from ops.lock import Lock, Operation, acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import IMAGES, RECORDED, RETAINED_HOSTS, Change, Config, take_back, write
 from ops.pulumi.failures import UpdateError

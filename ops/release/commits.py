@@ -6,10 +6,10 @@ import re
 from pathlib import Path
 
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.processes import run
 from honeydue.config.base import INHERITED
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from ops.processes import run
 from ops.pulumi.changes import SERVICES, value
 from ops.pulumi.stack import Stack
 

@@ -9,9 +9,9 @@ from typing import Final
 
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import moment
 from honeydue.clients.kubernetes import dig, is_true, name_of
 from honeydue.clients.log_lines import masking
-from ops.cluster.diagnosis import moment
 from ops.cluster.one_off import delete_ended
 from ops.pulumi.stack import Stack, keep
 from ops.terminal import say

@@ -11,13 +11,13 @@ from typing import Final
 from pulumi.automation.events import EngineEvent
 
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import KINDS, Finding, diagnose
 from honeydue.clients.jobs import label_of
 from honeydue.clients.kubernetes import NAME, Object, condition, dig, is_true, name_of
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import OpsError
 from ops.cluster import drift
-from ops.cluster.diagnosis import KINDS, Finding, diagnose
 from ops.pulumi.stack import Stack
 from ops.pulumi.state import DEPLOYMENT, JOB
 from ops.release import canary

@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import Finding
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
-from ops.cluster.diagnosis import Finding
 
 SOON: Final = timedelta(days=60)
 URGENT: Final = timedelta(days=14)

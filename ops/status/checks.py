@@ -11,13 +11,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAME, NAMESPACE, dig, name_of
-from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.config import messages, settings
-from honeydue.errors import NoAnswerError, OpsError
-from honeydue.k3s.releases import end_of_life_warning, minor, numbers
-from ops.cluster import traffic
-from ops.cluster.diagnosis import (
+from honeydue.clients.diagnosis import (
     BUILD_AGAIN,
     LOGS,
     ROLL_BACK,
@@ -27,6 +21,13 @@ from ops.cluster.diagnosis import (
     is_one_off,
     is_ours,
 )
+from honeydue.clients.durations import ago
+from honeydue.clients.kubernetes import NAME, NAMESPACE, dig, name_of
+from honeydue.clients.log_lines import last_log_lines, masking
+from honeydue.config import messages, settings
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.k3s.releases import end_of_life_warning, minor, numbers
+from ops.cluster import traffic
 from ops.cluster.drift import Drift
 from ops.lock import Operation
 from ops.moving import checks as moving
@@ -38,7 +39,6 @@ from ops.pulumi.state import pending_types
 from ops.release.unfinished import Command
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot
-from ops.terminal import ago
 from ops.vendors import backups, images
 
 REBUILD: Final = "ops rebuild"

@@ -8,17 +8,17 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
+from honeydue.clients import urls
+from honeydue.clients.diagnosis import Fact, Finding, is_ours
 from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.clients.log_lines import sanitize
 from honeydue.errors import OpsError
-from ops.cluster import urls
-from ops.cluster.diagnosis import Fact, Finding, is_ours
 from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic
 from ops.status.snapshot import Snapshot, take_snapshot
-from ops.terminal import aligned, paint, table
+from ops.terminal import aligned, paint, table, url_table
 
 _BESIDE_THE_TABLE: Final = ("redis", "traefik")
 
@@ -142,7 +142,7 @@ def screen(status: Status) -> str:
     parts.append("\n".join(aligned(status.facts)))
     if status.traffic:
         parts.append(table(("Last 5 min", "Requests", "Errors", "95 % within"), status.traffic))
-    parts.append(urls.as_table(status.urls))
+    parts.append(url_table(status.urls))
     return "\n\n".join(filter(None, parts))
 
 

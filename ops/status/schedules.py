@@ -10,11 +10,11 @@ from cronsim import CronSim, CronSimError
 
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import Finding, is_ours, moment
+from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE, Object, dig, is_true, name_of
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config.services import Table
-from ops.cluster.diagnosis import Finding, is_ours, moment
-from ops.terminal import ago
 
 Objects = Mapping[str, Sequence[Object]]
 LATE: Final = timedelta(minutes=10)

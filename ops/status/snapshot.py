@@ -10,13 +10,14 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from honeydue.clients import urls
 from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.diagnosis import KINDS
 from honeydue.clients.kubernetes import Object
 from honeydue.config import services
 from honeydue.config.middlewares import expected_statuses
 from honeydue.errors import OpsError
-from ops.cluster import drift, urls
-from ops.cluster.diagnosis import KINDS
+from ops.cluster import drift
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
 from ops.lock import Operation, current

@@ -14,9 +14,9 @@ from typing import Any, Final
 
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
+from honeydue.clients.diagnosis import Finding, is_ours, moment
+from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAME, Object, dig, name_of
-from ops.cluster.diagnosis import Finding, is_ours, moment
-from ops.terminal import ago
 
 # Where a node evicts pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85

@@ -13,15 +13,15 @@ from typing import Any, Final
 
 import httpx
 
+from honeydue.clients.diagnosis import Finding
+from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import Object, dig
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.tools import environment, install
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
-from ops.cluster.diagnosis import Finding
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
-from ops.terminal import ago
 
 BOOK: Final = "docs/book/14-the-data.md"
 TIMEOUT_SECONDS: Final = 20  # seconds until the bucket answers

@@ -10,13 +10,12 @@ import httpx
 import pytest
 from werkzeug.wrappers import Request, Response
 
-from honeydue.clients import registry, tools
+from honeydue.clients import registry, tools, urls
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.cloudflare.resources import OTHER_CREDENTIALS
 from honeydue.errors import OpsError
-from ops.cluster import urls
 from rehearsal.clouds import cloudflare
 from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
 from rehearsal.clouds.hetzner.dialect import REFUSALS as OF_HETZNER

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ops.cluster import urls
+from honeydue.clients import urls
 from ops.cluster.losses import Losses
 from ops.pulumi import stack
 from ops.vendors import images

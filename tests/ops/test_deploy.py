@@ -12,8 +12,8 @@ from unittest import mock
 
 import pytest
 
+from honeydue.clients import urls
 from honeydue.errors import OpsError
-from ops.cluster import urls
 from ops.deploy import _may_migrate, deploy
 from ops.lock import acquire_lock
 from ops.pulumi.changes import difference

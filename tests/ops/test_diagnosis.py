@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from ops.cluster.diagnosis import diagnose
+from honeydue.clients.diagnosis import diagnose
 from ops.status.health import explain
 from tests.golden import agrees
 

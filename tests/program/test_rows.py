@@ -10,7 +10,7 @@ import pytest
 
 from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.config import services
-from honeydue.images import release
+from honeydue.images.images import request
 from honeydue.kubernetes import provider
 from tests.settings import sample
 from tests.settings.sample import GROWN, config, env, row
@@ -69,7 +69,7 @@ def test_another_repository_does_not_build_the_application_again() -> None:
 
 def test_the_shared_build_arguments_are_meant_for_the_panel() -> None:
     settings = sample.settings(row("worker", build={"target": "worker", "args": {"OWN": "1"}}))
-    images = release.request(settings, settings.builds, {}).images
+    images = request(settings, settings.builds, {}).images
     assert [image.row for image in images if image.has_pages] == ["admin"]
     assert [image.shared for image in images] == [["NEXT_PUBLIC_API_URL"]] * 3
 

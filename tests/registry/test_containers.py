@@ -12,10 +12,10 @@ from typing import Any, Final
 import pytest
 import yaml
 
+from honeydue.clients.diagnosis import diagnose
 from honeydue.clients.kubernetes import PULL_SECRET
 from honeydue.clients.registry import Credentials
 from honeydue.kubernetes.manifests import PRIORITIES, encoded
-from ops.cluster.diagnosis import diagnose
 from rehearsal.cluster.clients import Api
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import EXAMPLE, Home

@@ -12,8 +12,7 @@ import pulumi_command as command
 import pytest
 from pulumi import automation
 
-from honeydue.images import release
-from honeydue.images.release import Release
+from honeydue.images.images import Images
 from rehearsal.plugins.server import start
 from tests.ops.conftest import programs
 from tests.program.test_build import Workspace, workspace
@@ -37,7 +36,7 @@ def stack(
             sample.config("app.path", str(workspace.app)),
         )
         options = pulumi.ResourceOptions(providers=[command.Provider("command")])
-        images = Release("release", settings, options).images
+        images = Images("release", settings, options).images
         pulumi.export("images", images)
 
     (tmp_path / "state").mkdir()
@@ -80,7 +79,7 @@ def test_only_the_run_that_builds_a_release_needs_docker(
     images = stack.up().outputs["images"].value
     assert images.keys() == {"api", "worker", "admin"}
     monkeypatch.delenv("DOCKER_HOST")
-    monkeypatch.setattr(release, "SOCKETS", ())
+    monkeypatch.setattr("honeydue.images.images.SOCKETS", ())
     workspace.release = workspace.commit("built by another machine")
     stack.up()
     monkeypatch.setenv("DOCKER_HOST", NOTHING)

@@ -1,4 +1,4 @@
-"""The release: from the commits that the settings name to the images that run.
+"""From the commits that the settings name to the images that run.
 
 The application's repository has one command, and so has each row of another repository. While
 their commits and builds are the same, Pulumi has the answer in its state, and neither a checkout
@@ -39,7 +39,7 @@ SOCKETS: Final = (
 )
 
 
-class Release(pulumi.ComponentResource):
+class Images(pulumi.ComponentResource):
     """Every image is ready before the first Deployment changes."""
 
     images: dict[str, pulumi.Output[str]]

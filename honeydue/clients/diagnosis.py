@@ -12,9 +12,9 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from honeydue.clients.durations import duration
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, condition, dig, is_true, name_of
 from honeydue.config.services import RUN
-from ops.terminal import duration
 
 KINDS: Final = ("Node", "Pod", "Event", "Deployment", "ReplicaSet")
 """The objects that `diagnose` reads."""

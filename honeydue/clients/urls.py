@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import ssl
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -17,7 +17,6 @@ from typing import Any, Final
 import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
-from ops.terminal import aligned, paint
 
 Statuses = Mapping[str, Sequence[int]]
 
@@ -125,14 +124,3 @@ class _Transport(httpx.HTTPTransport):
             options = {**request.extensions, "sni_hostname": request.url.host}
             request = httpx.Request("GET", url, headers=request.headers, extensions=options)
         return super().handle_request(request)
-
-
-def as_table(answers: Iterable[UrlAnswer]) -> str:
-    return "\n".join(aligned([(answer.url, _said(answer)) for answer in answers]))
-
-
-def _said(answer: UrlAnswer) -> str:
-    text = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
-    if answer.by_middleware:
-        return f"{text}, by its middleware"
-    return paint(text, "red") if answer.wrong else text

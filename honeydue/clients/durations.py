@@ -1,0 +1,18 @@
+"""Durations, as the operator reads them."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+
+def duration(seconds: float) -> str:
+    """`45 s`, `10 min`, `5 h`, `12 d`."""
+    for size, unit in ((86400, "d"), (3600, "h"), (60, "min")):
+        if seconds >= 2 * size:
+            return f"{seconds / size:.0f} {unit}"
+    return f"{max(seconds, 0):.0f} s"
+
+
+def ago(then: datetime) -> str:
+    """`5 h ago`."""
+    return f"{duration((datetime.now(UTC) - then.astimezone(UTC)).total_seconds())} ago"
