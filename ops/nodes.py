@@ -23,9 +23,8 @@ import typer
 from honeydue.clients.cluster import WHERE_TO_LOOK, Node
 from honeydue.clients.durations import ago
 from honeydue.clients.hetzner import Resource
-from honeydue.clients.kubernetes import HANDS_OVER, dig
+from honeydue.clients.kubernetes import dig
 from honeydue.clients.waiting import wait_until
-from honeydue.config.services import REDIS
 from honeydue.config.versions import K3S_PATTERN, NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
@@ -172,8 +171,6 @@ def run(
         # Kubernetes supports no agent that is newer than a manager.
         order = sorted(steps, key=lambda name: (name not in maintenance.cluster.servers, name))
         rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
-        if steps:
-            _check_redis_would_hand_over(maintenance)
         if rebuilt:
             _check_new_nodes_would_work(stack, maintenance)
         if not _agreed(order, steps, yes=yes):
@@ -189,13 +186,6 @@ def run(
             order,
         )
     return True
-
-
-def _check_redis_would_hand_over(maintenance: Maintenance) -> None:
-    redis = maintenance.cluster.find("Deployment", REDIS)
-    if redis and not dig(redis, "spec", "template", "metadata", "labels", HANDS_OVER):
-        what = "Redis is that of an older version of this program, and a drain would lose its keys"
-        raise OpsError(what, "pulumi up; that loses none. Then run this again")
 
 
 def _check_new_nodes_would_work(stack: Stack, maintenance: Maintenance) -> None:

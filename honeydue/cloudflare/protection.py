@@ -48,8 +48,6 @@ class Protection(pulumi.ComponentResource):
         args = self._args
         operator = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
         people = [{"email": {"email": email}} for email in args.dns.admin_emails]
-        # Version 1.0 protected one host, by a resource without the host in its name.
-        aliases = [pulumi.Alias(name=name)] if host == args.dns.admin_hosts[0] else []
         application = CloudflareResource(
             "ZeroTrustAccessApplication",
             f"{name}-{host}",
@@ -61,7 +59,7 @@ class Protection(pulumi.ComponentResource):
                 {"name": "verbs", "decision": "bypass", "precedence": 1, "includes": operator},
                 {"name": "people", "decision": "allow", "precedence": 2, "includes": people},
             ],
-            opts=pulumi.ResourceOptions(parent=self, aliases=aliases),
+            opts=pulumi.ResourceOptions(parent=self),
         )
         check = partial(check_zone.access_problem, self._zone, args.stack, host)
         check_zone.before_creating(application, "adminEmails", check)

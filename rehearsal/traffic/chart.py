@@ -27,9 +27,6 @@ IMAGE: Final = "rancher/mirrored-library-traefik"
 NAMESPACE: Final = "kube-system"
 DAEMON_SET: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/traefik"
 DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-FILE_PROVIDER: Final = f"/api/v1/namespaces/{NAMESPACE}/configmaps/traefik-file-provider"
-"""The chart makes it for `providers.file`."""
-FILE_FOLDER: Final = "/etc/traefik/dynamic"
 PORTS: Final = {"metrics": 9100, "traefik": 8080, "web": 8000, "websecure": 8443}
 OF_A_PORT: Final = (
     "forwardedHeaders.trustedIPs",
@@ -93,17 +90,10 @@ def render(values: Mapping[str, Any]) -> dict[str, Object]:
         if (given := left.take(path)) != needed:
             raise WrongValue(f"{path} is {given}: a rehearsal's Traefik needs {needed}")
     core = f"/api/v1/namespaces/{NAMESPACE}"
-    options: dict[str, Object] = {}
     volumes = left.take("volumes", [])
-    if left.take("providers.file.enabled"):  # as version 1.0 of the program has it
-        data = {"config.yml": left.take("providers.file.content")}
-        options[FILE_PROVIDER] = {"apiVersion": "v1", "kind": "ConfigMap", "data": data}
-        name = FILE_PROVIDER.rpartition("/")[2]
-        volumes.append({"name": name, "type": "configMap", "mountPath": FILE_FOLDER})
-    more = [f"--providers.file.directory={FILE_FOLDER}"] if options else []
-    options |= {
+    options: dict[str, Object] = {
         f"{core}/serviceaccounts/traefik": {"apiVersion": "v1", "kind": "ServiceAccount"},
-        DAEMON_SET: _daemon_set(left, volumes, more),
+        DAEMON_SET: _daemon_set(left, volumes),
     }
     left.refuse_the_rest()
     for path, option in options.items():
@@ -132,14 +122,14 @@ def _arguments(left: _Values) -> Iterator[str]:
     yield from left.take("additionalArguments", [])
 
 
-def _daemon_set(left: _Values, volumes: list[Object], more_arguments: list[str]) -> Object:
+def _daemon_set(left: _Values, volumes: list[Object]) -> Object:
     labels = {"app.kubernetes.io/name": "traefik", "app.kubernetes.io/instance": "traefik"}
     if any(volume["type"] != "configMap" for volume in volumes):
         raise WrongValue("a rehearsal's Traefik mounts only volumes of the type configMap")
     container = {
         "name": "traefik",
         "image": f"{IMAGE}:{TRAEFIK_VERSION}",
-        "args": [*_arguments(left), *more_arguments],
+        "args": [*_arguments(left)],
         "readinessProbe": {
             "httpGet": {"path": "/ping", "port": PORTS["traefik"]},
             "initialDelaySeconds": 2,  # it answers before it knows all routes
@@ -186,10 +176,6 @@ def main() -> int:
         objects = render(yaml.safe_load(os.environ["VALUES"]))
         for path, wanted in objects.items():
             api.apply(path, wanted)
-        # Helm deletes what an earlier release had, unless the object itself asks to be kept.
-        old = None if FILE_PROVIDER in objects else api.get(FILE_PROVIDER)
-        if old and old["metadata"].get("annotations", {}).get("helm.sh/resource-policy") != "keep":
-            api.delete(FILE_PROVIDER)
     except (WrongValue, Refused) as error:
         print(f"Error: UPGRADE FAILED: {error}")
         if os.environ["FAILURE_POLICY"] == "reinstall":
