@@ -431,7 +431,8 @@ def test_a_pod_that_is_evicted_or_lost_stops_no_later_backup(pods: Pods, end: in
     pods.job("dump", "store")
     (pods.folder / "database").unlink()
     os.mkfifo(pods.folder / "database")
-    as_a_pod = ["unshare", "--map-root-user", "--uts", "--pid", "--fork", "setsid", "sh", "-c"]
+    as_root = ["--map-root-user"] if os.geteuid() else []
+    as_a_pod = ["unshare", *as_root, "--uts", "--pid", "--fork", "setsid", "sh", "-c"]
     script = f"busybox hostname another-pod && exec busybox sh {SCRIPT} store"
     with (
         subprocess.Popen([*as_a_pod, script], env={"PATH": path(), **pods.environment}) as pod,
