@@ -12,8 +12,7 @@ from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
 from honeydue.cloudflare.resources import CloudflareProvider
 from honeydue.config.middlewares import expected_statuses
-from honeydue.config.services import pre_deploy_jobs, urls
-from honeydue.config.settings import load
+from honeydue.config.services import urls
 from honeydue.errors import hide_interrupt_traceback
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
@@ -25,11 +24,15 @@ from honeydue.kubernetes.access import Access
 from honeydue.kubernetes.coredns import CoreDns
 from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.moving import standby
+from honeydue.release.begin import read_plan
+from honeydue.release.run import ReleaseRun
 
 hide_interrupt_traceback()
 warn_of_a_newer_cli()
-settings = load()
+plan = read_plan()
+settings = plan.settings
 on_standby = standby.read(settings)
+release = ReleaseRun(plan, on_standby.hosts, on_standby.scaling.expected)
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect
 
 # Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.
@@ -44,7 +47,7 @@ options = pulumi.ResourceOptions(providers=providers)
 cloudflare_cidrs = ranges()
 
 # Images, keys and addresses. None of them needs a server.
-images = Images("release", settings, options)
+images = Images("release", settings, plan.release.digests, options)
 pki = Pki("cluster", protect=protect, opts=options)
 addresses_args = AddressesArgs(cluster=cluster, labels=labels, protect=protect)
 addresses = Addresses("addresses", addresses_args, options).nodes
@@ -82,16 +85,18 @@ nodes = Nodes("nodes", nodes_args, options)
 
 # The objects in the cluster.
 identifier = settings.cluster_identifier
-kubernetes = provider.connect("kubernetes", access.provider_kubeconfig, identifier, nodes.ready)
+ready = release.enter_cluster(access.api, nodes.ready)
+kubernetes = provider.connect("kubernetes", access.provider_kubeconfig, identifier, ready)
 in_cluster = provider.inside(kubernetes, *providers, deleted_with=nodes)
 kubeconfigs_args = KubeconfigsArgs(people=settings.kubeconfigs, pki=pki)
 kubeconfigs = Kubeconfigs("kubeconfigs", kubeconfigs_args, in_cluster)
 CoreDns("coredns", len(cluster.nodes), in_cluster)
 
-# The application: every row of honeydue:services.
+# The application: the backup, the migration, and the rollout of every row of honeydue:services.
 application_args = ApplicationArgs(
     settings=settings,
     images=images,
+    steps=release,
     origin=edge.origin,
     api=access.api,
     running=access.nodes,
@@ -103,14 +108,12 @@ application = Application("honeydue", application_args, in_cluster)
 # Users come last, when the nodes answer.
 edge.send_users(addresses, nodes.servers, after=application.answers)
 
+# The smoke test, the record of the release, and the pruning of old ones.
+release.finish(images.digests)
+
 pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for node in addresses})
 pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the commands
 for user in kubeconfigs.users:
     pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
 pulumi.export("urls", urls(settings.services))
 pulumi.export("expectedStatuses", expected_statuses(settings.services))
-pulumi.export("release", settings.release)
-pulumi.export("images", images.images)
-pulumi.export("digests", images.digests)
-if pre_deploy_jobs(settings.services):
-    pulumi.export("preDeploy", application.pre_deploy_jobs)

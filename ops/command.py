@@ -75,9 +75,8 @@ StackOption = Annotated[
 ]
 """The stack on which a command works."""
 DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the changes, and stop.")]
-ServiceOption = Annotated[
-    str,
-    typer.Option("--service", metavar="ROW", help="Only the rows of this row's repository."),
+AllowDanger = Annotated[
+    bool, typer.Option("--allow-danger", help="Go on in spite of the lines marked DANGER.")
 ]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 BreakLock = Annotated[

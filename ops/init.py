@@ -28,6 +28,7 @@ from honeydue.clients import registry, tools
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
 from honeydue.config import services, settings, stacks, validators
+from honeydue.config.changes import RELEASE, SERVICES, value
 from honeydue.config.validators import Check, filled_in
 from honeydue.config.variables import (
     ENVIRONMENT,
@@ -38,23 +39,15 @@ from honeydue.config.variables import (
     is_honeydue,
 )
 from honeydue.errors import RefusedError
+from honeydue.images.checkout import Checkout
 from ops import staging
 from ops.command import Commands, StackOption
 from ops.moving import set_up as moving
 from ops.pulumi import passphrase
-from ops.pulumi.changes import (
-    K3S,
-    READING_TOKEN,
-    RELEASE,
-    SERVICES,
-    WRITING_TOKEN,
-    table_of,
-    value,
-)
+from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN, table_of
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
-from ops.release.commits import Checkout
 from ops.terminal import ask, choose, paint
 from ops.vendors import k3s
 
@@ -151,10 +144,10 @@ def _about_the_rest(stack: Stack) -> Iterator[Question]:
     table = table_of(config)
     if own := [row.build for row in table.values() if row.build and not row.repository]:
         yield Question("honeydue:app.path", lambda: checkout(stack.folder, own))
-        yield Question(RELEASE, lambda: Checkout(stack).short("HEAD"))
+        yield Question(RELEASE, lambda: Checkout(stack.folder, stack.config()).short("HEAD"))
     for row in services.built(table):
         if row.repository:
-            head = partial(Checkout(stack, row).short, "HEAD")
+            head = partial(Checkout(stack.folder, stack.config(), row).short, "HEAD")
             yield Question(f"{SERVICES}.{row.name}.build.commit", head)
     for variable in _needed(ENVIRONMENT, config):
         yield Question(f"honeydue:environment.{variable.name}", partial(plain, variable))

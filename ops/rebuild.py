@@ -20,6 +20,7 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import RegistryError
 from honeydue.clients.waiting import wait_until
 from honeydue.config import digests, services
+from honeydue.config.changes import IMAGES
 from honeydue.config.middlewares import expected_statuses
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
@@ -29,12 +30,13 @@ from honeydue.images.images import by_command, credentials, request
 from honeydue.k3s.releases import K3s
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
-from ops.command import BreakLock, Commands, StackOption, Yes
+from ops.command import AllowDanger, BreakLock, Commands, StackOption, Yes
 from ops.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
-from ops.pulumi.changes import IMAGES, write
+from ops.pulumi.changes import write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
-from ops.pulumi.state import DEPLOYMENT, JOB, complete_state, drop_dead_links
+from ops.pulumi.state import DEPLOYMENT, complete_state, drop_dead_links
+from ops.release.apply import dangers_of, require_consent
 from ops.terminal import Clock, aligned, confirmed, paint, url_table
 from ops.vendors import k3s
 from ops.vendors.inventory import CLOUDFLARE, require_vendors
@@ -47,7 +49,6 @@ _PHASES: Final = {  # by the resource whose change begins it
     SERVER: "new servers",
     "pulumi:providers:kubernetes": "the cluster answers",
     OBJECTS: "the cluster's objects",
-    f"{JOB} workloads-": "preDeploy",
     f"{DEPLOYMENT} workloads-": "the services",
 }
 
@@ -67,14 +68,21 @@ def rebuild(
         ),
     ] = False,
     yes: Yes = False,
+    allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
 ) -> bool:
     """Bring production back after a disaster: keep what lives, create the rest."""
-    return run(stack, new_keys=new_keys, yes=yes, break_lock=break_lock)
+    return run(stack, new_keys=new_keys, yes=yes, allow_danger=allow_danger, break_lock=break_lock)
 
 
 def run(
-    stack: Stack, *, anew: bool = False, new_keys: bool = False, yes: bool, break_lock: bool = False
+    stack: Stack,
+    *,
+    anew: bool = False,
+    new_keys: bool = False,
+    yes: bool,
+    allow_danger: bool = False,
+    break_lock: bool = False,
 ) -> bool:
     """`anew`: replaces the cluster even when it is well."""
     settings, losses = stack.settings(), Losses.of(stack)
@@ -91,6 +99,7 @@ def run(
     elif not (losses.lost or losses.off):
         refuse_during_maintenance(stack)
     _show(stack, settings, losses, to_delete)
+    require_consent(dangers_of(stack), allowed=allow_danger)
     if not _agreed(stack, to_delete, yes=yes):
         return False
     if not (anew and break_lock):  # A thief could hold it, and take it again at once.
@@ -212,7 +221,7 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
     """A lost state does not know the images that run. When the registry has none of them, they are
     built now, and not while users wait. `must_answer`: servers that have them are deleted next."""
     settings = stack.settings()
-    known = digests.of_outputs(stack.outputs()) | settings.images
+    known = stack.releases().known_digests(settings)
     needed: digests.Digests = {}
     for builds in by_command(settings).values():
         try:
@@ -232,6 +241,12 @@ def _bring_back(stack: Stack) -> None:
     clock = Clock()
 
     def note(event: EngineEvent) -> None:
+        if (
+            event.diagnostic_event
+            and "preDeploy of" in event.diagnostic_event.message
+            and event.diagnostic_event.ephemeral
+        ):
+            clock.say_once("preDeploy")
         step = event.resource_pre_event.metadata if event.resource_pre_event else None
         if step and step.op.value != "same":
             for begins, phase in _PHASES.items():

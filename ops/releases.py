@@ -1,26 +1,35 @@
-"""`ops releases`: the last releases."""
+"""`ops releases`: the records of the last releases."""
 
 from __future__ import annotations
 
-from honeydue.clients.durations import ago
-from ops.command import Commands, StackOption
-from ops.pulumi.history import releases
-from ops.terminal import paint, table
+from datetime import datetime
 
-_COLORS = {"succeeded": "green", "in-progress": "yellow"}
-app = Commands()
+from honeydue.release.record import Record
+from ops.command import Commands, StackOption
+from ops.terminal import say, table
+
+app = Commands(first=None)
 
 
 @app.add
 def show(stack: StackOption) -> None:
-    """List the last 30 releases, and how each ended."""
-    rows = [
-        (
-            release.commit or "-",
-            f"{release.at:%Y-%m-%d %H:%M} UTC, {ago(release.at)}",
-            paint(release.result, _COLORS.get(release.result, "red")),
-            release.message,
+    """List the last 30 releases that have passed every check."""
+    history = stack.releases()
+    if history.records:
+        say(
+            table(("Release", "Time (UTC)", "Who", "Commit", "Changed"), map(_row, history.records))
         )
-        for release in releases(stack, secrets=True)
-    ]
-    print(table(("Release", "When", "Result", "Message of this `pulumi up`"), rows))
+    else:
+        say("No release is recorded yet. The next good `pulumi up` records one.")
+    if history.is_unfinished:
+        say("\nA later run has failed, was killed, or still runs.", "yellow")
+    elif history.unverified:
+        say(f"\nA later release runs without a record: {history.failing_urls[0]} failed.", "yellow")
+
+
+def _row(record: Record) -> tuple[str, ...]:
+    changed = ", ".join("commit" if name == "release" else name for name in record.changed) or "-"
+    if record.rollback_to:
+        changed = f"back to {record.rollback_to}: {changed}"
+    time = f"{datetime.fromisoformat(record.time):%Y-%m-%d %H:%M}"
+    return str(record.number), time, record.who, record.release.commit or "-", changed

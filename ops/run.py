@@ -12,7 +12,7 @@ import typer
 from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
-from ops.cluster.drift import WORKLOADS
+from honeydue.release.drift import WORKLOADS
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption
 from ops.pulumi.changes import table_of

@@ -8,20 +8,10 @@ from typing import Any, Final
 
 from honeydue.config import go_yaml, services, stacks
 from honeydue.config.base import INHERITED
+from honeydue.config.changes import ENVIRONMENT, RELEASE, SECRETS, SERVICES, Config, value
 from honeydue.config.variables import SECRETS as KNOWN_SECRETS
 from honeydue.errors import OpsError
-from ops.pulumi.changes import (
-    ENVIRONMENT,
-    K3S,
-    READING_TOKEN,
-    RELEASE,
-    SECRETS,
-    SERVICES,
-    WRITING_TOKEN,
-    Config,
-    table_of,
-    value,
-)
+from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN, table_of
 from ops.pulumi.stack import Stack
 
 _COPIED: Final = (
@@ -65,7 +55,7 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     for setting, names in (
         ("honeydue:operator", ("sshPublicKey",)),
         (ENVIRONMENT, _NOT_COPIED),
-        ("honeydue:dns", ("suffix", "retainedHosts", "clientLimit")),  # a zone has one limit
+        ("honeydue:dns", ("suffix", "clientLimit")),  # a zone has one limit
     ):
         for name in names:
             copied.get(setting, {}).pop(name, None)

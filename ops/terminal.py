@@ -123,14 +123,16 @@ class Clock:
         self.began = datetime.now(UTC)
         self._said: set[str] = set()
 
-    def say_once(self, line: str, color: str = "") -> bool:
-        """Returns False when the line was printed before."""
+    def forget(self) -> None:
+        """Let the same lines be printed again."""
+        self._said.clear()
+
+    def say_once(self, line: str, color: str = "") -> None:
         if line in self._said:
-            return False
+            return
         self._said.add(line)
         minutes, seconds = divmod(round((datetime.now(UTC) - self.began).total_seconds()), 60)
         say(f"{minutes:3}:{seconds:02}  {line}", color)
-        return True
 
 
 def url_table(answers: Iterable[UrlAnswer]) -> str:

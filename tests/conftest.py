@@ -26,6 +26,7 @@ _SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_life.py": 2, "test_destroy.py
 """The places of the files that must come first or last."""
 _OWN_PRODUCTION = (
     *("test_moving_in.py", "test_redis.py", "test_table.py", "test_upgrade.py", "test_miniflux.py"),
+    "test_plain_pulumi.py",
 )
 
 
@@ -47,13 +48,10 @@ def _place(item: pytest.Item) -> int:
 
 class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
     """`make test` has two processes, as CI has cores, and shares the files out to them. Those of
-    two folders stay together: one production serves the first, one Kubernetes the second. The
-    gate's last file is shared out test by test, so that both processes end together."""
+    two folders stay together: one production serves the first, one Kubernetes the second."""
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
-        if file == "tests/ops/test_deploy.py":
-            return nodeid
         folder, _, name = file.rpartition("/")
         is_shared = folder in ("tests/production", "tests/kubernetes")
         return folder if is_shared and name not in _OWN_PRODUCTION else file

@@ -145,10 +145,7 @@ def test_the_page_for_a_theft_lists_every_secret_of_the_settings() -> None:
     """GOLDEN=write writes the table."""
     rows = ""
     for place, field in fields(Settings).items():
-        if is_secret(field) and place not in {
-            ("inherited",),
-            ("skipPreDeploy",),
-        }:  # they open nothing
+        if is_secret(field) and place != ("inherited",):  # it opens nothing
             assert field.description, place
             name = ".".join(map(str, place)).replace("Auth.", "Auth[0].")
             rows += f"| `{name if ':' in name else f'honeydue:{name}'}` | {field.description} |\n"

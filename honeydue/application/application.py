@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import pulumi
 
@@ -13,11 +12,11 @@ from honeydue.application.database_jobs import Database, job_credentials
 from honeydue.application.ingress import Ingress, IngressArgs, Origin
 from honeydue.application.policies import Policies
 from honeydue.application.redis import Redis, RedisArgs
+from honeydue.application.rollout import Steps
 from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArgs
 from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.config import services
-from honeydue.config.mode import is_rollback
 from honeydue.config.settings import Settings
 from honeydue.images.images import Images
 from honeydue.k3s.releases import K3s, numbers
@@ -30,6 +29,7 @@ from honeydue.kubernetes.traefik import Traefik, TraefikArgs
 class ApplicationArgs:
     settings: Settings
     images: Images
+    steps: Steps
     origin: Origin | None
     api: pulumi.Output[Cluster]
     running: pulumi.Input[Mapping[str, Node]]
@@ -45,8 +45,6 @@ class Application(pulumi.ComponentResource):
     """Its name. An object that uses it is created after the namespace."""
     answers: pulumi.Resource
     """When this resource exists, the nodes answer for the public hosts."""
-    pre_deploy_jobs: pulumi.Output[dict[str, Any]]
-    """A secret: the fingerprint of each `preDeploy` that has run → the name of its Job."""
 
     def __init__(
         self, name: str, args: ApplicationArgs, opts: pulumi.ResourceOptions | None = None
@@ -63,7 +61,7 @@ class Application(pulumi.ComponentResource):
             k3s=_oldest_k3s(settings, args.running),
         )
         traefik = Traefik("traefik", traefik_args, child)
-        running = [] if is_rollback() else [traefik.applied]
+        running = [traefik.applied]
         middlewares_args = MiddlewaresArgs(
             namespace=namespace, settings=settings, api=args.api, after=running
         )
@@ -75,7 +73,10 @@ class Application(pulumi.ComponentResource):
         redis = None
         if services.has_redis(table):
             redis_args = RedisArgs(
-                namespace=namespace, settings=settings.redis, after=(admission, policies)
+                namespace=namespace,
+                settings=settings.redis,
+                steps=args.steps,
+                after=(admission, policies),
             )
             redis = Redis("redis", redis_args, child)
         configuration_args = ConfigurationArgs(
@@ -90,7 +91,7 @@ class Application(pulumi.ComponentResource):
             images=args.images.images,
             configuration=configuration,
             stopped=args.stopped,
-            api=args.api,
+            steps=args.steps,
             after=[
                 args.images,
                 policies,
@@ -108,10 +109,7 @@ class Application(pulumi.ComponentResource):
             after=[*running, *middlewares.loaded],
         )
         self.answers = Ingress("ingress", ingress_args, child).answers
-        self.namespace, self.pre_deploy_jobs = (
-            namespace.namespace,
-            pulumi.Output.secret(workloads.pre_deploy_jobs),
-        )
+        self.namespace = namespace.namespace
         self.register_outputs({})
 
 

@@ -1,4 +1,4 @@
-"""The Ingresses, which lead each public host to its Service: one for each chain of middlewares."""
+"""The Ingresses, which lead each public host to its Service: one for each route."""
 
 from __future__ import annotations
 
@@ -49,7 +49,9 @@ class IngressArgs:
 class Ingress(pulumi.ComponentResource):
     """The Ingress of the chosen mode: on port 80, or on 443 with the origin's certificate.
 
-    Another mode or other hosts are another Ingress, so that both are there while Cloudflare changes
+    Other middlewares are an update in place, so that the smoke test meets them.
+
+    Another mode or another host is another Ingress, so that both are there while Cloudflare changes
     from one to the other: the new one is made first, and Pulumi deletes last. Each is a resource of
     its own. As replacements of one resource, a change that broke off and is taken back would delete
     the Ingress that is in use: Pulumi deletes what was replaced by its name in the cluster.
@@ -73,28 +75,28 @@ class Ingress(pulumi.ComponentResource):
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))
             name = f"{name}-https"
-        titles = []
-        ingresses: list[networking.Ingress] = []
-        for chain, routes in _by_chain(args.routes):
-            titles.append(title := name_of(routes, chain, tls=tls))
-            ingress = networking.Ingress(
+        ingresses: dict[Route, networking.Ingress] = {}
+        # Longer paths come first: without its route, a path would take the one to `/`.
+        for route in sorted(args.routes, key=lambda route: -len(route.path)):
+            title = name_of(route, tls=tls)
+            longer = [ingresses[other] for other in ingresses if other.host == route.host]
+            ingresses[route] = networking.Ingress(
                 title,
                 metadata={
                     **metadata(title, args.namespace.namespace, "ingress"),
-                    "annotations": _annotations(chain, tls=tls),
+                    "annotations": _annotations(args.routes[route], tls=tls),
                 },
-                spec=spec(routes, tls=tls),
-                opts=child.merge(pulumi.ResourceOptions(depends_on=[*first, *ingresses])),
+                spec=spec(route, tls=tls),
+                opts=child.merge(pulumi.ResourceOptions(depends_on=[*first, *longer])),
             )
-            ingresses.append(ingress)
         self.answers = command.local.Command(
             f"{name}-answers",
             create=f"sleep {TRAEFIK_SECONDS}",
             # This is deleted after the records that lead to its Ingress, and before the Ingress and
             # its certificate: some of Cloudflare's machines still use them for a while.
             delete=f"sleep {EDGE_SECONDS}",
-            triggers=titles or [name_of([], (), tls=tls)],
-            opts=child.merge(pulumi.ResourceOptions(depends_on=ingresses or first)),
+            triggers=sorted(name_of(route, tls=tls) for route in ingresses),
+            opts=child.merge(pulumi.ResourceOptions(depends_on=[*ingresses.values()] or first)),
         )
         self.register_outputs({})
 
@@ -114,23 +116,9 @@ class Ingress(pulumi.ComponentResource):
         )
 
 
-def _by_chain(
-    chains: Mapping[Route, tuple[str, ...]],
-) -> list[tuple[tuple[str, ...], list[Route]]]:
-    """Longer paths come first, and go last: without its route, a path would take the one to `/`."""
-    groups: dict[tuple[str, ...], list[Route]] = {}
-    for route, chain in chains.items():
-        groups.setdefault(chain, []).append(route)
-    return sorted(groups.items(), key=lambda group: -min(len(route.path) for route in group[1]))
-
-
-def name_of(routes: Sequence[Route], chain: Sequence[str], *, tls: bool) -> str:
-    """The name has a hash of the routes: Pulumi replaces an object with another name, and updates
-    one with the same name in place. Then a renamed host would answer 404 while users ask for it."""
-    rows = {route.host + route.path.rstrip("/"): route.row for route in routes}
-    if chain:
-        rows = {route.host + route.path: " ".join([route.row, *chain]) for route in routes}
-    return f"honeydue-{'https-' if tls else ''}{content_hash(rows)}"
+def name_of(route: Route, *, tls: bool) -> str:
+    """Return a name that changes with the host, the path and the mode."""
+    return f"honeydue-{'https-' if tls else ''}{content_hash({route.host: route.path})}"
 
 
 def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
@@ -146,17 +134,16 @@ def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
     }
 
 
-def spec(routes: Sequence[Route], *, tls: bool) -> networking.IngressSpecArgsDict:
-    """One rule for each host. `tls`: with the origin's certificate."""
-    paths: dict[str, list[networking.HTTPIngressPathArgsDict]] = {}
-    for host, path, row in routes:
-        backend: networking.IngressBackendArgsDict = {
-            "service": {"name": row, "port": {"name": "http"}}
-        }
-        paths.setdefault(host, []).append({"path": path, "path_type": "Prefix", "backend": backend})
+def spec(route: Route, *, tls: bool) -> networking.IngressSpecArgsDict:
+    """`tls`: with the origin's certificate."""
+    path: networking.HTTPIngressPathArgsDict = {
+        "path": route.path,
+        "path_type": "Prefix",
+        "backend": {"service": {"name": route.row, "port": {"name": "http"}}},
+    }
     result: networking.IngressSpecArgsDict = {
-        "rules": [{"host": host, "http": {"paths": paths[host]}} for host in paths]
+        "rules": [{"host": route.host, "http": {"paths": [path]}}]
     }
     if tls:
-        result["tls"] = [{"hosts": list(paths), "secret_name": TLS_SECRET}]
+        result["tls"] = [{"hosts": [route.host], "secret_name": TLS_SECRET}]
     return result

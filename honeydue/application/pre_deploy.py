@@ -1,109 +1,75 @@
-"""The Job that runs a row's `preDeploy` before any Deployment changes (docs/decisions.md).
+"""Runs a row's `preDeploy` as a Job, from a suspended CronJob that holds its template.
 
-The Job is named by the hash of its pod. So it runs once for each image, variable and secret, and
-Pulumi waits until it is complete. Pulumi never deletes it, because that could kill a migration.
+The Job is no resource of Pulumi's, so no deletion and no rollback can kill a migration.
 """
 
 from __future__ import annotations
 
-import asyncio
-import json
-from typing import Any
+import time
+from typing import Final
 
-import pulumi
-from pulumi_kubernetes.batch import v1 as batch
-from pulumi_kubernetes.core import v1 as core
-
+from honeydue.application.rollout import FAILURE_SECONDS, SPEC_HASH, explain
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import diagnose
+from honeydue.clients.kubernetes import NAMESPACE, Object, dig, is_true, name_of
 from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.config.hashing import content_hash
+from honeydue.clients.waiting import Report
 from honeydue.config.services import Service
-from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
-from honeydue.kubernetes.manifests import metadata
+from honeydue.config.timeouts import PRE_DEPLOY_SECONDS, ROLLOUT_SECONDS
+from honeydue.errors import OpsError
+
+HINT_SECONDS: Final = 20
+"""After this time, the progress line says how to end the Job."""
+_AGAIN: Final = "correct that, then run the same again"
 
 
-class PreDeployJob:
-    """`service`: the row's `preDeploy`. `pod`: its template. `api`: for the hooks."""
-
-    name: pulumi.Output[str]
-    """In the cluster. Unknown in a preview whose image is not built yet."""
-
-    def __init__(
-        self,
-        resource_name: str,
-        service: Service,
-        pod: core.PodTemplateSpecArgsDict,
-        api: pulumi.Output[Cluster],
-    ) -> None:
-        self._resource_name, self._service, self._pod, self._api = (
-            resource_name,
-            service,
-            pod,
-            api,
-        )
-        resolved: pulumi.Output[Any] = pulumi.Output.from_input(pod)
-        self.name = resolved.apply(
-            lambda pod: f"{service.name}-{content_hash({'pod': json.dumps(pod, sort_keys=True)})}"
-        )
-
-    def declare(self, namespace: pulumi.Input[str], opts: pulumi.ResourceOptions) -> batch.Job:
-        timeout, name = f"{PRE_DEPLOY_SECONDS}s", self._resource_name
-        own = pulumi.ResourceOptions(
-            # A replacement or a rollback would kill a migration. `_clean_up` deletes ended Jobs.
-            retain_on_delete=True,
-            custom_timeouts=pulumi.CustomTimeouts(create=timeout, update=timeout),
-            hooks=pulumi.ResourceHookBinding(
-                before_create=[pulumi.ResourceHook(f"{name}-make-way", self._clean_up)],
-                on_error=[pulumi.ErrorHook(f"{name}-report", self._report)],
-            ),
-        )
-        return batch.Job(
-            name,
-            metadata={
-                **metadata(self.name, namespace, self._service.name),
-                # The next `up` tries a failed Job again, and waits for one that still runs.
-                "annotations": {"pulumi.com/replaceUnready": "true"},
-            },
-            # A deadline would kill it, and after a TTL a refresh would run it again.
-            spec={"backoff_limit": 0, "template": self._pod},
-            opts=opts.merge(own),
-        )
-
-    async def _clean_up(self, hook: pulumi.ResourceHookArgs) -> None:
-        """Waits for an earlier migration, and deletes the row's earlier Jobs. One with this Job's
-        name stays unless it has failed, and Pulumi takes it over."""
-        name = (hook.new_inputs or {})["metadata"]["name"]
-        cluster = await self._api.future()
-        assert cluster  # known in an `up`
-
-        def say(line: str) -> None:
-            pulumi.log.info(line, ephemeral=True)
-
-        await asyncio.to_thread(jobs.clean_up_before, cluster, self._service.name, name, say)
-
-    async def _report(self, hook: pulumi.ErrorHookArgs) -> bool:
-        """Shows the last lines of the Job. Returns False: Pulumi is not to try it again."""
-        name = (hook.new_inputs or {})["metadata"]["name"]
-        cluster = await self._api.future()
-        assert cluster
-        pulumi.log.error(await asyncio.to_thread(_failure, cluster, self._service.row, name))
-        return False
+def job_name(template: Object) -> str:
+    """Return the name of a CronJob's Job. It changes with the image, variables and secrets."""
+    return f"{name_of(template)}-{dig(template, 'metadata', 'annotations', SPEC_HASH)}"
 
 
-def _failure(cluster: Cluster, row: str, name: str) -> str:
-    pods = jobs.pods_of(cluster, name)
-    if any(map(jobs.is_running, pods)):
-        return (
-            f"preDeploy of {row} still runs, and no service was changed\n"
-            "  fix: run the same again: it waits for that Job"
-        )
+def is_done(cluster: Cluster, service: Service) -> bool:
+    """Return True when an earlier try of this release has completed it."""
+    name = job_name(cluster.find("CronJob", service.name))
+    return is_true(cluster.find("Job", name), "Complete")
+
+
+def run(cluster: Cluster, service: Service, report: Report) -> None:
+    """Run it to its end. No other `preDeploy` may be running. Raises OpsError."""
+    title = f"preDeploy of {service.row}"
+    report(f"{title} runs")
+    for old in jobs.pre_deploy_jobs(cluster):
+        if jobs.label_of(old) == service.name:
+            cluster.delete("Job", name_of(old), uid=old["metadata"]["uid"])
+    template = cluster.find("CronJob", service.name)
+    name = job_name(template)
+    job = template["spec"]["jobTemplate"]
+    cluster.create("Job", name, metadata={**job["metadata"], "name": name}, spec=job["spec"])
+    _follow(cluster, name, title, report)
+
+
+def _follow(cluster: Cluster, name: str, title: str, report: Report) -> None:
+    began = time.monotonic()
     mask = masking(cluster)
-    lines = [
-        line for pod in pods for line in last_log_lines(cluster, pod["metadata"]["name"], mask, 10)
-    ]
-    log = "".join(f"\n  | {line}" for line in lines)
-    return (
-        f"preDeploy of {row} {jobs.outcome(pods, mask)}, and no service was changed{log}\n"
-        "  fix: correct that, then run the same again"
-    )
+    hint = f"It gets its image's ENTRYPOINT. To end it: kubectl -n {NAMESPACE} delete job {name}"
+    while not is_true(job := cluster.find("Job", name), "Complete"):
+        if not job:
+            raise OpsError(f"the Job of {title} was deleted, and no service was changed", _AGAIN)
+        pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
+        log = [line for pod in pods for line in last_log_lines(cluster, name_of(pod), mask, 10)]
+        if is_true(job, "Failed"):
+            what = f"{title} {jobs.outcome(pods, mask)}, and no service was changed"
+            raise OpsError("\n  | ".join([what, *log]), _AGAIN)
+        waited = time.monotonic() - began
+        if waited > FAILURE_SECONDS and all(pod["status"]["phase"] == "Pending" for pod in pods):
+            problem = next(iter(diagnose({"Pod": pods, **cluster.get("Event")})), None)
+            if waited > ROLLOUT_SECONDS or (problem and problem.permanent):
+                error = explain(cluster, f"{title} cannot start", problem)
+                cluster.delete("Job", name)  # It must not begin later.
+                raise error
+        if waited > PRE_DEPLOY_SECONDS:
+            raise OpsError(f"{title} still runs. {hint}", "run the same again: it waits for it")
+        line = " | ".join([f"{title} runs", *log[-1:]])
+        report(f"{line} ({hint})" if waited > HINT_SECONDS else line)
+        time.sleep(1)

@@ -15,9 +15,9 @@ from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files, redis_service
+from honeydue.application.rollout import SKIP_AWAIT, Steps, workload_annotations
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import RedisSettings
-from honeydue.config.timeouts import ROLLOUT_SECONDS, WAIT_LONGER_SECONDS
 from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
 
@@ -28,6 +28,7 @@ class RedisArgs:
 
     namespace: Namespace
     settings: RedisSettings
+    steps: Steps
     after: tuple[pulumi.Resource, ...] = ()
 
 
@@ -74,24 +75,21 @@ class Redis(pulumi.ComponentResource):
             data={"password": password.apply(encoded)},
             opts=child,
         )
-        timeout = f"{ROLLOUT_SECONDS + WAIT_LONGER_SECONDS}s"
+        about = metadata(REDIS.name, namespace.namespace, REDIS.name)
+        spec = redis_deployment(args.settings, config=name_of(config), secret=name_of(secret))
         server = apps.Deployment(
             f"{name}-server",
-            metadata=metadata(REDIS.name, namespace.namespace, REDIS.name),
-            spec=redis_deployment(args.settings, config=name_of(config), secret=name_of(secret)),
-            opts=pulumi.ResourceOptions.merge(
-                child,
-                pulumi.ResourceOptions(
-                    depends_on=[namespace, *args.after],  # the namespace has its priority
-                    custom_timeouts=pulumi.CustomTimeouts(create=timeout, update=timeout),
-                ),
-            ),
+            metadata={**about, "annotations": workload_annotations(spec)},
+            spec=spec,
+            # The namespace has its priority.
+            opts=child.merge(pulumi.ResourceOptions(depends_on=[namespace, *args.after])),
         )
+        rolled_out = args.steps.roll_out(REDIS.name, server)
         core.Service(
             f"{name}-service",
-            metadata=metadata(REDIS.name, namespace.namespace, REDIS.name),
+            metadata={**about, "annotations": SKIP_AWAIT},
             spec=redis_service(),
-            opts=pulumi.ResourceOptions.merge(child, pulumi.ResourceOptions(depends_on=[server])),
+            opts=child.merge(pulumi.ResourceOptions(depends_on=[rolled_out])),
         )
         url = pulumi.Output.concat("redis://:", password, f"@{REDIS.name}:{REDIS.port}/0")
         self.secrets = {"REDIS_URL": url, "REDIS_PASSWORD": password}

@@ -36,8 +36,8 @@ class MiddlewaresArgs:
 
 
 class Middlewares:
-    """A changed middleware is a new object, and its routes get a new Ingress. So no route in use
-    has one that Traefik has not tried."""
+    """A changed middleware is a new object. So no route in use has one that Traefik has not
+    tried."""
 
     chains: dict[Route, tuple[str, ...]]
     """Every route, with the names of its Middleware objects."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 import pulumi
 from pulumi_kubernetes.apps import v1 as apps
@@ -14,13 +15,12 @@ from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.application.configuration import Configuration
 from honeydue.application.pods import pod_spec
-from honeydue.application.pre_deploy import PreDeployJob
-from honeydue.clients.cluster import Cluster
+from honeydue.application.rollout import SKIP_AWAIT, Steps, workload_annotations
 from honeydue.clients.kubernetes import NAME, TAG_ANNOTATION
 from honeydue.config import services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
-from honeydue.config.timeouts import WAIT_LONGER_SECONDS, rollout_seconds
+from honeydue.config.timeouts import rollout_seconds
 from honeydue.kubernetes.manifests import labels, metadata, strategy
 from honeydue.kubernetes.namespace import Namespace
 
@@ -36,7 +36,7 @@ class WorkloadsArgs:
     configuration: Configuration
     stopped: Sequence[str]
     """The rows that get no pods for now."""
-    api: pulumi.Output[Cluster]
+    steps: Steps
     after: After
     """What must work before the first pod starts."""
 
@@ -47,14 +47,12 @@ class Workloads(pulumi.ComponentResource):
 
     services: dict[str, core.Service]
     """Row → its Service, which exists once the row's pods are ready."""
-    pre_deploy_jobs: dict[str, pulumi.Output[str]]
-    """`Settings.pre_deploy_fingerprint` → the name of the Job that has run for it."""
 
     def __init__(
         self, name: str, args: WorkloadsArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Workloads", name, None, opts)
-        self._name, self._args, self.services, self.pre_deploy_jobs = name, args, {}, {}
+        self._name, self._args, self.services = name, args, {}
         settings = args.settings
         # As a whole, since pull secret and PriorityClass are used by name only.
         before: list[pulumi.Input[pulumi.Resource]] = [
@@ -64,22 +62,17 @@ class Workloads(pulumi.ComponentResource):
         ]
         for service in settings.services.values():
             before += self._grant_pod_access(service) if service.reads_pods else ()
-        skipped = settings.skip_pre_deploy.get_secret_value().split()
-        for pre_deploy_job in services.pre_deploy_jobs(settings.services):  # one after the other
-            if (fingerprint := settings.pre_deploy_fingerprint(pre_deploy_job)) not in skipped:
-                job = PreDeployJob(
-                    f"{name}-{pre_deploy_job.name}",
-                    pre_deploy_job,
-                    self._pod(pre_deploy_job),
-                    args.api,
-                )
-                before.append(job.declare(args.namespace.namespace, self._options(before)))
-                self.pre_deploy_jobs[fingerprint] = job.name
+        for job in services.pre_deploy_jobs(settings.services):
+            self._cron_job(job, before)
+        ready = pulumi.ComponentResource(
+            "honeydue:kubernetes:Prerequisites", name, None, self._options(before)
+        )
+        before.append(args.steps.migrate(ready))
         for service in settings.services.values():
             if service.schedule:
-                self._cron_job(service, service.schedule, before)
+                self._cron_job(service, before)
                 continue
-            deployment = self._deployment(service, before)
+            deployment = args.steps.roll_out(service.name, self._deployment(service, before))
             if service.port:
                 self.services[service.name] = self._service(service, deployment)
             if service.primary:
@@ -101,9 +94,10 @@ class Workloads(pulumi.ComponentResource):
         spec = pod_spec(service, self._image(service), self._args.configuration.of(service))
         return {"metadata": {"labels": labels(service.name)}, "spec": spec}
 
-    def _metadata(self, service: Service) -> ObjectMetaArgsDict:
+    def _metadata(self, service: Service, spec: Mapping[str, Any]) -> ObjectMetaArgsDict:
         # `kubectl rollout history` lists the change cause beside each revision.
-        annotations = {"kubernetes.io/change-cause": self._image(service)}
+        annotations = workload_annotations(spec)
+        annotations["kubernetes.io/change-cause"] = self._image(service)
         if build := self._args.settings.builds.get(service.image_row):
             annotations[TAG_ANNOTATION] = str(build.commit)
         about = metadata(service.name, self._args.namespace.namespace, service.name)
@@ -113,33 +107,27 @@ class Workloads(pulumi.ComponentResource):
         return 0 if service.name in self._args.stopped else service.replicas
 
     def _deployment(self, service: Service, after: After) -> apps.Deployment:
-        deadline = rollout_seconds(service.start_seconds)
-        timeout = f"{deadline + WAIT_LONGER_SECONDS}s"
+        spec: apps.DeploymentSpecArgsDict = {
+            "replicas": self._replicas(service),
+            "revision_history_limit": 10,
+            "progress_deadline_seconds": rollout_seconds(service.start_seconds),
+            # Without a port nothing can be probed. This keeps a pod that crashes at its start
+            # from counting as a finished rollout.
+            "min_ready_seconds": 5 if service.port else 10,
+            "selector": {"match_labels": {NAME: service.name}},
+            "strategy": strategy(singleton=service.singleton),
+            "template": self._pod(service),
+        }
         return apps.Deployment(
             f"{self._name}-{service.name}",
-            metadata=self._metadata(service),
-            spec={
-                "replicas": self._replicas(service),
-                "revision_history_limit": 10,
-                "progress_deadline_seconds": deadline,
-                # Without a port nothing can be probed. This keeps a pod that crashes at its start
-                # from counting as a finished rollout.
-                "min_ready_seconds": 5 if service.port else 10,
-                "selector": {"match_labels": {NAME: service.name}},
-                "strategy": strategy(singleton=service.singleton),
-                "template": self._pod(service),
-            },
-            opts=self._options(after).merge(
-                pulumi.ResourceOptions(
-                    custom_timeouts=pulumi.CustomTimeouts(create=timeout, update=timeout)
-                )
-            ),
+            metadata=self._metadata(service, spec),
+            spec=spec,
+            opts=self._options(after),
         )
 
-    def _service(self, service: Service, deployment: apps.Deployment) -> core.Service:
+    def _service(self, service: Service, deployment: pulumi.Input[pulumi.Resource]) -> core.Service:
         about = metadata(service.name, self._args.namespace.namespace, service.name)
-        if not self._replicas(service):  # Pulumi would wait for a pod.
-            about["annotations"] = {"pulumi.com/skipAwait": "true"}
+        about["annotations"] = SKIP_AWAIT
         ports = {"http": 80}
         is_called = any(service.name in row.calls for row in self._args.settings.services.values())
         if is_called and service.port and service.port != 80:  # `http://api:8000` works, too.
@@ -155,24 +143,24 @@ class Workloads(pulumi.ComponentResource):
                     for name, port in ports.items()
                 ],
             },
-            # It waits for endpoints, and so for the Deployment: begun before it, it would hold one
-            # of the engine's places meanwhile, and with `--parallel 1` the only one.
             opts=self._options([deployment]),
         )
 
-    def _cron_job(self, service: Service, schedule: str, after: After) -> None:
+    def _cron_job(self, service: Service, after: After) -> None:
+        """That of a `preDeploy` is suspended. It only holds the template of its Jobs."""
+        pod = self._pod(service)
         batch.CronJob(
             f"{self._name}-{service.name}",
-            metadata=self._metadata(service),
+            metadata=self._metadata(service, pod),
             spec={
-                "schedule": schedule,
+                "schedule": service.schedule or "0 0 1 1 *",
                 "time_zone": "Etc/UTC",
                 "concurrency_policy": "Forbid",
-                "suspend": service.name in self._args.stopped,
+                "suspend": not service.schedule or service.name in self._args.stopped,
                 "job_template": {
                     "metadata": {"labels": labels(service.name)},
                     # Nobody knows whether the command may run twice. The schedule tries again.
-                    "spec": {"backoff_limit": 0, "template": self._pod(service)},
+                    "spec": {"backoff_limit": 0, "template": pod},
                 },
             },
             opts=self._options(after),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 
 from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, is_true, name_of
 from honeydue.clients.waiting import wait_until
@@ -17,10 +17,6 @@ def has_ended(job: Object) -> bool:
 def pods_of(cluster: Kubernetes, job: str) -> list[Object]:
     """`job`: its name, in the application's namespace."""
     return cluster.all("Pod", labelSelector=f"batch.kubernetes.io/job-name={job}")
-
-
-def is_running(pod: Object) -> bool:
-    return bool(dig(pod, "status", "phase") == "Running")
 
 
 def outcome(pods: Sequence[Object], mask: Callable[[str], str]) -> str:
@@ -44,17 +40,16 @@ def label_of(workload: Object) -> str:
     return str(dig(workload, "metadata", "labels", NAME) or "")
 
 
-def wait_for_pre_deploy(
-    cluster: Kubernetes, say: Callable[[str], None], *, besides: Collection[str] = ()
-) -> None:
-    """Returns when no `preDeploy` runs, apart from the Jobs that are named `besides`. There is no
+def wait_for_pre_deploy(cluster: Kubernetes, say: Callable[[str], None]) -> None:
+    """Returns when no `preDeploy` runs. There is no
     timeout, because only the operator may end a migration. A Job whose command has not begun, for
     example because its image is missing, is deleted: it must not begin later."""
 
     def running() -> list[str]:
         names = []
         for job in pre_deploy_jobs(cluster):
-            if not has_ended(job) and (name := name_of(job)) not in besides:
+            if not has_ended(job):
+                name = name_of(job)
                 phases = {dig(pod, "status", "phase") for pod in pods_of(cluster, name)}
                 if phases <= {"Pending"}:
                     cluster.delete("Job", name, uid=job["metadata"]["uid"])
@@ -65,11 +60,3 @@ def wait_for_pre_deploy(
         return names
 
     wait_until(running, math.inf, say)
-
-
-def clean_up_before(cluster: Kubernetes, label: str, name: str, say: Callable[[str], None]) -> None:
-    """Before the Job `name` is created for the `preDeploy` whose pods have this `label`."""
-    wait_for_pre_deploy(cluster, say, besides=[name])
-    for job in pre_deploy_jobs(cluster):
-        if label_of(job) == label and (name_of(job) != name or is_true(job, "Failed")):
-            cluster.delete("Job", name_of(job), uid=job["metadata"]["uid"])

@@ -15,7 +15,9 @@ def warn_of_a_newer_cli() -> None:
     newest = max(versions.PULUMI_CLI, metadata.version("pulumi"), key=VersionInfo.parse)
     try:
         pulumi.require_pulumi_version(f"<{VersionInfo.parse(newest).bump_minor()}")
-    except Exception:  # The SDK raises no class of its own.
+    except Exception as error:  # The SDK raises no class of its own.
+        if "does not satisfy" not in str(error):
+            return
         pulumi.log.warn(
             f"Your Pulumi CLI is newer than {newest}, so an error may end in a traceback until "
             "you run: make update setup"

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import ssl
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Any, Final
@@ -24,6 +24,8 @@ TIMEOUT_SECONDS: Final = (
     30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
 )
 _PAUSE: Final = 3.0
+ANSWER_SECONDS: Final = 10
+OPEN: Final = "it answers without the password that its row demands"
 
 _ERRORS: Final[Mapping[int, str]] = {
     404: "no Ingress has this name, or the path has changed",
@@ -52,28 +54,34 @@ class UrlAnswer:
     blocked: str = ""
     """Why Cloudflare has stopped this request. That says nothing about production."""
     by_middleware: bool = False  # then its status is meant
+    connected: bool = True  # False when this machine reaches nobody at that host
 
     @property
     def by_application(self) -> bool:
         """False for an error on the way. 524 is Cloudflare's word for a pod that hangs."""
-        return 0 < self.status < 520 or self.status == 524
+        return self.connected and (self.status < 520 or self.status == 524)
 
 
 def check(
-    urls: Mapping[str, Sequence[str]], expected: Statuses | None = None, *, timeout: float = 0
+    urls: Mapping[str, Sequence[str]],
+    expected: Statuses | None = None,
+    *,
+    protected: Collection[str] = (),
+    timeout: float = 0,
 ) -> list[UrlAnswer]:
     """Asks each URL of the stack's output `urls`, all at once, for at most `timeout` seconds.
-    `expected`: its output `expectedStatuses`."""
+    `expected`: its output `expectedStatuses`. `protected`: URLs that must ask for a password."""
 
     def one(row: str, url: str) -> UrlAnswer:
         limit, meant = time.monotonic() + timeout, (expected or {}).get(url, ())
-        while (answer := _ask(row, url, meant)).wrong and time.monotonic() < limit:
+        while (
+            answer := _ask(row, url, meant, url in protected)
+        ).wrong and time.monotonic() < limit:
             time.sleep(_PAUSE)
         return answer
 
-    lists = by_row(urls)
-    with ThreadPoolExecutor(max(sum(map(len, lists.values())), 1)) as pool:
-        answers = [pool.submit(one, row, url) for row in lists for url in lists[row]]
+    with ThreadPoolExecutor(max(sum(map(len, urls.values())), 1)) as pool:
+        answers = [pool.submit(one, row, url) for row in urls for url in urls[row]]
         return sorted((answer.result() for answer in answers), key=lambda answer: answer.row)
 
 
@@ -82,32 +90,44 @@ def check_outputs(outputs: Mapping[str, Any], *, timeout: float = 0) -> list[Url
     return check(outputs["urls"], outputs.get("expectedStatuses"), timeout=timeout)
 
 
-def by_row(urls: Mapping[str, Sequence[str]]) -> dict[str, Sequence[str]]:
-    """The state of version 1.0 has one URL in place of each list."""
-    return {row: [own] if isinstance(own, str) else own for row, own in urls.items()}
-
-
 def client() -> httpx.Client:
     """Follows redirects, and connects by IPv4."""
-    return httpx.Client(transport=_Transport(), headers=HEADERS, timeout=10, follow_redirects=True)
+    return httpx.Client(
+        transport=_Transport(), headers=HEADERS, timeout=ANSWER_SECONDS, follow_redirects=True
+    )
 
 
-def _ask(row: str, url: str, meant: Sequence[int]) -> UrlAnswer:
+def _ask(row: str, url: str, meant: Sequence[int], is_protected: bool) -> UrlAnswer:
     began = time.monotonic()
+    responses: list[httpx.Response] = []
     try:
         with client() as user:
+            user.event_hooks["response"].append(responses.append)
             response = user.get(url)
     except httpx.HTTPError as error:
-        return UrlAnswer(row, url, 0, time.monotonic() - began, str(error) or "no answer")
+        is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+        connected = bool(responses) or not is_unreachable
+        cause = _cause(error, is_redirected=bool(responses))
+        return UrlAnswer(row, url, 0, time.monotonic() - began, cause, connected=connected)
     answer = UrlAnswer(row, url, response.status_code, time.monotonic() - began)
+    first = responses[0].status_code
     if blocked := stopped_by_cloudflare(response):
         return replace(answer, blocked=blocked)
     if response.is_success:
-        return answer
-    if (first := [*response.history, response][0].status_code) in meant:
+        return replace(answer, wrong=OPEN) if is_protected and first not in meant else answer
+    if first in meant:
         return replace(answer, status=first, by_middleware=True)
     wrong = _ERRORS.get(answer.status, "the application answers with an error")
     return replace(answer, wrong=f"{answer.status}: {wrong}")
+
+
+def _cause(error: httpx.HTTPError, *, is_redirected: bool) -> str:
+    if isinstance(error, httpx.TooManyRedirects):
+        return "its redirects go in a loop"
+    if isinstance(error, httpx.ReadTimeout):
+        return f"it hangs: no answer came within {ANSWER_SECONDS} seconds"
+    cause = str(error) or "no answer"
+    return f"it leads to {error.request.url.host}: {cause}" if is_redirected else cause
 
 
 class _Transport(httpx.HTTPTransport):

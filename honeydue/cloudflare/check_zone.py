@@ -36,7 +36,7 @@ def warn_of_other_hosts(
 
     async def warn(_: object) -> Any:
         with suppress(Exception):  # Pulumi's invoke raises a bare Exception.
-            for _, outputs in state.resources():
+            for outputs in state.of_type(":ZoneSetting"):
                 if (outputs.get("settingId"), outputs.get("value")) == (setting, value):
                     return
         if warning := await asyncio.to_thread(side_effect, zone.client(), ours, setting, value):

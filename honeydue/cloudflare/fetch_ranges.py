@@ -97,13 +97,17 @@ def ranges() -> pulumi.Output[list[str]]:
 
 
 async def _current() -> list[str]:
-    if is_rollback():  # It changes nothing that has them.
-        return checked(PINNED)
+    if is_rollback():
+        return _last_known()
     try:
         return checked(await asyncio.to_thread(published))
     except (httpx.HTTPError, ValueError, LookupError, TypeError) as error:
         cause = error if isinstance(error, UnusableRangesError) else "Cloudflare does not answer"
         pulumi.log.warn(f"{cause}. The firewall keeps Cloudflare's last known ranges.")
+    return _last_known()
+
+
+def _last_known() -> list[str]:
     firewalls = state.of_type("firewall:Firewall")
     rules = [rule for firewall in firewalls for rule in firewall.get("rules") or ()]
     last = next((rule["sourceIps"] for rule in rules if rule.get("port") == "443"), PINNED)

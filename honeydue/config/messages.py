@@ -21,12 +21,11 @@ from honeydue.config.variables import ENVIRONMENT, SECRETS
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
 _NAME: Final = r"[A-Za-z_][\w.:-]{0,63}|/[\w./-]{0,200}"  # or the path of a file
-_IN_THE_TABLE: Final[Mapping[Place, str]] = {
-    **{("dns", host): "hosts" for host in ("api", "admin", "landing")},
-    ("app", "bootMinutes"): "startSeconds",
-    ("app", "files"): "files",
+_RETIRED: Final[Mapping[Place, str]] = {
+    ("skipPreDeploy",): "HONEYDUE_NO_MIGRATION=1 pulumi up",
+    ("dns", "retainedHosts"): "pulumi up",
 }
-"""Settings of version 1.0 → the field of a row that has taken their place."""
+"""Settings of version 2.0 → what to run after their removal."""
 
 
 @dataclass(frozen=True)
@@ -99,9 +98,9 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
         fix = right.replace("{stack}", stack)
     elif names[1:] and names[0] in _VARIABLES:
         fix = _set_variable(place, right, stack)
-    elif names in _IN_THE_TABLE:
-        cause = f"is now the field {_IN_THE_TABLE[names]} of a row in honeydue:services"
-        fix = f"say it there (CHANGELOG.md), then: {_remove(place, stack)}"
+    elif names in _RETIRED:
+        cause = "was written by a rollback of version 2.0, and is no longer used"
+        fix = f"{_remove(place, stack)}, then: {_RETIRED[names]}"
     elif names[1:] and names[0] == "services":
         cause, fix = _in_a_row(error, stack)
     else:

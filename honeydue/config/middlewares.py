@@ -20,9 +20,10 @@ CORRECT_IT: Final = Advice(
 NO_OP: Final = Middleware.model_validate({"headers": {"customRequestHeaders": {"X-No-Op": ""}}})
 """A Traefik that starts may know the routes before the middlewares, and skips a route that names
 one. Its requests would then take the open route to `/`, unless that names one too."""
+PASSWORDS: Final = ("basicAuth", "digestAuth")
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
-    **dict.fromkeys(("basicAuth", "digestAuth"), (401,)),
+    **dict.fromkeys(PASSWORDS, (401,)),
     **dict.fromkeys(("ipAllowList", "ipWhiteList"), (403,)),
     **dict.fromkeys(("rateLimit", "inFlightReq"), (429,)),
     **dict.fromkeys(("redirectRegex", "redirectScheme"), _REDIRECTS),
@@ -90,16 +91,39 @@ def spec(middleware: Middleware) -> dict[str, Any]:
     return options
 
 
+def _asked_urls(table: Table) -> dict[str, tuple[str, list[Middleware]]]:
+    """URL of each health check and each route with a password → its row and its middlewares."""
+    routes = [
+        Route(str(urlsplit(url).hostname), table[row].healthcheck, row)
+        for row, urls in services.urls(table).items()
+        for url in urls
+    ]
+    routes += [route for route, chain in chains(table).items() if _has_a_password(chain)]
+    return {
+        f"https://{route.host}{route.path}": (
+            route.row,
+            [entry for entry in table[route.row].middlewares if _applies(entry, route)],
+        )
+        for route in routes
+    }
+
+
+def _has_a_password(chain: list[Middleware]) -> bool:
+    return any(entry.kind in PASSWORDS for entry in chain)
+
+
+def password_urls(table: Table) -> dict[str, str]:
+    """URL that must ask for a password → its row."""
+    return {url: row for url, (row, chain) in _asked_urls(table).items() if _has_a_password(chain)}
+
+
 def expected_statuses(table: Table) -> dict[str, list[int]]:
-    """URL of a health check → the statuses that its middlewares are meant to cause."""
+    """URL → the statuses that its middlewares are meant to cause."""
     by_url = {}
-    for row, urls in services.urls(table).items():
-        for url in urls:
-            route = Route(str(urlsplit(url).hostname), table[row].healthcheck, row)
-            own = [entry for entry in table[row].middlewares if _applies(entry, route)]
-            statuses = [status for entry in own for status in _STATUSES.get(entry.kind, ())]
-            statuses += [entry.options.get("rejectStatusCode", "") for entry in own]
-            by_url[url] = sorted({status for status in statuses if isinstance(status, int)})
+    for url, (_, chain) in _asked_urls(table).items():
+        statuses = [status for entry in chain for status in _STATUSES.get(entry.kind, ())]
+        statuses += [entry.options.get("rejectStatusCode", "") for entry in chain]
+        by_url[url] = sorted({status for status in statuses if isinstance(status, int)})
     return {url: statuses for url, statuses in by_url.items() if statuses}
 
 

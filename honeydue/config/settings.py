@@ -30,7 +30,6 @@ from pydantic import (
 )
 
 from honeydue.config import (
-    digests,
     networks,
     services,
     stacks,
@@ -53,7 +52,6 @@ from honeydue.config.base import (
     refuse,
     text,
 )
-from honeydue.config.hashing import content_hash
 from honeydue.config.messages import SettingsError, explain, fields, is_secret
 from honeydue.config.services import ALL, REDIS, Build, HostAndPath, Service, Table
 from honeydue.config.validators import Check, matching, one_of
@@ -133,17 +131,12 @@ class Operator(Section):
         return cidrs
 
 
-def current_role(role: object) -> object:
-    """Version 1.0 called an agent a worker. Its servers' labels and its history still do."""
-    return "agent" if role == "worker" else role
-
-
 class NodeSettings(Section):
     """One server. Its number (`honeydue-2` → 2) gives its private address: host 10 + number."""
 
     name: NodeName
     # A manager has a member of etcd and an API server, and runs pods too. An agent only runs pods.
-    role: Annotated[Literal["manager", "agent"], BeforeValidator(current_role)] = "manager"
+    role: Literal["manager", "agent"] = "manager"
     # A server keeps both. For another one, the node leaves, and a new number joins.
     server_type: ServerType = "cx33"
     location: Location | None = None  # None: the cluster's
@@ -224,8 +217,6 @@ class DnsSettings(Section):
     zone: Host  # myhoneydue.com
     # Added to the name of each host: api-staging. By default none in prod, else the stack's name.
     suffix: Annotated[str, Field(pattern=r"^([a-z0-9]([a-z0-9-]*[a-z0-9])?)?$")] = ""
-    # Hosts that keep their records without a row. A rollback adds them: it deletes no record.
-    retained_hosts: tuple[HostAndPath, ...] = ()
     # For the whole zone. flexible: clear text to the nodes. full: any certificate is believed.
     ssl: Literal["flexible", "full", "strict"] = "strict"
     # Requests to the API in ten seconds from one address. More get 429. 0: no limit.
@@ -234,7 +225,7 @@ class DnsSettings(Section):
     admin_emails: tuple[Email, ...] = Field(default=(), examples=['"$(git config user.email)"'])
     admin_hosts: tuple[HostAndPath, ...] = ()
 
-    @field_validator("retained_hosts", "admin_hosts")
+    @field_validator("admin_hosts")
     @classmethod
     def _whole_names(cls, entries: tuple[str, ...], earlier: ValidationInfo) -> tuple[str, ...]:
         zone, suffix = earlier.data.get("zone", ""), earlier.data.get("suffix", "")
@@ -357,19 +348,6 @@ class Move(Section):
     workers: dict[str, str] = {}
     accepted: tuple[str, ...] = ()  # differences between the clusters, by `ops move --accept`
 
-    @model_validator(mode="before")
-    @classmethod
-    def _of_version_1(cls, given: Any) -> Any:
-        """It knew one worker."""
-        if not isinstance(given, dict) or "oldWorker" not in given:
-            return given
-        given = dict(given)
-        return {"workers": {"worker": given.pop("oldWorker")}, **given}
-
-
-def _digests(given: object) -> object:
-    return digests.of_setting(given) if isinstance(given, dict) else given
-
 
 class Settings(Section):
     """Everything in Pulumi.<stack>.yaml, validated. `load` and `parse` make it."""
@@ -398,15 +376,19 @@ class Settings(Section):
         default=None, examples=['"$(git -C ../honeyDueAPI-go rev-parse --short HEAD)"']
     )
     # Written by `ops deploy`: these images are not built again (digests.py).
-    images: Annotated[dict[str, Digest], BeforeValidator(_digests)] = {}
-    # Written by a rollback: the `pre_deploy_fingerprint` of each `preDeploy` that must not run.
-    skip_pre_deploy: SecretStr = SecretStr("")
+    images: dict[str, Digest] = {}
     # Who has a kubeconfig. Another number makes a new one, and the old one opens nothing any more.
     kubeconfigs: dict[Person, WholeNumber] = {}  # the operator always has one
     environment: dict[str, str]  # the variables that the rows share, with honeyDue's defaults
     secrets: dict[str, SecretStr] = Field(description="each one where it came from")
     # True when DB_MAX_OPEN_CONNS follows from the number of pods.
     derives_connections: bool = Field(default=False, alias="pulumi:derivesConnections")
+    _config: dict[str, Any] = {}
+
+    @property
+    def config(self) -> Mapping[str, Any]:
+        """The same as plain data, as the operator has written it. Secrets are in clear."""
+        return self._config
 
     @field_validator("kubeconfigs")
     @classmethod
@@ -428,7 +410,7 @@ class Settings(Section):
         if dns.admin_emails and not dns.admin_hosts:
             panel = next(iter(variables.hosts_of("admin", rows)), "")
             refuse((("adminHosts",), "is missing: which hosts do adminEmails protect?", panel))
-        known = {*services.hosts(rows.values()), *dns.retained_hosts}
+        known = services.hosts(rows.values())
         for index, host in enumerate(dns.admin_hosts):
             if rows and host.partition("/")[0] not in known:
                 refuse((("adminHosts", index), "is a host of no row in honeydue:services", ""))
@@ -543,19 +525,6 @@ class Settings(Section):
         secrets = {name: value for name, value in self.secret_values.items() if name in names}
         return self.variables_of(service) | secrets | service.environment
 
-    def pre_deploy_fingerprint(self, pre_deploy_job: Service) -> str:
-        """Stands for a `preDeploy` with its pod, variables and secrets. It is a plain hash of
-        secrets, and so a secret itself."""
-        build = self.builds.get(pre_deploy_job.image_row)
-        image = digests.key(pre_deploy_job.image_row, build) if build else pre_deploy_job.image
-        fields = pre_deploy_job.model_dump(
-            mode="json", exclude={"build", "calls", "healthcheck", "middlewares", "start_seconds"}
-        )
-        pod = json.dumps(
-            [image, fields, self.secrets_of(pre_deploy_job), self.database.ca], sort_keys=True
-        )
-        return content_hash({**self.values_of(pre_deploy_job), "": pod})
-
     @property
     def builds(self) -> dict[str, Build]:
         """Row → its build, complete with its commit, its checkout and all its arguments."""
@@ -572,8 +541,7 @@ class Settings(Section):
     @property
     def hosts(self) -> list[str]:
         """Every host that has DNS records. The primary's come first."""
-        retained = (host.partition("/")[0] for host in self.dns.retained_hosts)
-        return list(dict.fromkeys([*services.hosts(self.services.values()), *retained]))
+        return services.hosts(self.services.values())
 
     @property
     def labels(self) -> dict[str, str]:
@@ -663,6 +631,7 @@ def parse(
     if errors:
         known = fields(Settings)
         raise SettingsError(stack, [explain(error, known, stack) for error in errors.values()])
+    settings._config = {key if ":" in key else f"honeydue:{key}": given[key] for key in given}
     return settings
 
 

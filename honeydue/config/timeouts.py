@@ -29,10 +29,8 @@ OPTIONAL_SECONDS: Final = 4
 
 ROLLOUT_SECONDS: Final = 600
 """A rollout without progress for so long has failed."""
-WAIT_LONGER_SECONDS: Final = 120
-"""Pulumi's plugin does not stop when Kubernetes gives up: it waits this much longer."""
 PRE_DEPLOY_SECONDS: Final = 3600
-"""How long Pulumi waits for a `preDeploy`. The Job goes on after that."""
+"""How long `up` waits for a `preDeploy`. The Job goes on after that."""
 
 
 def rollout_seconds(start_seconds: int) -> int:

@@ -16,7 +16,7 @@ from pydantic import SecretStr
 from honeydue.clients import state
 from honeydue.clients.hetzner import Hetzner, Resource
 from honeydue.config.mode import is_rollback
-from honeydue.config.settings import ClusterSettings, current_role
+from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError, OpsError
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import end_of_life_warning
@@ -97,7 +97,7 @@ def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
     for node in cluster.nodes:
         if server := project.ours.get(node.name):
             now = {
-                "role": (current_role(server["labels"]["role"]), node.role),
+                "role": (server["labels"]["role"], node.role),
                 "serverType": (server["server_type"]["name"], node.server_type),
                 "location": (server["location"]["name"], cluster.location_of(node)),
             }

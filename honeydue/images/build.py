@@ -178,6 +178,11 @@ def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
     missing = [image for image in request.images if names[image.row] not in available]
     if not missing:
         return {"images": names, "pushed": [], "built": 0}
+    if is_rollback():
+        raise BuildError(
+            f"the registry has lost the image of {missing[0].row}, and a rollback builds nothing",
+            f"ops deploy {request.commit}",
+        )
     if request.commit == INHERITED:
         raise BuildError(
             f"the old cluster's images name no commit, so that of {missing[0].row} cannot be "

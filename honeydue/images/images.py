@@ -22,7 +22,6 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
-from honeydue.clients import state
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import digests, variables
 from honeydue.config.digests import Digests
@@ -40,7 +39,7 @@ SOCKETS: Final = (
 
 
 class Images(pulumi.ComponentResource):
-    """Every image is ready before the first Deployment changes."""
+    """Every image is ready before the first Deployment changes. `known` ones are not built."""
 
     images: dict[str, pulumi.Output[str]]
     """Built row → `gitea.treytartt.com/admin/honeydue-web@sha256:…`. Without the tag: a commit that
@@ -49,11 +48,14 @@ class Images(pulumi.ComponentResource):
     """The same, as honeydue:images has them."""
 
     def __init__(
-        self, name: str, settings: Settings, opts: pulumi.ResourceOptions | None = None
+        self,
+        name: str,
+        settings: Settings,
+        known: Digests,
+        opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         super().__init__("honeydue:images:Release", name, None, opts)
         self._began, self.images = time.time(), {}
-        known = _known_digests(settings)
         for suffix, builds in by_command(settings).items():
             run = command.local.Command(
                 name + suffix,
@@ -161,14 +163,6 @@ def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, st
     return build.credentials(reader=reader, writer=writer, secrets=secrets)
 
 
-def _known_digests(settings: Settings) -> Digests:
-    """A new row must not build the others again, also when only the state has their digests."""
-    known = dict(settings.images)
-    if {digests.key(*entry) for entry in settings.builds.items()} - known.keys():
-        known |= digests.of_outputs(state.outputs())
-    return known
-
-
 def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digests) -> str:
     wanted = request(settings, builds, known).as_json()
     return shlex.join([sys.executable, "-m", build.__name__, wanted])
@@ -177,7 +171,7 @@ def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digest
 def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
     fingerprints = {row: source.fingerprint(row) for row, source in builds.items()}
     everything, shared = content_hash(fingerprints), {*fingerprints.values()}
-    # Version 1.0 built exactly these rows, and had their common fingerprint as its trigger.
+    # Existing states have this trigger for honeyDue's rows. Another one would run the build.
     if builds.keys() == {*variables.TARGETS} and len(shared) == 1:
         (everything,) = shared
     return [str(next(iter(builds.values())).commit), settings.image_prefix, everything]

@@ -14,7 +14,7 @@ import pulumi
 
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, Record
-from honeydue.clients.kubernetes import Kubernetes, dig
+from honeydue.clients.kubernetes import Kubernetes, Object, dig, name_of
 from honeydue.config.mode import is_rollback
 from honeydue.config.services import Service, Table
 from honeydue.config.settings import Move, Settings
@@ -25,6 +25,29 @@ PROGRESS: Final = "move"
 """The ConfigMap in the new cluster."""
 
 
+class Scaling:
+    """`ops move` starts and stops workers before Pulumi's state knows. That is no drift."""
+
+    def __init__(self, move: Move | None, table: Table, written: Mapping[str, Any]) -> None:
+        rows = workers(move, table) if move else []
+        self._replicas = {row.name: row.replicas for row in rows}
+        expected = {"users": move.users, "worker": move.worker, **written} if move else {}
+        self._is_under_way = expected.get("users") != expected.get("worker")
+        self._is_here = expected.get("worker") == "new"
+
+    def expected(self, manifest: Object, live: Object) -> Object:
+        """The manifest, as the move has changed it."""
+        field = {"Deployment": "replicas", "CronJob": "suspend"}.get(manifest["kind"])
+        if not field or name_of(manifest) not in self._replicas:
+            return manifest
+        value = {
+            "replicas": self._replicas[name_of(manifest)] * self._is_here,
+            "suspend": not self._is_here,
+        }[field]
+        value = live["spec"][field] if self._is_under_way else value
+        return {**manifest, "spec": {**manifest["spec"], field: value}}
+
+
 @dataclass(frozen=True)
 class Standby:
     """What the old cluster still does."""
@@ -33,6 +56,7 @@ class Standby:
     """Host → the name of our records meanwhile."""
     rows: Sequence[str] = ()
     """They have no pods here, and no schedule."""
+    scaling: Scaling = field(default_factory=lambda: Scaling(None, {}, {}))
 
 
 def read(settings: Settings) -> Standby:
@@ -48,9 +72,11 @@ def read(settings: Settings) -> Standby:
         # A host that is added to the table later waits for the next `ops move`, too.
         old = {record["name"] for record in records if side_of(record) == "old"}
         waiting = [host for host in hosts if host in old or users_of(host, records, zone) == "old"]
-    outputs = state.outputs()
-    if "adminKubeconfig" in outputs:
-        check_progress(move, progress(Kubernetes(outputs["adminKubeconfig"])))
+    kubeconfig = state.outputs().get("adminKubeconfig")
+    written = progress(Kubernetes(kubeconfig)) if kubeconfig else {}
+    if move and written and is_rollback():  # The state may not know the last `ops move` yet.
+        move = move.model_copy(update={key: written[key] for key in ("users", "worker")})
+    check_progress(move, written)
     if not move:
         return Standby()
     if move.users == "old":
@@ -58,7 +84,9 @@ def read(settings: Settings) -> Standby:
     elif waiting and records is not None:
         pulumi.log.warn(f"{', '.join(waiting)} stays at the old cluster until the next `ops move`")
     rows = [] if move.worker == "new" else [row.name for row in workers(move, settings.services)]
-    return Standby({host: names[host] for host in waiting}, rows)
+    return Standby(
+        {host: names[host] for host in waiting}, rows, Scaling(move, settings.services, written)
+    )
 
 
 def workers(move: Move, table: Table) -> list[Service]:

@@ -273,6 +273,7 @@ class Mover:
                 step.op.value == "update"
                 and (
                     step.type.endswith("DnsRecord")
+                    or step.urn.endswith("Stash::infrastructure")
                     or step.urn.removesuffix("-service").endswith(workers)
                 )
                 for step in steps

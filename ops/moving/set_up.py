@@ -8,6 +8,7 @@ from itertools import count
 from typing import Any
 
 from honeydue.clients.hetzner import Hetzner
+from honeydue.config.changes import ENVIRONMENT, IMAGES, RELEASE, SECRETS, SERVICES
 from honeydue.config.services import pre_deploy_jobs
 from honeydue.config.settings import RedisSettings, Settings
 from honeydue.errors import OpsError
@@ -19,15 +20,7 @@ from ops.moving.pods import old_cluster
 from ops.moving.progress import MOVE
 from ops.moving.subtraction import Subtraction, as_text
 from ops.moving.take_over import TakeOver
-from ops.pulumi.changes import (
-    ENVIRONMENT,
-    IMAGES,
-    READING_TOKEN,
-    RELEASE,
-    SECRETS,
-    SERVICES,
-    WRITING_TOKEN,
-)
+from ops.pulumi.changes import READING_TOKEN, WRITING_TOKEN
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 from ops.terminal import aligned, choose

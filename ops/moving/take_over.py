@@ -15,6 +15,7 @@ from typing import Any, Final
 
 from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.config import digests, stacks, variables
+from honeydue.config.changes import SERVICES, Config
 from honeydue.config.services import ALL, REDIS, Build, Row
 from honeydue.config.validators import VARIABLE
 from honeydue.config.variables import OF_REDIS, PUBLIC, SECRETS
@@ -24,7 +25,7 @@ from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
 from ops.moving.values import KNOWN_AS_PLAIN, RowValues, SecretNames, holds_a_secret
 from ops.moving.workloads import Workload, data_of, repository_of
-from ops.pulumi.changes import SERVICES, Config, table_of
+from ops.pulumi.changes import table_of
 
 Fields = dict[str, Any]
 

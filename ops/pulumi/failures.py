@@ -43,7 +43,6 @@ class UpdateError(OpsError):
     with the URN of its resource or ""."""
 
     def __init__(self, errors: list[tuple[str, str]]) -> None:
-        self.errors = errors
         what, _, fix = errors[0][1].partition("\n  fix: ")
         super().__init__(what, fix)
 

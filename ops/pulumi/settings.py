@@ -11,9 +11,10 @@ from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
 from honeydue.config import versions
+from honeydue.config.changes import value
 from honeydue.config.settings import ClusterSettings, DatabaseBackups, Move, RedisSettings
 from honeydue.k3s.releases import K3s
-from ops.pulumi.changes import K3S, READING_TOKEN, RETAINED_HOSTS, WRITING_TOKEN, value
+from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN
 from ops.pulumi.stack import Stack
 
 
@@ -72,10 +73,6 @@ class PartialSettings:
     def origin_has_tls(self) -> bool:
         """True when Cloudflare connects to port 443 of the nodes."""
         return bool(self._plain("honeydue:dns.ssl") != "flexible")
-
-    @property
-    def retained_hosts(self) -> list[str]:
-        return self._plain(RETAINED_HOSTS) or []
 
     # The registry
 

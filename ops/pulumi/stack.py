@@ -31,19 +31,21 @@ from pathlib import Path
 from typing import Any, Final
 
 import yaml
-from pulumi import Output, RunError, automation, log, runtime
+from pulumi import RunError, automation, log
 from pulumi.automation import errors, events
 from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedMap, CommentedSeq
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.processes import run
+from honeydue.clients.state import ROOT, SECRET
 from honeydue.clients.tools import environment
 from honeydue.config import stacks
 from honeydue.config.messages import SettingsError
 from honeydue.config.settings import Settings, parse
 from honeydue.errors import OpsError
+from honeydue.release.record import History
+from honeydue.release.store import read_history
 from ops.pulumi.failures import (
     OLDEST_CLI,
     LockedError,
@@ -55,11 +57,8 @@ from ops.pulumi.failures import (
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
 DEFAULT: Final = "prod"
-SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
-"""Marks a secret in the state."""
 _PLAIN: Final = ("honeydue:release", "honeydue:images")
 """Settings without secrets, which each release writes."""
-_ROOT: Final = "pulumi:pulumi:Stack"
 
 Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
 Update = automation.UpdateSummary  # version, kind, result, start_time, message, config
@@ -87,7 +86,7 @@ class _Workspace(automation.LocalWorkspace):
         operator's own choice."""
 
     def stack_outputs(self, stack_name: str) -> automation.OutputMap:  # noqa: ARG002
-        """Skips a two-second call: `Stack` remembers the outputs."""
+        """Skips a two-second call: `Stack` reads the outputs from the state."""
         return {}
 
 
@@ -107,7 +106,6 @@ class Stack:
         # Each costs a process of Pulumi that decrypts for a second, and they are read often.
         self._config: dict[str, Any] | None = None
         self._state: dict[str, Any] | None = None
-        self._outputs: dict[str, Any] = {}
 
     @property
     def cluster(self) -> str:
@@ -151,19 +149,20 @@ class Stack:
 
     # What the stack would do, and what it does
 
-    def preview(self, *, quiet: bool = False, exclude: Sequence[str] = ()) -> list[Step]:
+    def preview(self, *, quiet: bool = False, on_event: OnEvent | None = None) -> list[Step]:
         """The steps that `up` would take. An unchanged resource has the `op` "same"."""
         steps: list[Step] = []
 
         def collect(event: events.EngineEvent) -> None:
             if event.resource_pre_event:
                 steps.append(event.resource_pre_event.metadata)
+            if on_event:
+                on_event(event)
 
         self._run(
             self._stack.preview,
             collect,
             quiet=quiet,
-            exclude=[*exclude],
             program=self._program,
             config_file=str(self.file),
         )
@@ -174,13 +173,11 @@ class Stack:
         self,
         *,
         message: str,
-        urns: list[str] | None = None,
         exclude: Sequence[str] = (),
         on_event: OnEvent | None = None,
         quiet: bool = False,
     ) -> None:
-        """Applies the program, or only `urns` of it, without asking. `message` stays in the
-        history."""
+        """Applies the program without asking. `message` stays in the history."""
 
         def note(event: events.EngineEvent) -> None:
             self.changes += _change_in(event)
@@ -193,20 +190,11 @@ class Stack:
             note,
             quiet=quiet,
             message=message,
-            target=urns,
             exclude=[*exclude],
             program=self._program,
             config_file=str(self.file),
             show_secrets=False,  # in a summary that nobody reads: it would take a second
         )
-
-    def interrupt(self) -> None:
-        """Ends the `up` that another thread waits for, as Ctrl-C does: Pulumi stops waiting, and
-        writes down what it has begun."""
-        for line in run("ps", "-Aww", "-o", "ppid=,pid=,args=").stdout.splitlines():
-            parent, process, command = line.split(maxsplit=2)
-            if int(parent) == os.getpid() and re.match(r"(\S*/)?pulumi .*\bup\b", command):
-                os.kill(int(process), signal.SIGINT)
 
     def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
         """Reads what the vendors have into the state: of all resources, or of `urns` alone."""
@@ -259,12 +247,6 @@ class Stack:
                 # Pulumi prints twice what ends a program, and this can be a page of wrong settings.
                 log.error(str(error))
                 raise RunError("the program has stopped") from None
-        if not runtime.is_dry_run():
-            root: Any = runtime.get_root_resource()
-            Output.all(**root.outputs).apply(self._remember)
-
-    def _remember(self, outputs: dict[str, Any]) -> None:
-        self._outputs = outputs
 
     def _run(
         self,
@@ -306,31 +288,24 @@ class Stack:
 
     # What the stack knows
 
-    def history(self, limit: int, *, secrets: bool = False) -> list[Update]:
-        """Past updates, newest first, each with the configuration that it ran with."""
+    def history(self, limit: int) -> list[Update]:
+        """Past updates, newest first."""
         with explained(self.name):
-            return self._stack.history(page_size=limit, show_secrets=secrets)
+            return self._stack.history(page_size=limit, show_secrets=False)
 
     def outputs(self) -> dict[str, Any]:
         """The program's exports, secrets in clear. Empty before the first `up`."""
-        if not self._outputs:
-            roots = [entry for entry in self.state()["resources"] if entry["type"] == _ROOT]
-            exported = roots[0].get("outputs") or {} if roots else {}
-            self._outputs = self._outputs or exported  # an `up` may have written them meanwhile
-        return self._outputs
+        roots = [entry for entry in self.state()["resources"] if entry["type"] == ROOT]
+        return roots[0].get("outputs") or {} if roots else {}
+
+    def releases(self) -> History:
+        return read_history(self.state()["resources"])
 
     def state(self) -> dict[str, Any]:
         """The state's deployment with its secrets in clear, to be read. `export` is for edits."""
         if self._state is None:
             self._state = _revealed(Exported(self._cli("stack", "export", "--show-secrets")))
         return self._state
-
-    def tags(self) -> dict[str, str]:
-        return dict(json.loads(self._cli("stack", "tag", "ls", "--json")))
-
-    def tag(self, name: str, text: str | None) -> None:
-        """Sets a tag, or removes it (None). Of two calls at once, one can be lost."""
-        self._cli("stack", "tag", *(("set", name, text) if text else ("rm", name)))
 
     def connect(self) -> Cluster:
         """The client of its cluster, with the program's own certificate."""
@@ -458,17 +433,22 @@ class Stack:
             new.unlink(missing_ok=True)
 
     @contextmanager
-    def draft(self) -> Iterator[Stack]:
+    def draft(self, *, empty: bool = False) -> Iterator[Stack]:
         """The same stack with a copy of its settings file. So a run that fails or is killed leaves
-        the operator's own file as it was."""
+        the operator's own file as it was. An `empty` one says only how secrets are encrypted."""
         with tempfile.TemporaryDirectory(prefix="honeydue-settings-") as folder:
             draft = copy.copy(self)
-            draft.file = Path(shutil.copy(self.file, folder))
+            draft.file = Path(folder, self.file.name)
+            if empty:
+                draft.file.write_text(json.dumps(_encryption(self.state()["secrets_providers"])))
+            else:
+                shutil.copy(self.file, draft.file)
             yield draft
 
     def forget(self) -> None:
         """Reads settings and outputs again when they are needed: they may have changed."""
-        self._config, self._state, self._outputs = None, None, {}
+        self._config = None
+        self._state = None
 
     def _settings(self, *arguments: str, stdin: str | None = None) -> str:
         return self._cli("config", *arguments, "--config-file", str(self.file), stdin=stdin)
@@ -478,6 +458,14 @@ class Stack:
         if done.returncode:
             raise explain(self.name, done.stderr)
         return done.stdout
+
+
+def _encryption(provider: dict[str, Any]) -> dict[str, str]:
+    """Return the head of a settings file for the secrets provider that the state names."""
+    if provider["type"] == "cloud":
+        state = provider["state"]
+        return {"secretsprovider": state["url"], "encryptedkey": state["encryptedkey"]}
+    return {"encryptionsalt": provider["state"]["salt"]} if provider["type"] == "passphrase" else {}
 
 
 def _revealed(value: Any) -> Any:
@@ -494,7 +482,7 @@ def _change_in(event: events.EngineEvent) -> list[str]:
     """The name of the resource that this event says is changed. Pods change as soon as their step
     begins. A configuration changes nothing until a pod or a route names it."""
     begun, done = event.resource_pre_event, event.res_outputs_event
-    if begun and begun.metadata.type.endswith((":Deployment", ":Job")):
+    if begun and begun.metadata.type.endswith(":Deployment"):
         step = begun.metadata
     elif done and done.metadata.type.startswith(("hcloud:", "cloudflare:", "kubernetes:")):
         step = done.metadata

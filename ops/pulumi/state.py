@@ -13,8 +13,9 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.clients.kubernetes import dig
+from honeydue.clients.state import SECRET
 from honeydue.errors import OpsError
-from ops.pulumi.stack import SECRET, Exported, Stack
+from ops.pulumi.stack import Exported, Stack
 from ops.terminal import say
 from ops.vendors.inventory import VENDORS, Existing, Vendors
 
@@ -23,7 +24,6 @@ Resource = dict[str, Any]
 Resources = dict[str, Resource]
 """Entries by their URNs."""
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
-JOB: Final = "kubernetes:batch/v1:Job"
 TOKENS: Final = {
     "pulumi:providers:hcloud": ("token", "honeydue:hcloudToken"),
     "pulumi:providers:cloudflare": ("apiToken", "honeydue:cloudflareToken"),
@@ -61,13 +61,6 @@ def complete_state(stack: Stack) -> None:
 def pending_types(state: Mapping[str, Any] | None) -> list[str]:
     """The types of the resources that a run of Pulumi is changing, or was when it was killed."""
     return [pending["resource"]["type"] for pending in dig(state, "pending_operations") or ()]
-
-
-def refresh_jobs(stack: Stack) -> None:
-    """Reads into the state how the Jobs have ended. Other objects are never read into it: the
-    state has to keep what was declared (ops/cluster/drift.py)."""
-    if urns := [entry["urn"] for entry in stack.state()["resources"] if entry["type"] == JOB]:
-        stack.refresh(urns=urns, quiet=True)
 
 
 def _interrupted(state: Exported) -> Resources:

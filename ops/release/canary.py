@@ -6,31 +6,75 @@ Traefik's access log has their errors.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
-from contextlib import suppress
+import sys
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
-from threading import Event
+from threading import Event, Thread
 from typing import Final
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAME, dig, is_true
+from honeydue.config.changes import SERVICES
 from honeydue.errors import OpsError
 from ops.cluster import traffic
+from ops.pulumi.changes import table_of
+from ops.pulumi.stack import Stack
 from ops.terminal import say, table
 
 _HASH: Final = ("metadata", "labels", "pod-template-hash")
 _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to the old release > "
 
 
-def accepted(cluster: Cluster, name: str, old: Collection[str], over: Event) -> bool:
-    """Waits for the first new pod, and asks. `old`: each `pod-template-hash` before the rollout.
-    `over`: set when the rollout has ended without an answer."""
-    before = dig(cluster.find("Deployment", name), "spec", "template")
-    if not before:  # It is new, and has no old pods to compare with.
-        return True
-    while not _new_pods(cluster, name, old):
-        if over.wait(0.5):
-            return True
+def choose_primary(stack: Stack) -> str:
+    """Return the row that gets the canary. Raises OpsError."""
+    if not sys.stdin.isatty():
+        what = "--canary asks you whether to go on, and there is no terminal to ask on"
+        raise OpsError(what, "run it in a terminal, or without --canary")
+    for row in table_of(stack.config()).values():
+        if row.primary and not row.singleton:
+            return row.name
+    raise OpsError(
+        "a canary is a pod of the primary, and this release has no primary with rolling updates",
+        f"run it without --canary, or: pulumi config set --path {SERVICES}.ROW.primary true",
+    )
+
+
+@contextmanager
+def with_canary(cluster: Cluster, name: str) -> Iterator[None]:
+    """Pause this Deployment's next rollout, and ask. An empty `name` means no canary.
+
+    A rejection brings the old pod template back, and the program's wait fails on that.
+    """
+    before = cluster.find("Deployment", name) if name else None
+    if not before:  # A new one has no old pods to compare with.
+        yield
+        return
+    old = {dig(pod, *_HASH) for pod in cluster.all("Pod")}
+    over = Event()
+
+    def watch() -> None:
+        while not over.wait(0.5):
+            try:
+                if _new_pods(cluster, name, old):
+                    undo = {"template": before["spec"]["template"]}
+                    spec = {} if _is_accepted(cluster, name, old, over) else undo
+                    if not over.is_set():
+                        cluster.patch("Deployment", name, spec={**spec, "paused": None})
+                    return
+            except OpsError as error:
+                say(f"The canary cannot be watched just now: {error.what}", "yellow")
+
+    Thread(target=watch, daemon=True).start()  # Its question may never be answered.
+    try:
+        yield
+    finally:
+        over.set()
+
+
+def _is_accepted(cluster: Cluster, name: str, old: Collection[str], over: Event) -> bool:
+    """Pause, and ask. `old`: each `pod-template-hash` before the rollout. `over`: set when the
+    rollout has ended without an answer."""
     cluster.patch("Deployment", name, spec={"paused": True})
     while not any(is_true(pod, "Ready") for pod in _new_pods(cluster, name, old)):
         if over.wait(2):
@@ -42,16 +86,7 @@ def accepted(cluster: Cluster, name: str, old: Collection[str], over: Event) -> 
             answer = input(_QUESTION).strip().lower()
         except (EOFError, OSError):  # The terminal is gone, so nobody will accept it.
             answer = "n"
-    if answer != "y":
-        cluster.patch("Deployment", name, spec={"template": before})
-    end_pause(cluster, name)
     return answer == "y"
-
-
-def end_pause(cluster: Cluster, name: str) -> None:
-    """When nobody has answered, a paused rollout would stop the way back, too."""
-    with suppress(OpsError):  # usually it is not paused
-        cluster.patch("Deployment", name, spec={"paused": None})
 
 
 def _new_pods(cluster: Cluster, name: str, old: Collection[str]) -> list[object]:

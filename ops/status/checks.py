@@ -27,16 +27,13 @@ from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.config import messages, settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import end_of_life_warning, minor, numbers
+from honeydue.release.drift import Drift
+from honeydue.release.record import History
 from ops.cluster import traffic
-from ops.cluster.drift import Drift
-from ops.lock import Operation
 from ops.moving import checks as moving
 from ops.moving import progress
-from ops.pulumi.history import good_before, last_good, timeline
-from ops.pulumi.scope import EVERYTHING, Scope, source_of
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.state import pending_types
-from ops.release.unfinished import Command
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot
 from ops.vendors import backups, images
@@ -88,40 +85,45 @@ def _servers(snapshot: Snapshot) -> Iterator[Line]:
         yield Finding("the cluster", "no answer", silence.what, cause, fix, unknown=True)
 
 
-def _updates(snapshot: Snapshot) -> Iterator[Line]:
-    last = snapshot.history[0] if snapshot.history else None
-    if last:
-        yield Fact(
-            "last update", f"{last.result} {ago(last.at)}: {last.message}".removesuffix(": ")
-        )
-    operation, pending = snapshot.operation, pending_types(snapshot.state)
-    if operation and not operation.killed:
-        yield Fact("under way", str(operation))
-    elif operation and (command := snapshot.unfinished_release):
-        yield _unfinished(command, operation, snapshot)
-    elif pending or (last and last.result == "failed"):
-        if operation and pending:
-            run = f"`{operation.title}`"
-        elif last and not pending:
-            run = f"`{last.message.partition(':')[0]}`" if last.by_ops else "`pulumi up`"
-        else:
-            run = "a run of Pulumi"
-        cause = "it has done only a part of its work"
-        yield Finding(run, "unfinished", "", cause, "ops repair", critical=False)
-    elif last and last.was_refreshed:
-        cause = "it has read changes into the state, which no longer says what was declared"
-        yield Finding("`pulumi refresh`", "not applied", "", cause, "pulumi up", unknown=True)
+def _release(snapshot: Snapshot) -> Iterator[Line]:
+    history = snapshot.history
+    if history.records:
+        newest = history.records[0]
+        age = ago(datetime.fromisoformat(newest.time))
+        yield Fact("release", f"{newest.number}, recorded {age} by {newest.who}")
+    if snapshot.operation and not snapshot.operation.killed:
+        yield Fact("under way", str(snapshot.operation))
+    elif history.has_left_a_record:
+        yield _unfinished_release(snapshot)
+    elif finding := _unfinished_run(snapshot):
+        yield finding
+    elif history.unverified:
+        cause = f"{history.failing_urls[0]} did not pass its smoke test"
+        yield Finding("the running release", "not recorded", "", cause, "pulumi up", critical=False)
 
 
-def _unfinished(command: Command, operation: Operation, snapshot: Snapshot) -> Finding:
-    cause = f"it began {ago(operation.since)}, and was killed or has stopped half way"
-    is_failing = any(answer.wrong and answer.by_application for answer in snapshot.answers)
-    is_failing |= any(finding.critical for finding in diagnose(snapshot.objects))
-    line = command.rollback if is_failing else command.line
-    if line != command.rollback:
-        cause += f". `{command.rollback}` takes it back"
-    fix, critical = f"ops {line}", bool(snapshot.drifts)
-    return Finding(f"`{command.line}`", "unfinished", "", cause, fix, critical=critical)
+def _unfinished_release(snapshot: Snapshot) -> Finding:
+    attempt = snapshot.history.attempt
+    cause = "it has failed, was killed, or still runs. The same command goes on with it"
+    if attempt.rollback_to:
+        title = f"the rollback to release {attempt.rollback_to}"
+        return Finding(title, "unfinished", "", cause, ROLL_BACK, critical=False)
+    title = f"the release of {attempt.commit or 'new settings'}"
+    return Finding(title, "unfinished", "", cause, ROLL_BACK, critical=False)
+
+
+def _unfinished_run(snapshot: Snapshot) -> Finding | None:
+    cause = "it has done only a part of its work"
+    unfinished = Finding("a run of Pulumi", "unfinished", "", cause, "ops repair", critical=False)
+    if pending_types(snapshot.state):
+        return unfinished
+    for run in snapshot.updates:
+        if run.kind == "update":
+            return unfinished if run.result == "failed" else None
+        if run.kind == "refresh" and {*(run.resource_changes or ())} - {"same"}:
+            cause = "it has read changes into the state, which no longer says what was declared"
+            return Finding("`pulumi refresh`", "not applied", "", cause, "pulumi up", unknown=True)
+    return None
 
 
 def _secrets(snapshot: Snapshot) -> Iterator[Line]:
@@ -149,7 +151,7 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
     for answer in snapshot.answers:
         if answer.blocked:
             yield Finding(answer.url, "not checked", "", answer.blocked, "", critical=False)
-        elif answer.wrong and not answer.status:
+        elif not answer.connected:
             cause = "Cloudflare is down, or this machine has no network"
             yield Finding(answer.url, "no answer", answer.wrong, cause, "open it on your phone")
         elif answer.wrong:
@@ -159,29 +161,17 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
 
 
 def _for_a_broken(service: str, snapshot: Snapshot) -> str:
-    if service in snapshot.table and snapshot.updates:
-        scope = Scope.of_the_application()
-        if not scope.has(source_of(snapshot.table[service])):
-            scope = Scope.of_row(service, [snapshot.updates[0].config, snapshot.stack.config()])
-        if _is_the_release_new(snapshot, scope):
-            return ROLL_BACK + scope.option
+    history = snapshot.history
+    if history.has_left_a_record or (service in snapshot.table and _is_the_release_new(history)):
+        return ROLL_BACK
     return LOGS.format(service=service)
 
 
-def _is_the_release_new(snapshot: Snapshot, scope: Scope) -> bool:
-    """True for one that is unfinished, or came in the last day and is no rollback itself."""
-    history = timeline(snapshot.updates, scope)
-    if not last_good(history):
+def _is_the_release_new(history: History) -> bool:
+    """True for one that came in the last day, and is neither the first nor a rollback."""
+    if len(history.past) < 2 or history.past[0].rollback_to:
         return False
-    if pending_types(snapshot.state) or history[0].result != "succeeded":
-        return True
-    if any(not drift.by_hand for drift in snapshot.drifts):
-        return True
-    before = good_before(history, history[0].config)
-    since = history[: history.index(before)] if before else []
-    if not since or any(release.left for release in since):
-        return False
-    return datetime.now(UTC) - since[-1].at < timedelta(days=1)
+    return datetime.now(UTC) - datetime.fromisoformat(history.past[0].time) < timedelta(days=1)
 
 
 # With the cluster
@@ -260,14 +250,13 @@ def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    """A plain `pulumi up` leaves it: Pulumi compares the settings with its state alone."""
     operation = snapshot.operation
     runs = operation if operation and not operation.killed else None
     if runs and runs.is_local:
         return
-    fix = f"ops deploy {EVERYTHING.commit(snapshot.stack.config())}".strip()
-    if command := Command.of(runs):
-        fix = f"wait; if it was killed: ops {command.line} --break-lock"
+    fix = "wait; if it was killed, run it again with --break-lock" if runs else "pulumi up"
+    if snapshot.history.has_left_a_record and not runs:
+        fix = ROLL_BACK
     # Nobody here knows whether another machine's command, or a run of Pulumi, still works on it.
     is_unsure = bool(runs or (pending_types(snapshot.state) and not operation))
     # A paused Deployment has a finding of its own.
@@ -275,11 +264,10 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     for drift in drifts[:_MOST_DRIFTS]:
         symptom = _symptom(drift)
         critical = symptom != "scaled by hand" or not drift.live["spec"]["replicas"]
-        own_fix = "" if snapshot.unfinished_release else fix
         cause = str(drift)
         if symptom == "changed by hand" and drift.kind == "Deployment":
             cause += ". If you have undone a bad release, run `rollback` instead"
-        yield Finding(drift.name, symptom, "", cause, own_fix, critical, unknown=is_unsure)
+        yield Finding(drift.name, symptom, "", cause, fix, critical, unknown=is_unsure)
         fix = "" if critical else fix
     if more := drifts[_MOST_DRIFTS:]:
         yield Finding(f"{len(more)} more objects", "not as declared", "", "", "", unknown=is_unsure)
@@ -353,7 +341,7 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the vendors": _unreachable_sources,
     "the servers": _servers,
-    "Pulumi's history": _updates,
+    "the release": _release,
     "the move": moving.check,
     "the settings": _secrets,
     "the database's backups": _database,

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
@@ -10,10 +11,9 @@ from typing import Final, Literal
 
 from honeydue.clients import urls
 from honeydue.clients.diagnosis import Fact, Finding, is_ours
-from honeydue.clients.kubernetes import Object, dig, name_of
+from honeydue.clients.kubernetes import TAG_ANNOTATION, Object, dig, name_of
 from honeydue.clients.log_lines import sanitize
 from honeydue.errors import OpsError
-from ops.pulumi.history import commit_of
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
 from ops.status.checks import Line, Traffic
@@ -125,13 +125,13 @@ def _services(snapshot: Snapshot) -> dict[str, Object]:
 
 
 def _pods(service: Object) -> str:
-    """`3 of 3 ready, release 237c6b8`"""
+    """`3 of 3 ready, commit 237c6b8`"""
     status = service.get("status") or {}
     ready = status.get("readyReplicas") or status.get("numberReady") or 0
     wanted = dig(service, "spec", "replicas") or status.get("desiredNumberScheduled") or 0
     pods = f"{ready} of {wanted} ready"
-    release = commit_of(service)
-    text = f"{pods}, release {release}" if release else pods
+    commit = dig(service, "metadata", "annotations", TAG_ANNOTATION) or ""
+    text = f"{pods}, commit {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods
     return text if ready >= wanted else paint(text, "red")
 
 

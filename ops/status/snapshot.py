@@ -14,17 +14,16 @@ from honeydue.clients import urls
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.diagnosis import KINDS
 from honeydue.clients.kubernetes import Object
+from honeydue.clients.lock import Operation, current
 from honeydue.config import services
-from honeydue.config.middlewares import expected_statuses
 from honeydue.errors import OpsError
-from ops.cluster import drift
+from honeydue.release import drift, smoke_test
+from honeydue.release.record import History
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
-from ops.lock import Operation, current
+from ops.moving import progress
 from ops.pulumi.changes import table_of
-from ops.pulumi.history import PastRelease, timeline, updates
-from ops.pulumi.stack import Stack
-from ops.release.unfinished import Command, unfinished_release
+from ops.pulumi.stack import Stack, Update
 
 
 @dataclass
@@ -34,7 +33,8 @@ class Snapshot:
     stack: Stack
     silent: dict[str, OpsError] = field(default_factory=dict)
     state: Mapping[str, Any] | None = None
-    updates: Sequence[PastRelease] = ()
+    updates: Sequence[Update] = ()
+    """Pulumi's last runs, newest first."""
     answers: Sequence[urls.UrlAnswer] = ()
     losses: Losses | None = None
     cluster: Cluster | None = None
@@ -46,18 +46,13 @@ class Snapshot:
     forged: ForgedPlanError | None = None
 
     @cached_property
-    def history(self) -> list[PastRelease]:
-        return timeline(self.updates)
+    def history(self) -> History:
+        return self.stack.releases() if self.state else History()
 
     @cached_property
     def table(self) -> services.Table:
-        """That of the last update, or else that of the settings."""
-        of_the_update = table_of(self.updates[0].config, self.stack.name) if self.updates else {}
-        return of_the_update or table_of(self.stack.config(), self.stack.name)
-
-    @cached_property
-    def unfinished_release(self) -> Command | None:
-        return unfinished_release(self.operation, self.updates, self.state, self.drifts)
+        """That of the last release, or else that of the settings."""
+        return table_of(self.history.config or self.stack.config(), self.stack.name)
 
     @contextmanager
     def asking(self, whom: str) -> Iterator[None]:
@@ -69,16 +64,13 @@ class Snapshot:
 
 def take_snapshot(stack: Stack) -> Snapshot:
     """Asks Pulumi, the cluster, Hetzner and the public URLs at once."""
-    snapshot, outputs = Snapshot(stack), {}
+    snapshot = Snapshot(stack)
     with ThreadPoolExecutor() as pool:
         with snapshot.asking("Pulumi's state"):
-            history = pool.submit(updates, stack, secrets=True)
-            outputs = stack.outputs()
+            history = pool.submit(stack.history, 10)
             snapshot.state, snapshot.updates = stack.state(), history.result()
-        if not outputs.get("urls"):
-            meant = expected_statuses(snapshot.table)
-            outputs = {"urls": services.urls(snapshot.table), "expectedStatuses": meant}
-        answers = pool.submit(urls.check_outputs, outputs)
+        hosts = services.hosts(snapshot.table.values())
+        answers = pool.submit(smoke_test.ask, snapshot.table, hosts)
         if snapshot.state:
             losses = pool.submit(Losses.of, stack)
             with snapshot.asking("the cluster"):
@@ -103,4 +95,5 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
         snapshot.forged = error
     snapshot.cluster = cluster
     with snapshot.asking("the comparison with the cluster"):
-        snapshot.drifts = drift.compare(snapshot.stack, cluster)
+        expected = progress.scaling(snapshot.stack, cluster).expected
+        snapshot.drifts = drift.compare(cluster, snapshot.stack.state()["resources"], expected)

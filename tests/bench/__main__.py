@@ -24,6 +24,8 @@ from rehearsal.home import REPOSITORY, Home
 from rehearsal.registry import gitea, service
 from rehearsal.tools.binaries import PULUMI_VERSION
 from tests.production.operator import OPS, Operator
+from tests.production.test_table import templates
+from tests.production.test_upgrade import take_version_2
 
 ROUNDS: Final = 3
 PREVIEW: Final = ("pulumi", "preview", "--expect-no-changes")
@@ -42,11 +44,12 @@ PAGE: Final = """\
 
 Written by `make bench` on {date}: Pulumi {pulumi}, {cores} processors, in a rehearsal.
 
-Each figure is a ratio of two wall times from the same session, and a median of {rounds} runs.
+Each figure is a ratio of two wall times from the same session, and a median of {rounds} or more.
 
 | this | takes so many times as long as | |
 |---|---|---|
 | a preview with nothing to change | a preview of an empty program | **{preview:.1f}** |
+| that preview | that of version 2.0, without summary and drift | **{version_2:.2f}** |
 | that preview with 5 managers and 10 agents | the one with 3 managers | **{nodes:.1f}** |
 | that preview with 30 services | the one with 3 | **{services:.1f}** |
 | `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | {deploy} |
@@ -54,8 +57,9 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 
 Each of the 27 other services has a port, and every third one a host.
 
-`ops deploy` also shows a preview, checks whether the other two services have changed, and asks
-the public URLs. Both sides build and push the image, and both wait for the pods.
+`ops deploy` also shows a preview, takes a backup, checks whether the other two services have
+changed, and asks the public URLs.
+Both sides build and push the image, and both wait for the pods.
 """
 
 
@@ -75,6 +79,19 @@ def preview_against_empty(operator: Operator, folder: Path) -> float:
     empty.must("pulumi", "stack", "init", STACK)
     empty.up()
     return median(seconds(operator, *PREVIEW) / seconds(empty, *PREVIEW) for _ in range(ROUNDS))
+
+
+def preview_against_version_2(operator: Operator, folder: Path) -> float:
+    """Each version has a production of its own, and they take turns."""
+    old = Operator.in_folder(folder)
+    take_version_2(old.checkout)
+    try:
+        assert old.rehearsal().code == 0
+        return median(
+            seconds(operator, *PREVIEW) / seconds(old, *PREVIEW) for _ in range(3 * ROUNDS)
+        )
+    finally:
+        old.rehearsal("reset")
 
 
 def more_nodes_against_three(operator: Operator) -> float:
@@ -128,12 +145,12 @@ def deploy_against_by_hand(operator: Operator) -> float:
         return seconds(operator, *command)
 
     by_ops = median(release(*OPS, "deploy", "--yes") for _ in range(ROUNDS))
-    image = operator.output("images")["api"].partition("@")[0]
+    image = templates(operator)["api"]["spec"]["containers"][0]["image"].partition("@")[0]
     password = base64.b64encode(f"{gitea.USER}:{gitea.PASSWORD}".encode()).decode()
     credentials = json.dumps({"auths": {image.partition("/")[0]: {"auth": password}}})
     script = BY_HAND.format(app=shlex.quote(str(app)), image=image, login=shlex.quote(credentials))
     by_hand = median(release("sh", "-ec", script) for _ in range(ROUNDS))
-    operator.must(*OPS, "repair", "--yes")  # takes back what kubectl has changed
+    operator.up()  # takes back what kubectl has changed
     return by_ops / by_hand
 
 
@@ -145,6 +162,7 @@ def measure(operator: Operator, folder: Path) -> str:
     assert rehearsed.code == 0, rehearsed.text
     print("previews", flush=True)
     preview = preview_against_empty(operator, folder / "empty")
+    version_2 = preview_against_version_2(operator, folder / "old")
     print("more services", flush=True)
     services = thirty_services_against_three(operator)
     print("releases", flush=True)
@@ -158,6 +176,7 @@ def measure(operator: Operator, folder: Path) -> str:
         cores=os.cpu_count(),
         rounds=ROUNDS,
         preview=preview,
+        version_2=version_2,
         services=services,
         deploy=deploy,
         rollback=rollback,

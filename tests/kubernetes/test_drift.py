@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
+import copy
 import json
 import subprocess
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_of
-from ops.cluster import drift
+from honeydue.release import drift
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
 from tests.program.cluster_program import declared
@@ -31,11 +31,10 @@ class Production:
         self._file.write_text(kubeconfig)
         # The rule which images may run would refuse those of the other tests.
         self.entries: list[dict[str, Any]] = [
-            {"type": resource.type, "inputs": resource.inputs}
+            {key: getattr(resource, key) for key in ("type", "urn", "inputs", "outputs")}
             for resource in declared()
             if resource.type.startswith("kubernetes:") and "Admission" not in resource.type
         ]
-        self.stack: Any = SimpleNamespace(state=lambda: {"resources": self.entries}, config=dict)
         for entry in self.entries:
             self.apply(entry)
         self.restore()  # Another test may have left its own objects.
@@ -50,7 +49,7 @@ class Production:
         subprocess.run(["sh", "-ec", f"{kubectl}; {line}"], check=True)
 
     def drifts(self) -> list[drift.Drift]:
-        return drift.compare(self.stack, self.cluster)
+        return drift.compare(self.cluster, self.entries, lambda manifest, _: manifest)
 
     def restore(self) -> None:
         for difference in self.drifts():
@@ -59,7 +58,7 @@ class Production:
     def entry(self, kind: str, name: str) -> dict[str, Any]:
         """A copy."""
         named = (entry for entry in self.entries if entry["inputs"]["metadata"]["name"] == name)
-        return dict(json.loads(json.dumps(next(e for e in named if e["inputs"]["kind"] == kind))))
+        return copy.deepcopy(next(e for e in named if e["inputs"]["kind"] == kind))
 
 
 @pytest.fixture

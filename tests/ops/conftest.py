@@ -11,7 +11,6 @@ import pytest
 from honeydue.clients import urls
 from ops.cluster.losses import Losses
 from ops.pulumi import stack
-from ops.vendors import images
 from rehearsal.home import Home
 from rehearsal.tools import pulumi
 from tests.ops.production import Production, environment
@@ -51,12 +50,14 @@ def production(
     for name, value in environment(tmp_path, programs).items():
         monkeypatch.setenv(name, value)
     monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 0)
-    monkeypatch.setattr(images, "prune", lambda *_: None)  # there is none
     monkeypatch.setattr(Losses, "of", lambda _: Losses(["honeydue-1"]))
     state, port = deployed
     shutil.copytree(state, tmp_path / "state", dirs_exist_ok=True)
     fake = Production(tmp_path)
     monkeypatch.setattr(stack, "_connect", lambda _: fake.cluster)
-    monkeypatch.setattr("ops.rollback.running", lambda *_: fake.running)
+    monkeypatch.setattr(
+        "honeydue.release.smoke_test.ask",
+        lambda *_: urls.check({"api": [f"http://127.0.0.1:{port}"]}),
+    )
     with fake.serving(port):
         yield fake

@@ -1,15 +1,11 @@
 """A small production for `ops`: a real Pulumi stack in a folder, whose program has no plugins.
 
-Its Deployments are components of that type, so that `up` takes two seconds. A release in
-`unhealthy` rolls out, and its URL answers 503; the release `nobuild` cannot be built. While there
-is a file `hold`, `up` writes the file `begun` and waits.
+The URL of a release in `unhealthy` answers 503.
 """
 
 from __future__ import annotations
 
-import json
 import os
-import re
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -25,36 +21,11 @@ from tests.program.fake_cluster import FakeCluster
 
 PROJECT = f"name: honeydue\nruntime: {{name: python, options: {{virtualenv: {sys.prefix}}}}}\n"
 PROGRAM = """
-import json
-import time
-from pathlib import Path
 import pulumi
 
-settings = pulumi.Config("honeydue")
-release = settings.require("release")
-environment = settings.require_object("environment")
-
-
-class Deployment(pulumi.ComponentResource):
-    def __init__(self, name, **props):
-        super().__init__("kubernetes:apps/v1:Deployment", name, props)
-
-
-if not pulumi.runtime.is_dry_run():
-    while Path("hold").exists():
-        Path("begun").touch()
-        time.sleep(0.1)
-    if release == "nobuild":
-        raise pulumi.RunError("the build failed")
-    Path("running").write_text(release)
-    Path("environment").write_text(json.dumps(environment))
-pods = {"metadata": {"name": "api"}, "spec": {"replicas": 3}}
-Deployment("api", release=release, environment=environment, **pods)
-pulumi.export("urls", {"api": Path("url").read_text()})
 pulumi.export("adminKubeconfig", "see tests/ops/conftest.py")
 pulumi.export("nodes", ["honeydue-1"])
-pulumi.export("release", release)
-pulumi.export("images", {"api": f"registry/api@sha256:{release}"})
+pulumi.export("release", pulumi.Config("honeydue").require("release"))
 """
 
 SETTINGS = """\
@@ -77,7 +48,6 @@ class Production:
             "Pulumi.yaml": PROJECT,
             "Pulumi.test.yaml": SETTINGS,
             "__main__.py": PROGRAM,
-            "running": "aaaaaaa",
         }
         for name, text in files.items():
             (folder / name).write_text(text)
@@ -93,25 +63,6 @@ class Production:
     def state(self) -> Path:
         """Pulumi's own file."""
         return self.folder / "state/.pulumi/stacks/honeydue/test.json"
-
-    @property
-    def running(self) -> str:
-        return (self.folder / "running").read_text()
-
-    @property
-    def port(self) -> str:
-        """EMAIL_PORT, as it runs."""
-        return str(json.loads((self.folder / "environment").read_text())["EMAIL_PORT"])
-
-    @property
-    def settings(self) -> str:
-        """The operator's own file."""
-        return (self.folder / "Pulumi.test.yaml").read_text()
-
-    def edit(self, port: str) -> None:
-        """The operator changes EMAIL_PORT."""
-        text = re.sub("(?<=EMAIL_PORT: ).*", f'"{port}"', self.settings)
-        (self.folder / "Pulumi.test.yaml").write_text(text)
 
     @property
     def release(self) -> str:
@@ -144,11 +95,10 @@ class Production:
 
         def answer(environ: Any, start: Any) -> Any:
             self.hiccups -= 1
-            is_unhealthy = self.hiccups >= 0 or self.running in self.unhealthy
+            is_unhealthy = self.hiccups >= 0 or self.release in self.unhealthy
             return Response(status=503 if is_unhealthy else 200)(environ, start)
 
         listener = Listener(answer, port=port).start()
-        (self.folder / "url").write_text(listener.url)
         yield listener.port
         listener.stop()
 

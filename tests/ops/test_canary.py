@@ -27,4 +27,4 @@ def test_canary_statistics_count_only_the_pods_own_requests() -> None:
 def test_canary_refuses_without_a_terminal(production: Production) -> None:
     with pytest.raises(OpsError, match="no terminal"):
         deploy(production.stack, "bbbbbbb", canary=True, yes=True)
-    assert production.running == "aaaaaaa"
+    assert production.release == "aaaaaaa"

@@ -19,27 +19,12 @@ from ops.pulumi.stack import Stack
 from tests.ops.production import Production
 
 
-def test_the_exit_code_says_what_runs(
-    production: Production, capsys: pytest.CaptureFixture[str]
-) -> None:
-    production.unhealthy = {"bbbbbbb"}
-    assert cli.main(["deploy", "bbbbbbb", "--yes"]) == 3
-    assert production.running == production.release == "aaaaaaa"
-    capsys.readouterr()
-    assert cli.main(["releases"]) == 0
-    output = capsys.readouterr().out.splitlines()
-    assert [line.split()[0] for line in output] == ["Release", "aaaaaaa", "bbbbbbb", "aaaaaaa"]
-    assert "rolled back" in output[2]
-
-
 @pytest.mark.usefixtures("production")
 def test_wrong_usage_and_refusals_have_their_codes(capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["deploy", "--no-such-option"]) == 2
     assert cli.main(["nodes", "--stack", "test", "restart"]) == 2  # it would take another stack
     assert cli.main(["rollback", "9999999", "--yes"]) == 1
-    assert "fix: ops releases" in capsys.readouterr().err
-    assert cli.main(["deploy", "bbbbbbb"]) == 1  # nobody can be asked
-    assert "--yes" in capsys.readouterr().err
+    assert "no release is recorded" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("error", [OpsError("Hetzner refuses"), OSError("disk"), KeyError("bug")])

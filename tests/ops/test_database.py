@@ -112,6 +112,8 @@ def test_restore_says_how_much_room_it_needs_before_it_writes(
 def test_a_job_that_disappears_ends_the_wait(monkeypatch: pytest.MonkeyPatch, then: Any) -> None:
     stack, running = mock.Mock(), {"metadata": {"name": "job", "uid": "ours"}, "status": {}}
     stack.connect().find.side_effect = [{"kind": "CronJob"}, running, then]
-    monkeypatch.setattr(database, "job_credentials", lambda _: {"database": {}})
+    monkeypatch.setattr(
+        "honeydue.application.database_runs.job_credentials", lambda _: {"database": {}}
+    )
     with pytest.raises(OpsError, match="deleted or replaced"):
         database.run(stack, "backup")

@@ -1,360 +1,279 @@
-"""What a release does to production, with the real Pulumi CLI. tests/production/test_deploy.py has
-a whole one, whose rollout fails."""
+"""`ops deploy` and `ops rollback`, with a real settings file and a production without Pulumi.
+
+tests/production has them on a cluster.
+"""
 
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Callable
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 from unittest import mock
 
 import pytest
 
-from honeydue.clients import urls
-from honeydue.errors import OpsError
-from ops.deploy import _may_migrate, deploy
-from ops.lock import acquire_lock
-from ops.pulumi.changes import difference
-from ops.pulumi.failures import LockedError, UpdateError
+from honeydue.config import changes, go_yaml, mode
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.release.record import History
+from ops import releases
+from ops.deploy import deploy
+from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import JOB
-from ops.release import plan
-from ops.release.rollout import Rollout
 from ops.rollback import rollback
-from ops.status import health
-from ops.terminal import Clock
-from tests.ops.production import Production
-from tests.ops.test_status import node
-from tests.program.fake_cluster import pod
+from tests.program.fake_cluster import FakeCluster
+from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited
 
-pytestmark = pytest.mark.gate
-
-_UP = Stack.up
+Output = pytest.CaptureFixture[str]
 
 
-def during(monkeypatch: pytest.MonkeyPatch, command: str, happens: Callable[[], object]) -> None:
-    """Something happens at the end of each `pulumi up` whose message begins so."""
+@dataclass
+class Backend:
+    """`ends`: how the runs of a commit end. `meanwhile`: happens during each run."""
 
-    def up(stack: Stack, *, message: str, **options: Any) -> None:
-        _UP(stack, message=message, **options)
-        if message.startswith(command):
-            happens()
-
-    monkeypatch.setattr(Stack, "up", up)
+    production: Production
+    ends: dict[str, End] = field(default_factory=lambda: {"badbad0": "fails"})
+    meanwhile: Callable[[], object] = lambda: None
 
 
-def test_a_release_without_progress_is_rolled_back_and_the_settings_too(
-    production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+class FakeStack(Stack):
+    def __init__(self, folder: Path) -> None:
+        super().__init__("prod", folder)
+        self.fake = Backend(Production().run(Production().plan(FIRST)))
+        self.api = FakeCluster()
+        self.file.write_text(go_yaml.dump({"config": FIRST}))
+
+    def config(self, **_: bool) -> dict[str, Any]:  # Nothing is encrypted.
+        return super().config()
+
+    def set(self, path: str, value: Any, **_: bool) -> None:
+        super().set(path, value)
+
+    def state(self) -> dict[str, Any]:
+        return {"secrets_providers": {"type": "passphrase", "state": {"salt": ""}}}
+
+    def releases(self) -> History:
+        return self.fake.production.history
+
+    def connect(self) -> FakeCluster:
+        return self.api
+
+    def locked(self) -> None:
+        return None
+
+    def preview(self, *_: Any, **__: Any) -> list[Any]:
+        return []
+
+    def up(self, *_: Any, **__: Any) -> None:
+        production = self.fake.production
+        if number := mode.rollback_target():
+            plan = production.plan_rollback(str(number), code_only=mode.is_set(mode.CODE_ONLY))
+        else:
+            plan = production.plan(self.config())
+        self.changes.append("api")
+        self.fake.meanwhile()
+        end = self.fake.ends.get(plan.release.commit, "passes")
+        self.fake.production = production.run(plan, end)
+        if end == "fails":
+            raise UpdateError([("", "api: its new pod cannot start")])
+
+    def edit(self, edits: dict[str, Any]) -> None:
+        self.file.write_text(go_yaml.dump({"config": edited(self.config(), edits)}))
+
+    def release(self, commit: str, edits: dict[str, Any]) -> None:
+        self.edit(edits)
+        assert deploy(self, commit, yes=True, allow_danger=True) == 0
+
+    def running(self, path: str = "release") -> Any:
+        return changes.value(self.releases().config, f"honeydue:{path}")
+
+    def is_as_its_file(self) -> bool:
+        return not self.fake.production.plan(self.config()).is_an_attempt
+
+
+@pytest.fixture
+def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr("ops.rollback.Cloudflare", mock.Mock())
+    return FakeStack(tmp_path)
+
+
+def refusal(stack: FakeStack, command: Callable[..., object], *words: str, **options: bool) -> str:
+    """Return the error of a command that has changed nothing, in spite of --yes."""
+    before = (stack.releases(), stack.file.read_text())
+    with pytest.raises(OpsError) as refused:
+        command(stack, *words, yes=True, **options)
+    assert (stack.releases(), stack.file.read_text()) == before
+    return str(refused.value)
+
+
+def test_a_deploy_leaves_the_same_history_as_pulumi_up(stack: FakeStack, capsys: Output) -> None:
+    edits = {"environment.EMAIL_PORT": "2525", "dns.clientLimit": 5}
+    before = stack.fake.production
+    stack.release("bbbbbbb", edits)
+    assert stack.fake.production == before.run(
+        before.plan(edited(FIRST, {**edits, "release": "bbbbbbb"}))
+    )
+    assert stack.is_as_its_file()
+    assert stack.config()["honeydue:images"] == stack.releases().records[0].release.digests
+    releases.show(stack)
+    line = r"2 +2026-12-27 03:00 +anna@laptop +bbbbbbb +environment.EMAIL_PORT, commit"
+    assert re.search(line, capsys.readouterr().out)
+
+
+def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
+    stack: FakeStack, capsys: Output
 ) -> None:
-    def fail() -> None:
-        """What Kubernetes' plugin says after ten minutes."""
-        urn = "urn:pulumi:test::honeydue::kubernetes:apps/v1:Deployment::api"
-        raise UpdateError([(urn, "progress deadline exceeded")])
+    stack.release("bbbbbbb", {})
+    edits = {"environment.POSTGRES_DB": "restored", "secrets.POSTGRES_PASSWORD": "a-rotated-one"}
+    stack.release("bbbbbbb", edits)
+    capsys.readouterr()
+    ways = re.findall("ops rollback .*", refusal(stack, rollback))
+    assert ways == ["ops rollback 2 --allow-danger", "ops rollback 1 --code-only"]
+    assert re.search(
+        "(?s)POSTGRES_PASSWORD gets a value.*another database", capsys.readouterr().out
+    )
+    assert "run already" in refusal(stack, rollback, code_only=True)
+    assert rollback(stack, "1", code_only=True, yes=True) == 0
+    assert stack.running() == "aaaaaaa"
+    assert {path: stack.running(path) for path in edits} == edits
+    assert stack.is_as_its_file()
 
-    during(monkeypatch, "deploy", fail)
-    outcome = deploy(production.stack, "bbbbbbb", yes=True)
-    assert outcome == 3
-    assert production.running == production.release == "aaaaaaa"
-    assert re.search("(?s)deadline exceeded.*runs aaaaaaa again.$", capsys.readouterr().out)
 
-
-def test_a_change_that_is_in_no_commit_is_named_before_anything_else(
-    production: Production, capsys: pytest.CaptureFixture[str]
+def test_a_commit_with_basic_auth_and_another_host_for_admin(
+    stack: FakeStack, capsys: Output
 ) -> None:
-    app = str(production.folder / "app")
-    git = ["git", "-C", app, "-c", "user.name=test", "-c", "user.email=test@honeydue.test"]
-    subprocess.run(["git", "init", "--quiet", app], check=True)
-    commit = ["commit", "--quiet", "--no-gpg-sign", "--allow-empty", "--message=a commit"]
-    subprocess.run([*git, *commit], check=True)
-    production.stack.set("honeydue:app.path", "app")
-    Path(app, "new.go").touch()
-    deploy(production.stack, yes=True)
-    assert re.search(r"in no commit: new.go.*Production runs", capsys.readouterr().out, re.DOTALL)
+    guard = {"services.admin.middlewares": PASSWORD, "secrets.USERS": USERS}
+    access = {"dns.adminHosts": ["panel"], "dns.adminEmails": ["me@myhoneydue.com"]}
+    stack.release("bbbbbbb", {"services.admin.hosts": ["panel"], **guard, **access})
+    capsys.readouterr()
+    refusal(stack, rollback)
+    assert re.findall("DANGER: (.*)", capsys.readouterr().out) == [
+        "admin.myhoneydue.com/ loses Cloudflare Access",
+        "admin.myhoneydue.com/ loses its password",
+        "the host panel.myhoneydue.com goes",
+    ]
+    assert rollback(stack, yes=True, allow_danger=True) == 0
+    assert stack.is_as_its_file()
 
 
-def test_without_rollback_the_bad_release_stays(production: Production) -> None:
-    production.unhealthy = {"bbbbbbb"}
-    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
-    assert production.running == production.release == "bbbbbbb"
+def test_a_commit_with_the_four_b2_settings(stack: FakeStack) -> None:
+    paths = (
+        "environment.B2_BUCKET_NAME",
+        "environment.B2_ENDPOINT",
+        "secrets.B2_KEY_ID",
+        "secrets.B2_APP_KEY",
+    )
+    four = {path: stack.running(path) for path in paths}
+    stack.release("bbbbbbb", dict.fromkeys(four))
+    stack.release("ccccccc", four)
+    assert rollback(stack, yes=True) == 0
+    assert {stack.running(path) for path in four} == {None}
+    assert stack.is_as_its_file()
 
 
-@pytest.mark.parametrize(
-    "how", ["--no-rollback", "and pulumi up", "and a second one", "pulumi up", "pulumi up twice"]
-)
-def test_no_rollback_goes_to_a_release_whose_users_got_errors(
-    production: Production, how: str
+def test_a_commit_with_another_mail_vendor(stack: FakeStack) -> None:
+    new = {
+        "environment.EMAIL_HOST": "smtp.other.net",
+        "secrets.EMAIL_HOST_PASSWORD": "the-other-one",
+    }
+    old = {path: stack.running(path) for path in new}
+    stack.release("bbbbbbb", new)
+    refusal(stack, rollback)
+    assert rollback(stack, yes=True, allow_danger=True) == 0
+    assert {path: stack.running(path) for path in new} == old
+
+
+def test_an_older_settings_file_as_in_a_second_clone(stack: FakeStack, capsys: Output) -> None:
+    stack.release("bbbbbbb", {})
+    stack.edit({"database.backups": None, "environment.EMAIL_PORT": "2525"})
+    assert rollback(stack, yes=True) == 0
+    assert stack.running("database.backups")
+    (copy,) = re.findall("Your old version is (.*)", capsys.readouterr().out)
+    assert "2525" in Path(copy).read_text()
+    assert "--allow-danger" in refusal(stack, deploy, "bbbbbbb")
+
+
+def test_a_broken_settings_file_stops_no_rollback(stack: FakeStack, capsys: Output) -> None:
+    stack.release("bbbbbbb", {})
+    stack.file.write_text("half an edit: {")
+    rollback(stack, yes=True)
+    assert stack.running() == "aaaaaaa"
+    assert "was not written" in capsys.readouterr().out
+
+
+def test_a_rollback_that_changes_hosts_is_refused_without_cloudflare(
+    stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    production.unhealthy = {"bbbbbbb", "ddddddd"}
-    if how.startswith("pulumi up"):
-        production.stack.set("honeydue:release", "bbbbbbb")
-    else:
-        assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
-    for _ in range(("pulumi up" in how) + ("twice" in how)):
-        production.stack.up(message="")
-    if how == "and a second one":
-        assert deploy(production.stack, "ddddddd", yes=True) == 5
-    assert deploy(production.stack, "ccccccc", yes=True) == 0
-    assert rollback(production.stack, yes=True) == 0
-    assert production.running == "aaaaaaa"
+    stack.release("bbbbbbb", {"services.api.hosts": ["api"]})
+    monkeypatch.setattr("ops.rollback.Cloudflare", mock.Mock(side_effect=NoAnswerError("silence")))
+    assert "--code-only" in refusal(stack, rollback)
+    assert rollback(stack, yes=True, code_only=True) == 0
 
 
-def test_a_release_stays_a_good_one_when_nobody_reached_cloudflare(
-    production: Production, monkeypatch: pytest.MonkeyPatch
+def test_a_failed_deploy_goes_back_and_leaves_the_file_alone(stack: FakeStack) -> None:
+    stack.edit({"environment.EMAIL_PORT": "2525"})
+    text = stack.file.read_text()
+    assert deploy(stack, "badbad0", yes=True) == 3
+    assert (stack.running(), stack.running("environment.EMAIL_PORT")) == ("aaaaaaa", None)
+    assert not stack.releases().is_unfinished
+    assert stack.file.read_text() == text
+
+
+def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
+    stack: FakeStack,
 ) -> None:
-    during(monkeypatch, "deploy", lambda: monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1"))
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 4
-    monkeypatch.delenv("HONEYDUE_EDGE")
-    production.stack.set("honeydue:release", "ccccccc")
-    production.stack.up(message="")
-    assert rollback(production.stack, yes=True) == 0
-    assert production.running == "bbbbbbb"
+    with pytest.raises(OpsError, match="cannot start"):
+        deploy(stack, "badbad0", yes=True, no_rollback=True)
+    assert stack.releases().is_unfinished
+    stack.fake.ends["aaaaaaa"] = "fails"
+    with pytest.raises(OpsError, match="the rollback failed too"):
+        deploy(stack, "badbad0", yes=True)
 
 
-def test_a_release_whose_errors_have_ended_is_a_good_one_again(production: Production) -> None:
-    production.unhealthy = {"bbbbbbb"}
-    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
-    production.unhealthy = {"ccccccc"}
-    assert deploy(production.stack, "ccccccc", yes=True) == 3
-    assert production.running == "bbbbbbb"
+def test_a_url_that_failed_before_causes_no_rollback_and_no_success(stack: FakeStack) -> None:
+    stack.fake.ends["bbbbbbb"] = "was broken"
+    assert deploy(stack, "bbbbbbb", yes=True) == 5
+    assert (stack.running(), len(stack.releases().records)) == ("bbbbbbb", 1)
 
 
-def test_url_that_failed_before_causes_no_rollback_and_no_success(
-    production: Production, capsys: pytest.CaptureFixture[str]
-) -> None:
-    production.unhealthy = {"aaaaaaa", "bbbbbbb"}
-    outcome = deploy(production.stack, "bbbbbbb", yes=True)
-    assert outcome == 5
-    assert production.running == production.release == "bbbbbbb"
-    assert "users get an error, as before" in capsys.readouterr().out
-
-
-def test_url_that_failed_only_once_before_still_causes_a_rollback(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(urls, "TIMEOUT_SECONDS", 3)
-    monkeypatch.setattr(urls, "_PAUSE", 0)
-    production.hiccups, production.unhealthy = 1, {"bbbbbbb"}
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 3
-    assert production.running == "aaaaaaa"
-
-
-def test_a_deploy_brings_the_settings_too_and_remembers_the_images(production: Production) -> None:
-    production.edit(port="2525")
-    assert deploy(production.stack, "aaaaaaa", yes=True) == 0
-    assert production.port == "2525"
-    assert production.stack.config()["honeydue:images"] == {"api/aaaaaaa/": "sha256:aaaaaaa"}
-
-
-def test_failed_settings_are_removed_from_the_file_and_named(
-    production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    """The next plain `pulumi up` would bring them again."""
-    production.stack.set("honeydue:secrets.POSTGRES_PASSWORD", "first-password", secret=True)
-    deploy(production.stack, "bbbbbbb", yes=True)
-    before = production.stack.config(secrets=True)
-    production.stack.set("honeydue:secrets.POSTGRES_PASSWORD", "wrong-password", secret=True)
-    production.edit(port="2525")
-    answers = iter((production.unhealthy.add, production.unhealthy.discard))
-    during(monkeypatch, "", lambda: next(answers)("bbbbbbb"))  # bad, and good after the rollback
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 3
-    assert production.stack.config(secrets=True) == before
-    assert production.port == "587"
-    output = capsys.readouterr().out
-    assert "environment.EMAIL_PORT" in output
-    assert "secrets.POSTGRES_PASSWORD" in output
-    assert "-password" not in output
-    (kept,) = re.findall(r"Your version of the file: (.*)", output)
-    assert "2525" in Path(kept).read_text()
-
-
-@pytest.mark.parametrize("good", [True, False])
-def test_an_edit_during_a_rollout_stays_and_is_not_deployed(
-    production: Production, monkeypatch: pytest.MonkeyPatch, good: bool
-) -> None:
-    during(monkeypatch, "deploy", lambda: production.edit(port="2525"))
-    production.unhealthy = set() if good else {"bbbbbbb"}
-    assert deploy(production.stack, "bbbbbbb", yes=True) == (0 if good else 3)
-    assert production.running == production.release == ("bbbbbbb" if good else "aaaaaaa")
-    assert production.port == "587"
-    assert 'EMAIL_PORT: "2525"' in production.settings
-
-
-def test_a_release_names_the_lost_node_that_a_new_worker_would_wait_for(
-    production: Production,
-) -> None:
-    worker = {"metadata": {"name": "worker"}, "spec": {"strategy": {"type": "Recreate"}}}
-    production.objects(node("honeydue-2", "Unknown"), {"kind": "Deployment", **worker})
-    production.cluster.pods = [pod("w", "honeydue-2", **{"app.kubernetes.io/name": "worker"})]
-    with pytest.raises(OpsError, match="honeydue-2 is not Ready"):
-        deploy(production.stack, "bbbbbbb", yes=True)
-    assert production.running == "aaaaaaa"
-
-
-def _locked(stack: Stack, **_: Any) -> None:
-    raise LockedError(stack.name, [])
-
-
-def test_deploy_that_meets_a_locked_stack_leaves_the_settings_unchanged(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(Stack, "up", _locked)
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 1
-    assert production.running == production.release == "aaaaaaa"
-
-
-def test_a_rollback_that_finds_the_stack_locked_says_that_it_failed(
-    production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    production.unhealthy = {"bbbbbbb"}
-    during(monkeypatch, "deploy", lambda: monkeypatch.setattr(Stack, "up", _locked))
-    outcome = deploy(production.stack, "bbbbbbb", yes=True)
-    assert (outcome, production.running) == (4, "bbbbbbb")
-    assert "Production may still run bbbbbbb" in capsys.readouterr().out
-
-
-def test_unwritable_settings_are_reported_and_written_by_the_next_deploy(
-    production: Production, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    file = production.stack.file
-    text = file.read_text()
-    during(monkeypatch, "deploy", lambda: file.write_text("half an edit: {"))
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 4
-    assert "Pulumi.test.yaml was not written" in capsys.readouterr().out
-    file.write_text(text)
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 0
-    assert production.running == production.release == "bbbbbbb"
+def test_an_edit_during_a_rollout_stays_and_is_not_deployed(stack: FakeStack) -> None:
+    stack.fake.meanwhile = lambda: stack.edit({"environment.EMAIL_PORT": "2525"})
+    stack.release("bbbbbbb", {})
+    assert stack.running("environment.EMAIL_PORT") is None
+    assert "2525" in stack.file.read_text()
 
 
 @pytest.mark.parametrize("dry_run", [True, False])
-def test_declined_deploy_changes_nothing(
-    production: Production, dry_run: bool, monkeypatch: pytest.MonkeyPatch
+def test_a_declined_deploy_changes_nothing(
+    stack: FakeStack, dry_run: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(plan, "confirmed", lambda *_, **__: False)
-    before = production.stack.config()
-    assert deploy(production.stack, "bbbbbbb", dry_run=dry_run) == (0 if dry_run else 1)
-    assert production.stack.config() == before
-    assert production.running == "aaaaaaa"
+    monkeypatch.setattr("ops.deploy.confirmed", lambda *_, **__: False)
+    assert deploy(stack, "bbbbbbb", dry_run=dry_run) == (0 if dry_run else 1)
+    assert (stack.running(), stack.config()) == ("aaaaaaa", FIRST)
 
 
-def test_rollback_skips_releases_that_were_rolled_back(production: Production) -> None:
-    for commit in ("bbbbbbb", "ccccccc"):
-        deploy(production.stack, commit, yes=True)
-    # It fails before any service changes, so it needs no rollback.
-    outcome = deploy(production.stack, "nobuild", yes=True)
-    assert outcome == 1
-    assert production.running == production.release == "ccccccc"
-    assert rollback(production.stack, yes=True) == 0
-    assert production.running == production.release == "bbbbbbb"
-    assert rollback(production.stack, yes=True) == 0  # not to ccccccc, which was left
-    assert production.running == "aaaaaaa"
-
-
-def test_an_edit_that_was_never_deployed_does_not_keep_the_bad_release(
-    production: Production,
+def test_a_release_that_came_during_the_question_is_not_overwritten(
+    stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    deploy(production.stack, "bbbbbbb", yes=True)
-    production.edit(port="2525")
-    assert rollback(production.stack, yes=True) == 0
-    assert (production.running, production.port) == ("aaaaaaa", "587")
+    def yes_but_late(*_: object, **__: object) -> bool:
+        stack.edit({"release": "ccccccc"})
+        stack.up()
+        return True
+
+    monkeypatch.setattr("ops.deploy.confirmed", yes_but_late)
+    with pytest.raises(OpsError, match="meanwhile"):
+        deploy(stack, "bbbbbbb")
+    assert stack.running() == "ccccccc"
 
 
-def test_after_an_interrupted_release_a_rollback_goes_to_the_one_before(
-    production: Production, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    def stop() -> None:
-        raise KeyboardInterrupt
-
-    during(monkeypatch, "deploy", stop)
-    with pytest.raises(KeyboardInterrupt):
-        deploy(production.stack, "bbbbbbb", yes=True)
-    assert (production.running, production.release) == ("bbbbbbb", "aaaaaaa")
-    with acquire_lock(production.stack, "nodes restart"):
-        pass  # It is refused, or the operator says no.
-    assert "`deploy bbbbbbb`: unfinished" in health.screen(health.read(production.stack))
-    during(monkeypatch, "roll back", stop)
-    with pytest.raises(KeyboardInterrupt):
-        rollback(production.stack, yes=True)
-    monkeypatch.setattr(Stack, "up", _UP)
-    assert rollback(production.stack, yes=True) == 0
-    assert production.running == production.release == "aaaaaaa"
-    assert "unfinished" not in health.screen(health.read(production.stack))
+def test_a_deploy_without_a_record_to_go_back_to_is_refused(stack: FakeStack) -> None:
+    stack.fake.production = Production()
+    assert "pulumi up" in refusal(stack, deploy, "bbbbbbb")
 
 
-def test_a_rollback_brings_the_environment_of_its_release_but_not_its_database(
-    production: Production,
-) -> None:
-    production.stack.set("honeydue:environment.POSTGRES_DB", "honeydue")
-    deploy(production.stack, "bbbbbbb", yes=True)
-    production.stack.set("honeydue:environment.POSTGRES_DB", "restored")
-    production.edit(port="2525")
-    deploy(production.stack, "ccccccc", yes=True)
-    assert rollback(production.stack, yes=True) == 0
-    assert production.running == "bbbbbbb"
-    environment = production.stack.config()["honeydue:environment"]
-    assert environment == {"EMAIL_PORT": "587", "POSTGRES_DB": "restored"}
-    images = production.stack.config()["honeydue:images"]
-    assert images == {"api/bbbbbbb/": "sha256:bbbbbbb"}, "no new build"
-
-
-def test_a_rollback_also_takes_an_older_bad_release_out_of_the_file(production: Production) -> None:
-    production.unhealthy = {"bbbbbbb", "ccccccc"}
-    assert deploy(production.stack, "bbbbbbb", yes=True, no_rollback=True) == 4
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 5, "nothing to do is not well"
-    production.unhealthy = {"ccccccc"}
-    assert deploy(production.stack, "aaaaaaa", yes=True) == 0
-    production.stack.set("honeydue:release", "bbbbbbb")
-    assert deploy(production.stack, "ccccccc", yes=True) == 3
-    assert production.running == production.release == "aaaaaaa"
-
-
-def test_secrets_that_the_history_cannot_decrypt_stay_as_they_are() -> None:
-    """After a change of the passphrase."""
-    config = {"honeydue:secrets": "ERROR_UNABLE_TO_DECRYPT"}
-    now = {"honeydue:secrets": {"POSTGRES_PASSWORD": "the-password"}}
-    assert difference(now, config) == {}
-
-
-def test_a_rollback_after_a_typo_takes_back_the_setting_and_not_the_code(
-    production: Production, capsys: pytest.CaptureFixture[str]
-) -> None:
-    deploy(production.stack, "bbbbbbb", yes=True)
-    production.edit(port="578")
-    production.stack.up(message="")
-    assert rollback(production.stack, yes=True) == 0
-    assert (production.running, production.port) == ("bbbbbbb", "587")
-    assert rollback(production.stack, yes=True) == 0
-    assert (production.running, production.port) == ("aaaaaaa", "587")
-    deploy(production.stack, "bbbbbbb", dry_run=True)
-    assert "it was rolled back at" in capsys.readouterr().out
-
-
-def test_replicas_that_never_get_ready_do_not_hold_the_lock_for_ever(
-    production: Production,
-) -> None:
-    api = {
-        "kind": "Deployment",
-        "metadata": {"name": "api", "generation": 2},
-        "spec": {"replicas": 3, "progressDeadlineSeconds": 0},
-        "status": {"observedGeneration": 2, "replicas": 3, "updatedReplicas": 3},
-    }
-    production.objects(api)
-    rollout = Rollout(production.stack, production.cluster, Clock(), fail_fast=False)
-    with pytest.raises(OpsError, match="api: its new pods do not get ready"):
-        rollout._wait_for({"api"})
-
-
-def test_a_new_image_of_a_row_with_pre_deploy_gets_a_backup_whatever_its_files_are_called() -> None:
-    table = {"api": {"build": {}, "preDeploy": ["migrate"]}}
-    before = {"honeydue:services": table, "honeydue:release": "aaaaaaa"}
-    job = mock.Mock(type=JOB, urn="::api-pre-deploy", op=mock.Mock(value="replace"))
-    build = mock.Mock(type="command", urn="Command::release")
-    variable = {"honeydue:environment": {"NEXT_PUBLIC_NAME": "b"}}
-    for change, steps, expected in (
-        ({"honeydue:release": "bbbbbbb"}, [job, build], True),
-        (variable, [job, build], True),
-        (variable, [job], False),
-    ):
-        plan = mock.Mock(good=mock.Mock(config=before), config=before | change, steps=steps)
-        assert _may_migrate(plan) == expected
+def test_service_says_whose_commit_is_meant(stack: FakeStack) -> None:
+    stack.edit({"services.web": {"build": {"path": "../web"}}})
+    assert deploy(stack, "bbbbbbb", service="web", yes=True) == 0
+    assert (stack.running(), stack.running("services.web.build.commit")) == ("aaaaaaa", "bbbbbbb")

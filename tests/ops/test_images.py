@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, Final
@@ -12,9 +11,12 @@ import pytest
 
 from honeydue.clients.registry import Credentials
 from honeydue.errors import OpsError
+from honeydue.release.pruning import prune_images
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
+from tests.release.production import FIRST, settings_of
+from tests.release.test_plan import after
 
 CREDENTIALS: Final = Credentials("gitea.honeydue.test", "admin", "token")
 
@@ -47,28 +49,15 @@ def cluster(*commits: str) -> Any:
     )
 
 
-def stack(*commits: str, failed: int = 0, days: int = 30) -> Any:
-    """That has had these releases, the newest first. So many before the newest have failed."""
-    config = {
-        "docker:registryAuth": [{"address": CREDENTIALS.server, "username": "a", "password": "c"}],
-        "honeydue:services": {row: {"build": {}} for row in ("api", "worker", "admin")},
-        "honeydue:registry": {"namespace": "admin", "token": "b"},
-    }
-    updates = [
-        SimpleNamespace(
-            config={"honeydue:release": SimpleNamespace(value=commit)},
-            **{"kind": "update", "message": "", "environment": {}},
-            result="failed" if 0 < number <= failed else "succeeded",
-            start_time=datetime.now(UTC) - timedelta(days=days),
-        )
-        for number, commit in enumerate(commits)
-    ]
-    return SimpleNamespace(
-        config=lambda **_: config,
-        history=lambda limit, **_: updates[:limit],
-        tags=dict,
-        cluster="honeydue",
-    )
+def stack() -> Any:
+    auth = {"address": CREDENTIALS.server, "username": "a", "password": "c"}
+    return SimpleNamespace(config=lambda **_: {"docker:registryAuth": [auth]})
+
+
+def prune(commits: list[str], running: str) -> None:
+    """Prune after these releases, the newest first."""
+    history = after(*({"release": commit} for commit in reversed(commits))).history
+    prune_images(cluster(running), settings_of(FIRST), history)
 
 
 def test_an_image_that_runs_and_is_gone_is_named(
@@ -83,31 +72,18 @@ def test_an_image_that_runs_and_is_gone_is_named(
         images.missing(stack(), cluster("0000001"))
 
 
-def test_prune_keeps_running_recent_and_hand_tagged_images(folder: Path) -> None:
+def test_prune_keeps_running_recorded_and_hand_tagged_images(folder: Path) -> None:
     commits = [f"{number:07}" for number in range(50, 0, -1)]
     push(folder, *commits, "before-migration")
-    images.prune(stack(*commits), cluster("0000007"))
+    prune(commits, "0000007")
     api, worker = (
         {file.name for file in (folder / f"honeydue-{row}").iterdir()} for row in ("api", "worker")
     )
-    assert worker == {*commits[:30], "before-migration"}
-    assert api == {*worker, "0000007"}
+    assert api == worker == {*commits[:30], "before-migration", "0000007"}
 
 
 def test_prune_deletes_nothing_with_a_short_history(folder: Path) -> None:
     """As after a rebuild without the old state."""
     push(folder, *(f"{number:07}" for number in range(50)))
-    images.prune(stack("0000049", "0000048"), cluster("0000049"))
+    prune(["0000049", "0000048"], "0000049")
     assert len(list((folder / "honeydue-api").iterdir())) == 50
-
-
-def test_neither_failed_releases_nor_a_busy_week_take_a_rollbacks_image(folder: Path) -> None:
-    commits = [f"{number:07}" for number in range(80, 0, -1)]
-    push(folder, *commits)
-    images.prune(stack(*commits, days=6), cluster())
-    assert len(list((folder / "honeydue-api").iterdir())) == 80
-    images.prune(stack(*commits, failed=35), cluster())
-    assert {file.name for file in (folder / "honeydue-api").iterdir()} == {
-        commits[0],
-        *commits[36:65],
-    }

@@ -11,15 +11,13 @@ from unittest import mock
 
 import pytest
 
+from honeydue.clients.lock import NAME, current
 from honeydue.errors import OpsError
 from ops import cli, lock
 from ops.deploy import deploy
-from ops.lock import NAME, acquire_lock, current
+from ops.lock import acquire_lock
 from ops.pulumi.failures import LockedError
-from ops.pulumi.history import updates
 from ops.pulumi.stack import Stack
-from ops.release import plan
-from ops.release.unfinished import unfinished_release
 from tests.ops.production import Production
 
 
@@ -38,7 +36,7 @@ def test_held_lock_stops_every_change(production: Production) -> None:
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna on laptop") as refused:
         deploy(production.stack, "bbbbbbb", yes=True)
     assert "--break-lock" in refused.value.fix
-    assert production.running == production.release == "aaaaaaa"
+    assert production.release == "aaaaaaa"
 
 
 def test_lock_of_a_dead_process_is_ignored(
@@ -50,7 +48,8 @@ def test_lock_of_a_dead_process_is_ignored(
     os.waitpid(process, 0)
     monkeypatch.setattr("socket.gethostname", lambda: "laptop")
     begun(production, process=process)
-    assert deploy(production.stack, "bbbbbbb", yes=True) == 0
+    with acquire_lock(production.stack, "repair"):
+        pass
     cluster = production.stack.connect()
     assert current(cluster) is None
 
@@ -138,33 +137,6 @@ def test_break_lock_removes_the_existing_locks(production: Production) -> None:
         assert not file.exists()
 
 
-def test_a_forged_lock_is_read_and_names_no_commit_to_deploy(production: Production) -> None:
+def test_a_forged_lock_is_read(production: Production) -> None:
     begun(production, process=1e999)
     assert "an unknown command" in str(current(production.cluster))
-    begun(production, title="deploy 666aaaa --no-rollback")
-    killed = lock.break_cluster_lock(production.stack, force=True)
-    stack, drifts = production.stack, [mock.Mock(by_hand=False)]
-    assert unfinished_release(killed, updates(stack), stack.state(), drifts) is None
-
-
-@pytest.mark.parametrize(
-    "times", [pytest.param(1, marks=pytest.mark.gate), pytest.param(20, marks=pytest.mark.long)]
-)
-def test_a_release_that_came_during_the_question_is_the_one_to_go_back_to(
-    production: Production, monkeypatch: pytest.MonkeyPatch, times: int
-) -> None:
-    production.unhealthy, waiting, questions = {"bbbbbbb"}, list[str](), []
-
-    def confirmed(question: str, **_: bool) -> bool:
-        questions.append(question)
-        if waiting:
-            with production.stack.draft() as other_clone:
-                assert deploy(other_clone, waiting.pop()) == 0
-        return True
-
-    monkeypatch.setattr(plan, "confirmed", confirmed)
-    for number in range(times):
-        waiting.append(f"ccccc{number:02}")
-        assert deploy(production.stack, "bbbbbbb") == 3
-        assert production.running == production.release == f"ccccc{number:02}"
-    assert questions.count("deploy bbbbbbb?") == 2 * times

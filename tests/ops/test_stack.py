@@ -103,19 +103,6 @@ def test_stack_is_chosen_by_option_then_environment_then_selection(
     assert Stack.open("named").name == "named"
 
 
-def test_outputs_that_an_update_writes_are_not_replaced_by_an_older_answer(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    stack, urls = Stack("prod", tmp_path), {"urls": {"api": "https://api.honeydue.test"}}
-
-    def answer(*_: str) -> str:
-        stack._remember(urls)  # `up` goes on in another thread
-        return '{"deployment": {}}'
-
-    monkeypatch.setattr(stack, "_cli", answer)
-    assert stack.outputs() == urls
-
-
 def test_only_old_logs_are_deleted_and_no_kept_file_replaces_another(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,7 +9,7 @@ import pytest
 
 from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.errors import OpsError
-from ops.cluster import drift
+from honeydue.release import drift
 from ops.cluster.losses import Losses
 from ops.status import checks, health
 from tests.clouds.hetzner_cloud import BASE, TOKEN, running
@@ -144,7 +144,7 @@ def test_a_change_by_hand_is_named_with_the_way_back(
     production.objects(node("honeydue-1"), live)
     status = health.read(production.stack)
     assert status.verdict == verdict
-    assert "ops deploy aaaaaaa" in health.screen(status)
+    assert "pulumi up" in health.screen(status)
 
 
 def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(

@@ -48,8 +48,7 @@ def test_watch_does_not_alert_for_a_silent_backend_while_users_get_answers(
     look()
     monkeypatch.setenv("PULUMI_BACKEND_URL", f"file://{production.folder / 'away'}")
     look()
-    production.stack.set("honeydue:dns", {"zone": "honeydue.test"})  # nobody answers there
-    production.stack.set("honeydue:services.api.hosts", ["api"])
+    production.unhealthy = {"aaaaaaa"}
     look()
     _, (unknown, text), (fail, _) = reported.reports
     assert (unknown, fail) == ("/log", "/fail")

@@ -168,11 +168,17 @@ class Operator:
         for step in json.loads(self.run("pulumi", "preview", "--json").out)["steps"]:
             if step["op"] != "same":
                 steps.setdefault(step["op"], []).append(step["urn"].rsplit("::", 1)[-1])
-        return steps
+        return {operation: sorted(names) for operation, names in steps.items()}
 
     def output(self, name: str) -> Any:
         answer = self.run("pulumi", "stack", "output", name, "--show-secrets", "--json")
         return json.loads(answer.out)
+
+    def records(self) -> list[dict[str, Any]]:
+        """The part of each record that is in clear, newest first."""
+        resources = json.loads(self.run("pulumi", "stack", "export").out)["deployment"]["resources"]
+        (stash,) = (entry for entry in resources if entry["urn"].endswith("Stash::releases"))
+        return [{**record, "release": None} for record in stash["inputs"]["input"]["records"]]
 
     def settings(self) -> dict[str, Any]:
         """The configuration in the stack's file."""

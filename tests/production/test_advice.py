@@ -84,18 +84,10 @@ def test_advice_for_a_release_that_is_broken_behind_its_health_check_works(
     follow(operator, user)
 
 
-@pytest.mark.parametrize("then_pulumi_up", [False, True])
-def test_advice_for_a_killed_crashing_release_works(
-    operator: Operator, user: User, then_pulumi_up: bool
-) -> None:
-    """Pulumi's state still has the old api. `pulumi up` does not see that, and clears the list of
-    pending operations."""
+def test_advice_for_a_killed_crashing_release_works(operator: Operator, user: User) -> None:
     operator.rehearsal("behave", "api", "crashes")
     operator.kill_at("CrashLoopBackOff", *OPS, "deploy", "--yes")
     operator.rehearsal("behave", "api", "ok")
-    if then_pulumi_up:
-        operator.run("pulumi", "cancel", "--yes")
-        operator.up()
     follow(operator, user, for_seconds=30)
 
 
@@ -130,39 +122,35 @@ def test_a_rollback_after_kubectl_has_undone_the_release_does_not_bring_it_back(
     operator.rehearsal("behave", "api", "ok", "63")
     operator.must(*OPS, "deploy", "--yes")
     operator.must(*KUBECTL, "rollout", "undo", "deploy/api")
-    assert f"Production runs {before}" in operator.must(*OPS, "rollback", "--yes")
+    assert f"({before})." in operator.must(*OPS, "rollback", "--yes")
     operator.must(*OPS, "status")
 
 
-def test_advice_for_the_settings_of_a_killed_deploy_works(operator: Operator, user: User) -> None:
+def test_pulumi_up_takes_back_the_settings_of_a_killed_deploy(operator: Operator) -> None:
     file = operator.checkout / STACK_FILE
     before = file.read_text()
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "578")
-    operator.kill_at("is ready", *OPS, "deploy", operator.settings()["honeydue:release"], "--yes")
+    operator.kill_at("api: 1 of", *OPS, "deploy", operator.settings()["honeydue:release"], "--yes")
     file.write_text(before)
     operator.run("pulumi", "cancel", "--yes")
     operator.up()
-    assert "api: not as declared" in operator.run(*OPS, "status").text
-    follow(operator, user)
+    assert "unfinished" not in operator.must(*OPS, "status")
 
 
-@pytest.mark.parametrize("then", ["the fix", "repair", "rollback", "killed rollback"])
-def test_a_killed_deploy_is_named_and_goes_on_or_back(
-    operator: Operator, user: User, then: str
-) -> None:
+@pytest.mark.parametrize("then", ["deploy", "rollback", "killed rollback"])
+def test_a_killed_deploy_is_named_and_goes_on_or_back(operator: Operator, then: str) -> None:
     old = operator.settings()["honeydue:release"]
     output = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out
     (new,) = re.findall("commit (\\w+)", output)
-    operator.kill_at("is ready", *OPS, "deploy", "--yes")
+    operator.kill_at("api: 1 of", *OPS, "deploy", "--yes")
     status = operator.run(*OPS, "status").text
-    assert f"`deploy {new}`: unfinished" in status
+    assert f"the release of {new}: unfinished" in status
     assert "pulumi up" not in status
-    if then == "the fix":
-        follow(operator, user)
-    elif then == "killed rollback":
-        operator.kill_at("is restored", *OPS, "rollback", "--yes")
-    if then != "the fix":
-        print(operator.must(*OPS, then.removeprefix("killed "), "--yes"))
+    if then == "deploy":
+        assert f"ops deploy {new}" in operator.run(*OPS, "repair", "--yes").err
+    if then == "killed rollback":
+        operator.kill_at("api: ", *OPS, "rollback", "--yes")
+    print(operator.must(*OPS, then.removeprefix("killed "), "--yes"))
     assert operator.settings()["honeydue:release"] == (old if "rollback" in then else new)
     assert "unfinished" not in operator.must(*OPS, "status")
     assert operator.changes() == {}

@@ -227,9 +227,10 @@ def test_every_table_example_of_everyday_tasks_works(operator: Operator, user: U
 
     commit_web(operator, "second")
     said(operator, *DEPLOY, "--service", "web")
-    said(operator, *ROLLBACK, "--service", "web")
+    said(operator, *ROLLBACK)
     change(operator, {"admin": {"middlewares": []}})
-    said(operator, *DEPLOY)
+    assert "loses its password" in said(operator, *DEPLOY, code=1)
+    said(operator, *DEPLOY, "--allow-danger")
     user.soon(lambda: user.statuses(6, ADMIN) == {200})
     said(operator, *ROLLBACK)
     user.soon(lambda: user.statuses(6, ADMIN) == {401})

@@ -35,7 +35,7 @@ def test_a_release_comes_with_its_settings_and_a_rollback_brings_both_back(
     assert operator.changes() == {}
 
 
-def test_a_service_that_crashes_is_not_waited_for_and_its_settings_are_taken_back(
+def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
     operator: Operator,
 ) -> None:
     before = operator.settings()
@@ -45,11 +45,11 @@ def test_a_service_that_crashes_is_not_waited_for_and_its_settings_are_taken_bac
     operator.rehearsal("behave", "api", "ok")
     print(answer.text)
     assert answer.code == 3
-    assert len(answer.text.splitlines()) <= 20
-    assert "| panic: this commit crashes" in answer.out
-    assert f"runs {before['honeydue:release']} again" in answer.out.splitlines()[-1]
-    assert "environment.EMAIL_PORT" in answer.text
-    assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
+    assert len(answer.text.splitlines()) <= 30
+    assert "| panic: this commit crashes" in answer.text
+    assert f"({before['honeydue:release']}) again" in answer.out.splitlines()[-1]
+    assert operator.settings()["honeydue:environment"]["EMAIL_PORT"] == 2525
+    operator.must("pulumi", "config", "rm", "--path", "honeydue:environment.EMAIL_PORT")
     assert operator.changes() == {}
 
 

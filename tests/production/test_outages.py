@@ -116,8 +116,8 @@ def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(
         operator.edit("honeydue:dns", lambda dns: {**dns, "ssl": "flexible"})
         more = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
         operator.edit("honeydue:cluster", lambda cluster: {**cluster, "nodes": more})
-        output = operator.must(*OPS, "rollback", "--yes", **shell)
-    assert "wait for a deploy: cluster, dns.ssl" in output
+        operator.must(*OPS, "rollback", "--yes", **shell)
+    assert operator.settings()["honeydue:cluster"]["nodes"] == more
     file.write_text(before)
     assert operator.changes() == {}
 
@@ -134,7 +134,7 @@ def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize("parties", [(), PARTIES])
-def test_a_host_comes_back_with_its_records_or_they_are_named(
+def test_a_host_comes_back_with_its_records_or_the_rollback_is_refused(
     operator: Operator, user: User, parties: tuple[str, ...]
 ) -> None:
     operator.must("pulumi", "config", "rm", "--path", "honeydue:services.api.hosts[1]")
@@ -142,10 +142,10 @@ def test_a_host_comes_back_with_its_records_or_they_are_named(
     with away(operator, *parties) as shell:
         answer = operator.run(*OPS, "rollback", "--yes", **shell)
     print(answer.text)
-    assert answer.code == (5 if parties else 0)
+    assert answer.code == (1 if parties else 0)
     if parties:
-        assert "Nobody reaches honeydue.test" in answer.out.splitlines()[-1]
-        operator.up()
+        assert "Cloudflare is needed" in answer.out
+        operator.must(*OPS, "rollback", "--yes")
     user.soon(lambda: user.statuses(host="honeydue.test") == {200})
     assert operator.changes() == {}
 

@@ -32,7 +32,7 @@ SLIPS: Final = {
     "PATH=/nowhere ops status": "`pulumi` is not on the PATH",
     f"{NO_PASSPHRASE}; ops status": "passphrase of the stack rehearsal is missing",
     f"{NO_PASSPHRASE}; mkdir -p ~/.config/honeydue; echo rehearsal > ~/.config/honeydue/passphrase;"
-    " ops releases": "succeeded",
+    " ops releases": "Commit",
     "PULUMI_CONFIG_PASSPHRASE=old ops rollback": "unset PULUMI_CONFIG_PASSPHRASE",
     "PULUMI_BACKEND_URL= ops releases": "pulumi login",
     "PULUMI_BACKEND_URL=file:///nowhere ops deploy": "backend does not answer",
@@ -63,7 +63,7 @@ SLIPS: Final = {
     "ops deploy 1234567": "has no commit 1234567",
     "with app.path ../nowhere; ops deploy": "is no git checkout",
     "with environment.EMAIL_PORT 2525; ops deploy": "there is no terminal to ask on",
-    "ops rollback 1234567": "no release 1234567 ever ran",
+    "ops rollback 1234567": "no release 1234567 is recorded",
     "ops nodes replace honeydue2": "take one of honeydue-1",
     "ops database restore yesterday again": "there is no backup yesterday",
     "ops move": "there is no old cluster",

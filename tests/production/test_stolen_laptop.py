@@ -72,7 +72,7 @@ def test_stolen_laptop_runbook_locks_the_thief_out_without_downtime(
     assert "Forbidden" in operator.refusal(stolen)
     written = (tmp_path / ".kube/honeydue-rehearsal.yaml").read_text()
     assert operator.refusal(written) == ""
-    waits_for_new_nodes = {"update": ["configuration-pull"]}
+    waits_for_new_nodes = {"update": ["configuration-pull", "infrastructure"]}
     assert operator.changes() == waits_for_new_nodes
 
 

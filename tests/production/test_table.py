@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import pytest
 
-from tests.production.operator import OPS, STACK_FILE, Operator
+from tests.production.operator import OPS, Operator
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
@@ -85,7 +85,7 @@ def migrations(operator: Operator) -> set[str]:
 
 def said(operator: Operator, *command: str, code: int = 0) -> str:
     answer = operator.run(*command)
-    print(f"$ ops {' '.join(command[3:])}\n{answer.text}", flush=True)
+    print(f"$ {' '.join(command)}\n{answer.text}", flush=True)
     assert answer.code == code
     return answer.text
 
@@ -95,13 +95,13 @@ def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
     operator: Operator, name: str
 ) -> None:
     table, pods = operator.settings()[SERVICES], templates(operator)
+    records = operator.stand_in("cloudflare")["records"].keys()
     only = ("--service", "web") if name == "web" else ()
     with User(operator).asking_all_the_time() as answers:
         change(operator, CHANGES[name])
         said(operator, *DEPLOY, *only)
         assert templates(operator) != pods or migrations(operator)
-        records = operator.stand_in("cloudflare")["records"].keys()
-        said(operator, *ROLLBACK, *only)
+        said(operator, *ROLLBACK, *(["--allow-danger"] if name in ("web", "wishes") else ()))
     assert [answer for answer in answers if answer[1] != 200] == []
     assert (operator.settings()[SERVICES], templates(operator)) == (table, pods)
     assert operator.stand_in("cloudflare")["records"].keys() == records
@@ -135,8 +135,8 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
     operator: Operator,
 ) -> None:
     good = operator.settings()["honeydue:release"]
-    operator.rehearsal("behave", "api", "slow", "20")
-    operator.kill_at("preDeploy of api runs", *DEPLOY, after=5)
+    operator.rehearsal("behave", "api", "slow", "40")
+    operator.kill_at("preDeploy of api runs |", *DEPLOY)
     operator.run("pulumi", "cancel", "--yes")
     rolled_back = said(operator, *ROLLBACK, good)
     assert re.search(r"waiting: api-pre-deploy-\w+ runs", rolled_back)
@@ -144,20 +144,12 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
     assert operator.changes() == {}
 
 
-def test_each_repository_is_released_and_rolled_back_by_itself(operator: Operator) -> None:
+def test_another_repository_is_released_and_rolled_back(operator: Operator) -> None:
     first = templates(operator)
     operator.rehearsal("behave", "api", "ok")
-    said(operator, *DEPLOY)
-    second, migrated = templates(operator), migrations(operator)
     commit_web(operator, "second")
-    file = operator.checkout / STACK_FILE
-    change(operator, {"admin": {"memory": "400Mi"}})
-    assert "services.admin.memory" in said(operator, *DEPLOY, "--service", "web")
-    web = templates(operator)["web"]
-    assert web != second["web"]
-    assert (templates(operator), migrations(operator)) == (second | {"web": web}, migrated)
-    assert "400Mi" in file.read_text()
-    change(operator, {"admin": {"memory": "384Mi"}})
-    assert "rollback --service web" in said(operator, *ROLLBACK)
-    assert templates(operator) == first | {"web": web}
-    assert not migrations(operator)
+    said(operator, *DEPLOY, "--service", "web")
+    assert [name for name, pod in templates(operator).items() if pod != first[name]] == ["web"]
+    said(operator, *ROLLBACK, "--code-only")
+    assert templates(operator) == first
+    assert operator.changes() == {}

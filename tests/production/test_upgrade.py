@@ -1,25 +1,22 @@
-"""A production that version 1.0 made survives `git pull`, by the lines of CHANGELOG.md."""
+"""A production that version 2.0 made survives `git pull`, by the lines of CHANGELOG.md."""
 
 from __future__ import annotations
 
-import re
-import shutil
 import subprocess
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pytest
 
-from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
-from tests.production.test_redis import REDIS, redis_pods
-from tests.production.test_table import DEPLOY, ROLLBACK, said, templates
+from tests.production.operator import OPS, ROOT, Operator
+from tests.production.test_outages import away
+from tests.production.test_table import DEPLOY, ROLLBACK, change, migrations, said, templates
 from tests.production.user import User
 
 pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
-BEFORE: Final = "c9f6b1e"  # the last commit without the table of services
+BEFORE: Final = "2736f63"  # version 2.0
 PROGRAM: Final = ("honeydue", "ops", "__main__.py")
-GIT: Final = ("git", "-c", "user.name=test", "-c", "user.email=test@honeydue.test")
 
 
 @pytest.fixture(autouse=True)
@@ -27,52 +24,49 @@ def _put_back() -> None:
     """This test has a production of its own."""
 
 
-def application(operator: Operator) -> dict[str, Any]:
-    """The templates of its pods. None of them may restart."""
-    return {name: pod for name, pod in templates(operator).items() if name != "redis"}
-
-
-def test_an_upgrade_replaces_and_builds_nothing_and_loses_no_key_of_redis(tmp_path: Path) -> None:
-    operator = Operator.in_folder(tmp_path)
-    checkout, newest = operator.checkout, tmp_path / "newest"
-    newest.mkdir()
-    for name in (*PROGRAM, STACK_FILE):
-        shutil.move(checkout / name, newest)
-    archive = subprocess.check_output(["git", "archive", BEFORE, *PROGRAM, STACK_FILE], cwd=ROOT)
+def take_version_2(checkout: Path) -> None:
+    """Replace the program in this checkout."""
+    subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
+    archive = subprocess.check_output(["git", "archive", BEFORE, *PROGRAM], cwd=ROOT)
     subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
-    shutil.copy(checkout / STACK_FILE, tmp_path / "base")
+
+
+def pull(checkout: Path) -> None:
+    subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
+    subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=ROOT, check=True)
+
+
+def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
+    tmp_path: Path,
+) -> None:
+    operator = Operator.in_folder(tmp_path)
+
+    def lasting() -> object:
+        records = operator.stand_in("cloudflare")["records"]
+        keys = operator.output("adminKubeconfig")
+        return operator.servers(), records, keys, templates(operator), migrations(operator)
+
+    take_version_2(operator.checkout)
+    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
     try:
         answer = operator.rehearsal()
         assert answer.code == 0, answer.text
-        first = application(operator)
+        before = lasting()
+        pull(operator.checkout)
+        said(operator, *OPS, "status")
+        assert "record what runs: pulumi up" in said(operator, *DEPLOY, code=1)
+        with away(operator, "Docker") as shell, User(operator).asking_all_the_time() as answers:
+            operator.up(**shell)
+        assert {status for _, status in answers} == {200}
+        assert lasting() == before
+        (record,) = operator.records()
+        assert record["commits"]["api"] == operator.settings()["honeydue:release"]
+        assert operator.changes() == {}
+
+        pods = templates(operator)
         operator.rehearsal("behave", "api", "ok")
         said(operator, *DEPLOY)
-        pods, servers = application(operator), operator.servers()
-
-        operator.must(*REDIS, "SET", "reminder", "tomorrow")
-
-        operator.must("rm", "-r", *PROGRAM)
-        for name in PROGRAM:
-            shutil.move(newest / name, checkout)
-        operator.must(*GIT, "merge-file", STACK_FILE, f"{tmp_path}/base", f"{newest}/{STACK_FILE}")
-        (operator.home / "bin/docker").write_text(
-            "#!/bin/sh\necho nothing is to be built; exit 1\n"
-        )
-
-        said(operator, *OPS, "status")
-        changed = " ".join(name for names in operator.changes().values() for name in names)
-        assert not re.sub(r"(traefik|policies-|database-|redis-)\S*", "", changed).strip()
-        assert "pulumi up" in operator.run(*OPS, "nodes", "restart", "--yes").err
-        operator.up()
-        User(operator).soon(
-            lambda: (
-                "role:master" in operator.run(*REDIS, "INFO").out and len(redis_pods(operator)) == 1
-            )
-        )
-        assert operator.must(*REDIS, "GET", "reminder") == "tomorrow\n"
-        assert (application(operator), operator.servers()) == (pods, servers)
-        said(operator, *ROLLBACK)  # to a release without a table
-        assert application(operator) == first
-        assert operator.changes() == {}
+        said(operator, *ROLLBACK)
+        assert templates(operator) == pods
     finally:
         operator.rehearsal("reset")

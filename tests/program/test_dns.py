@@ -11,7 +11,8 @@ from tests.settings import sample
 from .test_whole_program import run
 
 STANDBY = sample.config(
-    "move", {"users": "old", "worker": "old", "kubeconfig": "old.yaml", "oldWorker": "worker"}
+    "move",
+    {"users": "old", "worker": "old", "kubeconfig": "old.yaml", "workers": {"worker": "worker"}},
 )
 
 

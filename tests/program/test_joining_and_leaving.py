@@ -40,7 +40,8 @@ def fake_cluster(hetzner: Running, monkeypatch: pytest.MonkeyPatch) -> FakeClust
 
 
 def state_has(monkeypatch: pytest.MonkeyPatch, *resources: tuple[str, Any]) -> None:
-    monkeypatch.setattr(state, "resources", lambda: resources)
+    entries = [{"type": type_, "outputs": outputs} for type_, outputs in resources]
+    monkeypatch.setattr(state, "resources", lambda: entries)
 
 
 def make(hetzner: Running, name: str, role: str = "manager") -> None:

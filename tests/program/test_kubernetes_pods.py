@@ -149,14 +149,12 @@ SLOW = sample.row("api", startSeconds=3600)
 def test_a_migration_may_take_as_long_as_the_settings_say(
     changes: tuple[sample.Change, ...], minutes: int
 ) -> None:
-    """The probe ends it by killing the pod, and `ops` by a rollback when Pulumi gives up."""
+    """The probe ends it by killing the pod, and `up` gives up at the deadline."""
     by_name = workloads(*changes)
     (container,) = pod(by_name["api"])["containers"]
     probe = container["startupProbe"]
     kubernetes = by_name["api"].inputs["spec"]["progressDeadlineSeconds"]
-    create, update, _ = by_name["api"].custom_timeouts
-    pulumi = min(int(timeout.removesuffix("s")) for timeout in (create, update))
-    assert 60 * minutes <= probe["failureThreshold"] * probe["periodSeconds"] < kubernetes < pulumi
+    assert 60 * minutes <= probe["failureThreshold"] * probe["periodSeconds"] < kubernetes
 
 
 def test_two_nodes_are_enough_for_a_release() -> None:

@@ -9,7 +9,6 @@ import pulumi_kubernetes as k8s
 import pytest
 
 from honeydue.clients.kubernetes import FIELD_OWNER
-from honeydue.config import services
 from honeydue.images.images import request
 from honeydue.kubernetes import provider
 from tests.settings import sample
@@ -23,18 +22,12 @@ def container(name: str, *changes: sample.Change) -> dict[str, Any]:
     return dict(pod(workloads(*changes)[name])["containers"][0])
 
 
-def test_images_come_before_the_migration_and_that_before_every_service() -> None:
-    recording = declared(GROWN)
-    job = recording.one("batch/v1:Job")
-    assert recording.named("release-web").urn in recording.closure(job)
-    for name in ("api", "worker", "admin", "web", "agent", "cleanup"):
-        assert job.urn in recording.closure(recording.named(f"workloads-{name}"))
-    assert job.retain_on_delete, "Pulumi would kill a migration"
-    assert job.inputs["spec"].keys() == {"backoffLimit", "template"}
-    assert pod(job)["containers"][0]["args"] == ["migrate"]
-    assert recording.named("workloads-web").urn in recording.closure(
-        recording.one("networking.k8s.io/v1:Ingress")
-    )
+def test_a_migration_has_a_template_that_never_runs_by_itself() -> None:
+    spec = declared(GROWN).named("workloads-api-pre-deploy").inputs["spec"]
+    assert spec["suspend"]
+    job = spec["jobTemplate"]["spec"]
+    assert job.keys() == {"backoffLimit", "template"}, "a deadline would kill a migration"
+    assert job["template"]["spec"]["containers"][0]["args"] == ["migrate"]
 
 
 @pytest.mark.parametrize(
@@ -48,16 +41,11 @@ def test_images_come_before_the_migration_and_that_before_every_service() -> Non
 def test_the_migration_runs_again_only_with_new_values(
     change: sample.Change, runs_again: bool
 ) -> None:
-    before, after = (declared(*changes).one("Job") for changes in ([GROWN], [GROWN, change]))
+    before, after = (
+        declared(*changes).named("workloads-api-pre-deploy")
+        for changes in ([GROWN], [GROWN, change])
+    )
     assert (before.inputs != after.inputs) == runs_again
-
-
-def test_a_rollbacks_note_skips_the_migration() -> None:
-    settings = sample.settings(GROWN)
-    (pre_deploy_job,) = services.pre_deploy_jobs(settings.services)
-    assert not declared(
-        GROWN, config("skipPreDeploy", settings.pre_deploy_fingerprint(pre_deploy_job))
-    ).all("Job")
 
 
 def test_another_repository_does_not_build_the_application_again() -> None:
@@ -146,6 +134,8 @@ def test_the_books_plain_resource_gets_the_programs_field_manager() -> None:
 
 def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
     patch = {"name": "api", "args": ["serve"], "startupProbe": {"periodSeconds": 1}, "stdin": True}
-    job = declared(GROWN, row("api", patch={"containers": [patch]})).one("Job")
-    (own,) = pod(job)["containers"]
+    job = declared(GROWN, row("api", patch={"containers": [patch]})).named(
+        "workloads-api-pre-deploy"
+    )
+    (own,) = job.inputs["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
     assert (own["args"], own["stdin"], "startupProbe" in own) == (["migrate"], True, False)

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 import pytest
 
 from honeydue.clients.cloudflare import MADE_BY, Cloudflare
@@ -41,19 +39,17 @@ def test_settings_that_have_users_elsewhere_are_refused(
         run_anew(monkeypatch, move(message, message))
 
 
-@pytest.mark.parametrize("is_rollback", [False, True])
 def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
-    monkeypatch: pytest.MonkeyPatch, is_rollback: bool
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    dns(monkeypatch, ours=[API], theirs=[])
-    if is_rollback:
-        monkeypatch.setenv(ROLLBACK, "1")
-    root: Any = ("pulumi:pulumi:Stack", {"adminKubeconfig": ""})
+    root = {"type": "pulumi:pulumi:Stack", "outputs": {"adminKubeconfig": "any"}}
     monkeypatch.setattr("honeydue.clients.state.resources", lambda: [root])
     monkeypatch.setattr(standby, "Kubernetes", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
         run_anew(monkeypatch, move("new", "none"))
+    monkeypatch.setenv(ROLLBACK, "1")
+    assert standby.read(sample.settings(move("new", "none"))).rows == []
 
 
 def test_to_remove_the_setting_too_early_moves_nobody(monkeypatch: pytest.MonkeyPatch) -> None:

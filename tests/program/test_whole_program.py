@@ -21,6 +21,7 @@ from honeydue.config.hashing import content_hash
 from tests.golden import agrees
 from tests.program.production import state_of, vendor
 from tests.program.recording import SECRET, Outputs, Recorded, Recording, record
+from tests.program.steps import Steps
 from tests.settings import sample
 
 MAIN = Path(__file__).resolve().parent.parent.parent / "__main__.py"
@@ -58,7 +59,9 @@ def run_anew(
     preview: bool = False,
     outputs: Outputs = vendor,
     state: Iterable[Recorded] = (),
+    steps: Steps | None = None,
 ) -> Recording:
+    (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes)
     monkeypatch.setattr(honeydue_settings, "load", lambda: settings)
     return record(
@@ -117,7 +120,9 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
             if key not in r.ignore_changes
         )
     ]
-    assert [urn for urn in shown if not any(name in urn for name in new)] == []
+    assert [urn for urn in shown if not any(name in urn for name in new)] == [
+        urn for urn in after if urn.endswith("Stash::infrastructure")
+    ]
 
 
 @pytest.mark.parametrize(
@@ -131,7 +136,8 @@ def test_users_come_when_the_nodes_answer_for_their_hosts(
     or the old mode, is answered until nobody is sent there any more."""
     recording = run(monkeypatch, *changes)
     answers = recording.named(pre_deploy_job)
-    assert recording.one("kubernetes:networking.k8s.io/v1:Ingress").urn in answers.depends_on
+    routes = {route.urn for route in recording.all("networking.k8s.io/v1:Ingress")}
+    assert len(routes & answers.depends_on) == 3
     assert answers.inputs["delete"] == "sleep 30"
     records = recording.all("DnsRecord")
     assert len(records) == 18
@@ -176,7 +182,7 @@ def test_only_a_new_commit_registry_or_argument_builds_images(
 ) -> None:
     """And no new token, for which neither Docker nor the application's checkout may be needed."""
     release = run(monkeypatch).named("release")
-    arguments = {"NEXT_PUBLIC_API_URL": "https://api.myhoneydue.com"}  # as in version 1.0
+    arguments = {"NEXT_PUBLIC_API_URL": "https://api.myhoneydue.com"}
     wanted = ["237c6b8", "gitea.treytartt.com/admin/honeydue", content_hash(arguments)]
     assert release.inputs["triggers"] == wanted
     assert release.ignore_changes == ("create", "environment")
@@ -207,8 +213,9 @@ def test_only_builds_get_the_token_that_may_write(monkeypatch: pytest.MonkeyPatc
         }
 
     pulls = {"configuration-pull", "honeydue-1", "honeydue-2", "honeydue-3"}
-    assert pulls | {"release"} == who_gets("sample-pull-token")
-    assert who_gets("sample-registry-token") == {"release"}
+    remembered = {"infrastructure"}  # only in the state, encrypted
+    assert pulls | remembered | {"release"} == who_gets("sample-pull-token")
+    assert who_gets("sample-registry-token") == remembered | {"release"}
 
 
 def shows(text: str, secret: str) -> bool:

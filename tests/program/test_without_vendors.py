@@ -15,7 +15,7 @@ from tests.settings import sample
 
 from .recording import Recording
 from .test_dns import STANDBY
-from .test_whole_program import EVERYTHING, run_anew
+from .test_whole_program import EVERYTHING, run, run_anew
 
 
 @pytest.fixture
@@ -34,6 +34,7 @@ def inputs(recording: Recording) -> dict[str, Any]:
     return {
         resource.urn: {k: v for k, v in resource.inputs.items() if k not in resource.ignore_changes}
         for resource in recording
+        if resource.name != "releases"
     }
 
 
@@ -78,9 +79,14 @@ def test_a_rollback_asks_no_vendor(
     hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch, preview: bool
 ) -> None:
     asked: list[object] = []
+    states = [run(monkeypatch, change) for change in (EVERYTHING, STANDBY)]
     for app in (hetzner.cloud.app, cloudflare.app):
         monkeypatch.setattr(app, "answer", asked.append)
     monkeypatch.setenv(ROLLBACK, "1")
-    for change in (EVERYTHING, STANDBY):
-        run_anew(monkeypatch, change, preview=preview)
+    for state in states:
+        after = run_anew(
+            monkeypatch, sample.env("EMAIL_PORT", "2525"), preview=preview, state=state
+        )
+        for name in ("workloads-api", "infrastructure"):
+            assert after.named(name).inputs == state.named(name).inputs, "the file does not count"
     assert asked == []

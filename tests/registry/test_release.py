@@ -36,7 +36,7 @@ def stack(
             sample.config("app.path", str(workspace.app)),
         )
         options = pulumi.ResourceOptions(providers=[command.Provider("command")])
-        images = Images("release", settings, options).images
+        images = Images("release", settings, {}, options).images
         pulumi.export("images", images)
 
     (tmp_path / "state").mkdir()

@@ -41,7 +41,11 @@ BACK_UP: Final = (
 def root(tmp_path: Path) -> Iterator[Path]:
     """The root file system, with a checkout of one node in /checkout."""
     root = tmp_path / "rootfs"
-    subprocess.run(["debootstrap", "--variant=minbase", "bookworm", root], check=True)
+    subprocess.run(
+        ["debootstrap", "--variant=minbase", "bookworm", root],
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
     shutil.copy("/etc/ssl/certs/ca-certificates.crt", f"{root}{AUTHORITIES}")
     shutil.copy("/etc/hosts", root / "etc")
     operator = Operator.in_folder(root)

@@ -86,10 +86,12 @@ def test_a_limit_counts_by_the_user_unless_it_names_a_source(entry: Any, added: 
     assert middlewares.spec(middleware) == middleware.options | added
 
 
-def test_expected_statuses_come_from_the_health_checks_middlewares() -> None:
+def test_expected_statuses_are_those_of_health_checks_and_of_routes_with_a_password() -> None:
     rows = row("admin", middlewares=[LOGIN]), row("api", middlewares=[{"path": "/x", **LOGIN}])
     parsed = settings(USERS, *rows)
     assert middlewares.expected_statuses(parsed.services) == {
-        "https://admin.myhoneydue.com/": [401]
+        "https://admin.myhoneydue.com/": [401],
+        "https://api.myhoneydue.com/x": [401],
+        "https://myhoneydue.com/x": [401],
     }
     assert "USERS" not in parsed.secrets_of(parsed.services["admin"])

@@ -3,9 +3,11 @@ kind: Deployment
 metadata:
   annotations:
     honeydue.com/image-tag: 237c6b8
+    honeydue.com/spec-hash: b7b7442c25
     kubernetes.io/change-cause: gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
+    pulumi.com/skipAwait: 'true'
   labels:
     app.kubernetes.io/managed-by: pulumi
     app.kubernetes.io/name: api

@@ -2,8 +2,10 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
+    honeydue.com/spec-hash: caed1dc315
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
+    pulumi.com/skipAwait: 'true'
   labels:
     app.kubernetes.io/managed-by: pulumi
     app.kubernetes.io/name: redis

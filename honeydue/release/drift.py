@@ -1,7 +1,7 @@
 """Is it live? Compares each object in the cluster with what Pulumi has last declared.
 
 Pulumi compares the program with its state, and never looks at the cluster. So it does not see what
-kubectl or a killed run has changed. `status` and both ends of a release ask here.
+kubectl or a killed run has changed. The program and `ops status` ask here.
 
 The API server does the comparison's hard part: a dry run says what the declared manifest would
 become, with all defaults. No value is ever reported, only the names of fields.
@@ -10,7 +10,7 @@ become, with all defaults. No value is ever reported, only the names of fields.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from functools import cache, partial
@@ -19,8 +19,6 @@ from typing import Any, Final
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Object, dig, name_of, path
 from honeydue.clients.log_lines import sanitize
-from ops.moving.progress import Scaling
-from ops.pulumi.stack import Stack
 
 WORKLOADS: Final = ("Deployment", "CronJob")
 _ACTIVE: Final = (*WORKLOADS, "Ingress", "NetworkPolicy", "Service")
@@ -34,6 +32,9 @@ _IGNORED: Final = (
 _AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
 _REFUSED: Final = (400, 403, 409, 422)
 
+Expected = Callable[[Object, Object], Object]
+"""Takes a declared manifest and the live object. Returns what counts as declared, during a move."""
+
 
 @dataclass(frozen=True)
 class Drift:
@@ -46,6 +47,7 @@ class Drift:
     live: Object
     fields: Sequence[str] = ()
     is_whole: bool = False
+    urn: str = ""
 
     @property
     def name(self) -> str:
@@ -68,21 +70,23 @@ class Drift:
         return sanitize(f"it differs in {', '.join(names[:3])}{' …' * (len(names) > 3)}")
 
 
-def compare(stack: Stack, cluster: Cluster) -> list[Drift]:
-    """In the order of the state. Changes nothing. Raises OpsError."""
-    entries = [entry for entry in stack.state()["resources"] if _is_an_object(entry)]
+def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expected) -> list[Drift]:
+    """`state`: its resources. Changes nothing. Raises OpsError."""
+    entries = [entry for entry in state if entry["type"].startswith("kubernetes:")]
+    if not entries:
+        return []
     entries_now = [entry for entry in entries if _is_current(entry)]
-    scaling = Scaling(stack, cluster)
+    entries_now.sort(key=lambda entry: entry["inputs"]["kind"] != "Namespace")
     with ThreadPoolExecutor(8) as pool:
         places = list(pool.map(partial(_collection, cluster), entries_now))
         active = {kind: path(kind) for kind in _ACTIVE}
         collections = list({*places, *active.values()})
         live = dict(zip(collections, pool.map(partial(_list, cluster), collections), strict=True))
         drifts = [
-            pool.submit(_compare_one, cluster, entry, place, live[place], scaling)
+            pool.submit(_compare_one, cluster, entry, place, live[place], expected)
             for entry, place in zip(entries_now, places, strict=True)
         ]
-    known = {(entry["inputs"]["kind"], name_of(entry["inputs"])) for entry in entries}
+    known = {(entry["type"].rpartition(":")[2], name_of(entry.get("outputs"))) for entry in entries}
     left_over = [
         Drift(kind, f"{place}/{name}", None, item)
         for kind, place in active.items()
@@ -93,15 +97,10 @@ def compare(stack: Stack, cluster: Cluster) -> list[Drift]:
     return [*filter(None, (drift.result() for drift in drifts)), *left_over]
 
 
-def _is_an_object(entry: dict[str, Any]) -> bool:
-    inputs = entry.get("inputs") or {}
-    return entry["type"].startswith("kubernetes:") and inputs.keys() >= {"apiVersion", "kind"}
-
-
 def _is_current(entry: dict[str, Any]) -> bool:
     """A Job has done its work, and is deleted without harm."""
     is_replaced = entry.get("delete") or entry.get("pendingReplacement")
-    return not is_replaced and entry["inputs"]["kind"] != "Job"
+    return not is_replaced and dig(entry, "inputs", "kind") not in (None, "Job")
 
 
 def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
@@ -132,15 +131,15 @@ def _compare_one(
     entry: dict[str, Any],
     collection: str,
     objects: Mapping[str, Object],
-    scaling: Scaling,
+    adjusted: Expected,
 ) -> Drift | None:
     manifest, is_patch = entry["inputs"], entry["type"].endswith("Patch")
     kind, name = manifest["kind"], name_of(manifest)
     where, live = f"{collection}/{name}", objects.get(name)
     if not live:  # A patch cannot bring back somebody else's object.
-        return None if is_patch else Drift(kind, where, manifest, None)
+        return None if is_patch else Drift(kind, where, manifest, None, urn=entry["urn"])
     is_whole = kind in _WHOLE and not is_patch
-    manifest = scaling.expected(manifest, live) if is_whole else manifest
+    manifest = adjusted(manifest, live) if is_whole else manifest
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
     fields = [*_differences(declared, live["metadata"], whole=False, at="object")]
     if any(_differences(manifest, live, whole=True)):  # Perhaps only by its defaults.
@@ -150,7 +149,7 @@ def _compare_one(
         # It is refused when an immutable field differs. Then only the declared fields count.
         expected = answer.json if answer.ok else manifest
         fields[:0] = _differences(expected, live, whole=answer.ok)
-    return Drift(kind, where, manifest, live, fields, is_whole) if fields else None
+    return Drift(kind, where, manifest, live, fields, is_whole, entry["urn"]) if fields else None
 
 
 def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iterator[str]:
@@ -189,6 +188,15 @@ def prepare(cluster: Cluster, drifts: Sequence[Drift]) -> None:
         if drift.kind in WORKLOADS and drift.live and drift.is_whole:
             _take_over_fields(cluster, drift)
         elif drift.manifest:
+            restore(cluster, drift)
+
+
+def delete_left_over(
+    cluster: Cluster, drifts: Sequence[Drift], declared: Collection[tuple[str, str]]
+) -> None:
+    """Delete what a killed run has left, unless this run declares that kind and name."""
+    for drift in drifts:
+        if not drift.manifest and (drift.kind, name_of(drift.live)) not in declared:
             restore(cluster, drift)
 
 

@@ -1,0 +1,182 @@
+"""Waits for the rollout of a Deployment, and names the cause when its pods cannot start.
+
+Pulumi's plugin is told not to wait. It overlooks a `Recreate` and a ReplicaSet that comes back.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final, Protocol
+
+import pulumi
+
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import ROLL_BACK, Finding, diagnose
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, dig, is_true, name_of
+from honeydue.clients.log_lines import last_log_lines, masking
+from honeydue.clients.waiting import Report
+from honeydue.config.hashing import content_hash
+from honeydue.errors import NoAnswerError, OpsError
+
+SPEC_HASH: Final = "honeydue.com/spec-hash"
+"""The annotation by which a workload is recognized as the declared one."""
+SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}
+POLL_SECONDS: Final = 0.3
+DIAGNOSIS_SECONDS: Final = 3
+FAILURE_SECONDS: Final = 25
+"""How long a pod must have failed for good. The kubelet starts it once more meanwhile."""
+SILENCE_SECONDS: Final = 120
+"""How long the API servers or the Deployment's controller may be silent."""
+_REVISION: Final = ("metadata", "annotations", "deployment.kubernetes.io/revision")
+
+
+class Steps(Protocol):
+    """The steps of a release between the application's resources (release/run.py)."""
+
+    def migrate(self, last: pulumi.Resource) -> pulumi.Input[pulumi.Resource]: ...
+
+    def roll_out(self, name: str, deployment: pulumi.Resource) -> pulumi.Input[pulumi.Resource]: ...
+
+
+def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]]:
+    """Return the annotations of a workload for which the program waits itself."""
+    resolved: pulumi.Output[Any] = pulumi.Output.from_input(spec)
+    # For a pod template, this is the hash by which version 2.0 named the Job of a migration.
+    digest = resolved.apply(lambda known: content_hash({"pod": json.dumps(known, sort_keys=True)}))
+    return {**SKIP_AWAIT, SPEC_HASH: digest}
+
+
+def identity(deployment: Object) -> list[str]:
+    """Return its UID, the hash of its declared spec, and its revision."""
+    places = (("metadata", "uid"), ("metadata", "annotations", SPEC_HASH), _REVISION)
+    return [str(dig(deployment, *place)) for place in places]
+
+
+def observed(cluster: Cluster, name: str, report: Report) -> Object:
+    """Return the Deployment as soon as its status is about its newest spec. Raises OpsError."""
+    began = time.monotonic()
+    while (waited := time.monotonic() - began) < SILENCE_SECONDS:
+        with suppress(NoAnswerError):
+            live = cluster.find("Deployment", name)
+            if not live:
+                raise OpsError(f"somebody has deleted {name} during its rollout", "pulumi up")
+            if dig(live, "status", "observedGeneration") == live["metadata"]["generation"]:
+                return live
+        if waited > DIAGNOSIS_SECONDS:
+            report(f"{name}: waiting for Kubernetes")
+        time.sleep(POLL_SECONDS)
+    raise OpsError(f"Kubernetes does not report on the rollout of {name}", "ops status")
+
+
+def wait(cluster: Cluster, name: str, report: Report) -> Object:
+    """Return the Deployment when it is rolled out. Raises OpsError.
+
+    It goes by the counts of pods, as `kubectl rollout status` does.
+    """
+    live = observed(cluster, name, report)
+    pod = live["spec"]["template"]["spec"]
+    timeout = live["spec"]["progressDeadlineSeconds"]
+    if _is_singleton(live):
+        timeout += pod["terminationGracePeriodSeconds"]
+    new_pods = _NewPods(cluster, name)
+    progress: dict[tuple[int, ...], float] = {}
+    while {*_counts(live)} != {live["spec"]["replicas"]}:
+        progress.setdefault(_counts(live), time.monotonic())
+        with suppress(NoAnswerError):
+            new_pods.check(live)
+        if time.monotonic() - max(progress.values()) > timeout:
+            raise new_pods.error(f"its rollout has made no progress for {timeout} seconds")
+        report(f"{name}: {new_pods.ready} of {live['spec']['replicas']} ready{new_pods.symptom}")
+        time.sleep(POLL_SECONDS)
+        live = observed(cluster, name, report)
+        if live["spec"]["template"]["spec"] != pod:
+            raise OpsError(f"the rollout of {name} was taken back while it ran")
+    report(f"{name} is rolled out")
+    return live
+
+
+def _counts(deployment: Object) -> tuple[int, ...]:
+    names = ("replicas", "updatedReplicas", "availableReplicas")
+    return tuple(deployment["status"].get(name, 0) for name in names)
+
+
+def _is_singleton(deployment: Object) -> bool:
+    return bool(dig(deployment, "spec", "strategy", "type") == "Recreate")
+
+
+class _NewPods:
+    """The pods of a Deployment's newest revision. The old pods' problems do not count."""
+
+    def __init__(self, cluster: Cluster, name: str) -> None:
+        self.ready = 0
+        self._cluster = cluster
+        self._name = name
+        self._problem: Finding | None = None
+        self._checked_at = time.monotonic()
+        self._failing_since: dict[str, float] = {}
+
+    @property
+    def symptom(self) -> str:
+        return f", {self._problem.symptom}: {self._problem.cause}" if self._problem else ""
+
+    def check(self, deployment: Object) -> None:
+        """Diagnose them every few seconds. Raise OpsError when one has failed for good."""
+        now = time.monotonic()
+        if now - self._checked_at < DIAGNOSIS_SECONDS:
+            return
+        self._checked_at = now
+        if _is_singleton(deployment):
+            require_no_singleton_on_lost_node(self._cluster, self._name)
+        objects = self._read(deployment)
+        self.ready = sum(is_true(pod, "Ready") for pod in objects["Pod"])
+        self._problem = max(diagnose(objects), key=lambda found: found.permanent, default=None)
+        if self._problem and self._problem.permanent:
+            since = self._failing_since.setdefault(self._problem.cause, now)
+            if now - since >= FAILURE_SECONDS:
+                raise self.error("its new pod cannot start")
+
+    def _read(self, deployment: Object) -> dict[str, list[Object]]:
+        selector = f"{NAME}={self._name}"
+        replica_sets = self._cluster.all("ReplicaSet", labelSelector=selector)
+        newest = [
+            one for one in replica_sets if dig(one, *_REVISION) == dig(deployment, *_REVISION)
+        ]
+        owners = {name_of(one) for one in newest}
+        pods = self._cluster.all("Pod", labelSelector=selector)
+        own = [pod for pod in pods if dig(pod, "metadata", "ownerReferences", 0, "name") in owners]
+        is_well = all(is_true(pod, "Ready") for pod in own)
+        context = {} if is_well else self._cluster.get("Node", "Event")
+        return {**context, "ReplicaSet": newest, "Pod": own}
+
+    def error(self, what: str) -> OpsError:
+        return explain(self._cluster, f"{self._name}: {what}", self._problem)
+
+
+def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
+    """Return an error with the cause and the pod's last lines. Secrets are masked."""
+    if not problem:
+        return OpsError(what)
+    mask = masking(cluster)
+    log = last_log_lines(cluster, problem.pods[0], mask) if problem.pods else ()
+    lines = [what, f"cause: {problem.symptom}: {problem.cause}"]
+    lines += [f"| {line}" for line in log or [mask(problem.message)] if line]
+    if problem.fix != ROLL_BACK:
+        lines.append(f"to go on: {problem.fix}")
+    return OpsError("\n  ".join(lines))
+
+
+def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
+    """A singleton's new pod waits until the old one has ended, and a lost node never says so."""
+    lost = {name_of(node) for node in cluster.all("Node") if not is_true(node, "Ready")}
+    if not lost or not _is_singleton(cluster.find("Deployment", name)):
+        return
+    for pod in cluster.all("Pod", labelSelector=f"{NAME}={name}"):
+        if (node := pod["spec"].get("nodeName")) in lost:
+            raise OpsError(
+                f"{node} is not Ready and still has a pod of {name}, so no new one can start",
+                "ops status\n       If you cannot wait, and that server is off or gone: "
+                f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force, then the same again",
+            )

@@ -1,0 +1,70 @@
+"""Reads the lock that a command of `ops` holds: a ConfigMap in the cluster (ops/lock.py)."""
+
+from __future__ import annotations
+
+import json
+import re
+import socket
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Final
+
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.durations import ago
+from honeydue.clients.kubernetes import Object
+from honeydue.clients.processes import run
+
+NAME: Final = "operation"
+
+
+@dataclass(frozen=True)
+class Operation:
+    """Anybody who may write to the cluster can write these texts."""
+
+    title: str  # the command, as it is typed
+    user: str
+    machine: str
+    process: int
+    since: datetime
+    uid: str  # of its ConfigMap
+    has_stopped: bool = False  # version 2.0 left its lock as a note
+
+    def __str__(self) -> str:
+        return f"{self.title}, by {self.user} on {self.machine}, begun {ago(self.since)}"
+
+    @property
+    def is_local(self) -> bool:
+        return self.machine == socket.gethostname()
+
+    @property
+    def killed(self) -> bool:
+        """True when its process has ended. A process on another machine counts as alive."""
+        return self.has_stopped or (self.is_local and not is_alive(str(self.process)))
+
+
+def current(cluster: Cluster) -> Operation | None:
+    """The holder of the lock, or None. Raises OpsError."""
+    config_map = cluster.find("ConfigMap", NAME)
+    return read_lock(config_map) if config_map else None
+
+
+def read_lock(config_map: Object) -> Operation:
+    metadata, data = config_map["metadata"], config_map.get("data") or {}
+    since = datetime.fromisoformat(metadata["creationTimestamp"])
+    try:
+        by = json.loads(data["by"])
+        title, user, machine = (_printable(by[key]) for key in ("title", "user", "machine"))
+        process = abs(int(by["process"]))
+    except (LookupError, OverflowError, TypeError, ValueError):
+        title, user, machine, process = "an unknown command", "somebody", "some machine", 0
+    return Operation(title, user, machine, process, since, metadata["uid"], "stopped" in data)
+
+
+def _printable(text: str) -> str:
+    """Replaces a text that has more than words: nobody should paste it."""
+    return text if re.fullmatch(r"[\w .@+-]{1,200}", text) else "(unreadable)"
+
+
+def is_alive(process: str) -> bool:
+    state = run("ps", "-o", "stat=", "-p", process).stdout.strip()
+    return bool(state) and not state.startswith("Z")  # Z: ended, and its parent has not noticed

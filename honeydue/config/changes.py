@@ -1,0 +1,109 @@
+"""Settings as plain data: their paths, their differences, and which of them make a release."""
+
+from __future__ import annotations
+
+import copy
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from honeydue.config.base import as_text
+
+RELEASE: Final = "honeydue:release"
+IMAGES: Final = "honeydue:images"
+SERVICES: Final = "honeydue:services"
+ENVIRONMENT: Final = "honeydue:environment"
+SECRETS: Final = "honeydue:secrets"
+INHERITED_VALUES: Final = "honeydue:inherited"
+ADMIN_HOSTS: Final = "honeydue:dns.adminHosts"
+OF_A_RELEASE: Final = (
+    RELEASE,
+    SERVICES,
+    ENVIRONMENT,
+    SECRETS,
+    INHERITED_VALUES,
+    ADMIN_HOSTS,
+    "honeydue:redis",
+    "honeydue:database.ca",
+    "honeydue:database.maxConnections",
+)
+"""A rollback brings these back. All others are infrastructure, apart from IMAGES."""
+
+Config = Mapping[str, Any]
+"""Settings by their keys, such as `honeydue:release`."""
+Change = Mapping[str, Any]
+"""`honeydue:environment.EMAIL_PORT` → its new value; None removes it."""
+
+
+def value(config: Config, path: str) -> Any:
+    """Return the setting at a path such as `docker:registryAuth[0].password`, or None."""
+    section: Any = config
+    try:
+        for part in re.findall(r"[^.\[\]]+", path):
+            section = section[int(part) if isinstance(section, list) else part]
+    except (LookupError, TypeError, ValueError):
+        return None
+    return section
+
+
+def applied(config: Config, change: Change) -> dict[str, Any]:
+    """Return a copy of the settings with this change. Its paths have no number in them."""
+    result = copy.deepcopy(dict(config))
+    for path, new in change.items():
+        if new is None and value(result, path) is None:
+            continue
+        *parents, last = path.split(".")
+        section = result
+        for key in parents:
+            section[key] = section.get(key) or {}
+            section = section[key]
+        if new is None:
+            del section[last]
+        else:
+            section[last] = copy.deepcopy(new)
+    return result
+
+
+def difference(old: Config, new: Config) -> dict[str, Any]:
+    """Return the change that turns `old` into `new`, sorted by path."""
+    return dict(_differences(old, new, ""))
+
+
+def _differences(old: Config, new: Config, prefix: str) -> Iterator[tuple[str, Any]]:
+    for key in sorted({*old, *new}):
+        before = old.get(key)
+        after = new.get(key)
+        if as_text(before) == as_text(after):
+            continue
+        if _has_parts(prefix + key, before, after):
+            yield from _differences(before or {}, after or {}, f"{prefix}{key}.")
+        else:
+            yield prefix + key, after
+
+
+def _has_parts(path: str, before: Any, after: Any) -> bool:
+    """A new row is one change, and so is a section whose keys cannot be written as a path."""
+    if path.startswith(f"{SERVICES}.") and None in (before, after):
+        return False
+    sections = [section for section in (before, after) if section is not None]
+    if not all(isinstance(section, dict) for section in sections):
+        return False
+    return all(re.fullmatch(r"[A-Za-z_][\w-]*", key) for section in sections for key in section)
+
+
+def release_of(config: Config) -> dict[str, Any]:
+    """Return the settings that belong to the release."""
+    return applied({}, {path: value(config, path) for path in OF_A_RELEASE})
+
+
+def infrastructure_of(config: Config) -> dict[str, Any]:
+    """Return the settings that no rollback changes."""
+    return applied(config, dict.fromkeys((*OF_A_RELEASE, IMAGES)))
+
+
+def with_release(config: Config, release: Config) -> dict[str, Any]:
+    """Return the infrastructure of `config` with the whole of another release."""
+    change = {path: value(release, path) for path in OF_A_RELEASE}
+    if not change[ADMIN_HOSTS]:  # The settings refuse people who have no host to open.
+        change["honeydue:dns.adminEmails"] = None
+    return applied(config, change)

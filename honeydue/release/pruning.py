@@ -1,0 +1,71 @@
+"""Deletes what earlier releases have left in the cluster and in the registry."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from honeydue.application import pre_deploy
+from honeydue.clients import jobs
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import is_true, name_of
+from honeydue.clients.registry import Credentials, RegistryError, read_only_credentials
+from honeydue.config.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.release.record import KEPT, History
+
+_HASHED: Final = re.compile(r"honeydue-(config|files|secrets)(-[a-z0-9-]+)?-[0-9a-f]{10}")
+_USERS: Final = ("ReplicaSet", "CronJob", "Job", "Pod")
+
+
+def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> None:
+    """Delete the completed migrations of other releases, and old ConfigMaps and Secrets.
+
+    `declared`: kinds and names. What an old ReplicaSet names stays, for `kubectl rollout undo`.
+    """
+    objects = cluster.get("ConfigMap", "Secret", *_USERS)
+    templates = [item for item in objects["CronJob"] if ("CronJob", name_of(item)) in declared]
+    current = {pre_deploy.job_name(template) for template in templates}
+    for job in jobs.pre_deploy_jobs(cluster):
+        if is_true(job, "Complete") and name_of(job) not in current:
+            cluster.delete("Job", name_of(job), uid=job["metadata"]["uid"])
+    in_use = json.dumps([objects[kind] for kind in _USERS])
+    for kind in ("ConfigMap", "Secret"):
+        for item in objects[kind]:
+            name = name_of(item)
+            age = datetime.now(UTC) - datetime.fromisoformat(item["metadata"]["creationTimestamp"])
+            is_needed = name in in_use or (kind, name) in declared or age < timedelta(hours=1)
+            if _HASHED.fullmatch(name) and not is_needed:
+                cluster.delete(kind, name)
+
+
+def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
+    """Delete the images that neither a record nor the cluster has. Raises OpsError."""
+    reader = read_only_credentials(settings)
+    # With fewer records, or during a move, nobody knows whose the other images are.
+    if not reader or not settings.registry or settings.move or len(history.records) < KEPT:
+        return
+    registry = replace(reader, token=settings.registry.token.get_secret_value())
+    commits = {commit for record in history.past for commit in record.release.commits.values()}
+    needed = json.dumps([cluster.get(*_USERS), sorted(history.images)])
+    try:
+        for row in settings.builds:
+            name = f"{settings.image_prefix.partition('/')[2]}-{row}"
+            for tag in _commit_tags(registry, name) - commits:
+                manifest = f"/v2/{name}/manifests/{tag}"
+                digest = registry.ask("HEAD", manifest).headers.get("Docker-Content-Digest")
+                if digest and digest not in needed:
+                    registry.ask("DELETE", manifest)
+    except RegistryError as error:
+        raise OpsError(f"old images stay in {registry.server}: {error}") from None
+
+
+def _commit_tags(registry: Credentials, name: str) -> set[str]:
+    """Tags that somebody made by hand are not among them, and stay."""
+    answer = registry.ask("GET", f"/v2/{name}/tags/list")
+    tags = answer.json()["tags"] if answer.is_success else []
+    return {tag for tag in tags or () if re.fullmatch("[0-9a-f]{7,40}", tag)}

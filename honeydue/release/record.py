@@ -1,0 +1,257 @@
+"""What the stack remembers of its releases. Plain data; store.py keeps it in Pulumi's state."""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Any, Final
+
+from pydantic import BaseModel, ConfigDict, Field
+from pydantic.alias_generators import to_camel
+
+from honeydue.config import changes, digests, middlewares, services
+from honeydue.config.digests import Digests
+from honeydue.config.hashing import content_hash
+from honeydue.config.services import ALL, REDIS, Service
+from honeydue.config.settings import Settings
+from honeydue.config.table import filled
+
+KEPT: Final = 30
+"""So many records are kept, and their images."""
+_NOT_IN_A_POD: Final = {
+    *("build", "image", "image_row", "extends", "pre_deploy", "schedule"),
+    *("replicas", "singleton", "hosts", "middlewares", "calls"),
+}
+_PROTECTIONS: Final = {
+    **dict.fromkeys((*middlewares.PASSWORDS, "forwardAuth"), "its password"),
+    **dict.fromkeys(("ipAllowList", "ipWhiteList"), "its allow list"),
+}
+
+
+class Stored(BaseModel):
+    """Immutable, and in camelCase in the state."""
+
+    model_config = ConfigDict(
+        frozen=True, alias_generator=to_camel, populate_by_name=True, hide_input_in_errors=True
+    )
+
+
+class Exposure(Stored):
+    """The row that answers a public route, and what stands before it."""
+
+    row: str
+    protections: list[str]
+
+
+class Release(Stored):
+    """Settings that run together, and what follows from them. It holds secrets.
+
+    What follows is stored too, so that old settings need not pass a newer version's validation.
+    """
+
+    settings: dict[str, Any] = Field(repr=False)
+    commits: dict[str, str]
+    """Built row → its commit."""
+    digests: Digests
+    """As honeydue:images has them."""
+    images: dict[str, str]
+    """Row → its image: a digest, a foreign name, or the key of one that is not built yet."""
+    pods: dict[str, str] = Field(repr=False)
+    """Workload → a fingerprint of everything in its pods but the image."""
+    routes: dict[str, Exposure]
+    """By host and path: `api.myhoneydue.com/`."""
+    databases: list[str] = Field(repr=False)
+    """The address of each PostgreSQL that a row gets."""
+
+    @staticmethod
+    def of(settings: Settings, known: Digests) -> Release:
+        """`known`: the digests of the images that are built."""
+        builds = settings.builds
+        keys = {row: digests.key(row, build) for row, build in builds.items()}
+        built = {row: known.get(key, key) for row, key in keys.items()}
+        table = settings.services
+        pods = {
+            pod.name: _fingerprint(settings, pod) for pod in services.with_pre_deploy_jobs(table)
+        }
+        if services.has_redis(table):
+            pods[REDIS] = settings.redis.model_dump_json()
+        return Release(
+            settings=changes.release_of(settings.config),
+            commits={row: str(build.commit) for row, build in builds.items()},
+            digests={key: known[key] for key in keys.values() if key in known},
+            images={row.name: row.image or built[row.image_row] for row in table.values()},
+            pods=pods,
+            routes=_routes(settings),
+            databases=sorted({a for row in table.values() for a in _databases(settings, row)}),
+        )
+
+    @property
+    def commit(self) -> str:
+        """The application's commit. Empty when nothing is built."""
+        written = str(self.settings.get(changes.RELEASE))
+        own = (commit for commit in self.commits.values() if written.startswith(commit))
+        return next(own, "")
+
+    @property
+    def hosts(self) -> set[str]:
+        return {route.partition("/")[0] for route in self.routes}
+
+    def is_like(self, other: Release) -> bool:
+        """Compare two releases. How their settings are spelled does not count."""
+        if changes.difference(self.settings, other.settings):
+            return False
+        return (self.images, self.pods, self.routes) == (other.images, other.pods, other.routes)
+
+
+class Record(Stored):
+    """One release that has run."""
+
+    number: int
+    time: str  # ISO 8601, in UTC
+    who: str
+    changed: list[str]
+    """The names of the settings that differ from the record before it."""
+    rollback_to: int | None = None
+    release: Release
+
+    def __str__(self) -> str:
+        commit = self.release.commit
+        return f"release {self.number} ({commit})" if commit else f"release {self.number}"
+
+
+class Attempt(Stored):
+    """The last run that began to change the release. It is noted before its first change."""
+
+    number: int = 0
+    commit: str = ""
+    images: list[str] = []
+    rollback_to: int | None = None
+    returned_images: list[str] = []
+    """Images that have come back after newer ones. They do not know the database's schema."""
+    failing_before: list[str] = []
+    """The URLs that failed before it."""
+
+
+class History(Stored):
+    """All facts about releases."""
+
+    records: list[Record] = []
+    """The releases that passed every check, newest first."""
+    unverified: Record | None = None
+    """A newer release that runs, although some of its URLs fail. No rollback goes to it."""
+    failing_urls: list[str] = []
+    """Of the last smoke test."""
+    attempt: Attempt = Attempt()
+    completed_attempt: int = 0
+    rollouts: dict[str, list[str]] = {}
+    """Deployment → the UID, the hash of the spec, and the revision of its last good rollout."""
+    infrastructure: dict[str, Any] = Field(default={}, repr=False)
+    """The last applied settings that belong to no release. They hold secrets."""
+
+    @property
+    def is_unfinished(self) -> bool:
+        """True after a failed or killed release, and while one runs."""
+        return self.attempt.number != self.completed_attempt
+
+    @property
+    def has_left_a_record(self) -> bool:
+        """True when an unfinished release has a record to go back to."""
+        return self.is_unfinished and bool(self.records)
+
+    @property
+    def past(self) -> list[Record]:
+        """Every release that was rolled out completely, newest first."""
+        return [self.unverified, *self.records] if self.unverified else self.records
+
+    @property
+    def current(self) -> Release | None:
+        return self.past[0].release if self.past else None
+
+    @property
+    def config(self) -> dict[str, Any]:
+        """The settings of `current`, with the infrastructure. Empty before the first release."""
+        if not self.current:
+            return {}
+        return changes.with_release(self.infrastructure, self.current.settings)
+
+    @property
+    def images(self) -> set[str]:
+        return {image for record in self.past for image in record.release.images.values()}
+
+    def known_digests(self, settings: Settings) -> Digests:
+        """Return the images that need no build. The newest record's digest wins."""
+        known = dict(settings.images)
+        for record in reversed(self.past):
+            known |= record.release.digests
+        return known
+
+    def completed(
+        self, release: Release, *, failing_urls: list[str], who: str, time: str
+    ) -> History:
+        """Return the history after `attempt` has rolled this release out."""
+        done = {
+            "completed_attempt": self.attempt.number,
+            "failing_urls": failing_urls,
+            "unverified": None,
+        }
+        newest = self.records[0] if self.records else None
+        if newest and release.is_like(newest.release):
+            return self.model_copy(update=done)
+        changed = changes.difference(newest.release.settings, release.settings) if newest else {}
+        record = Record(
+            number=newest.number + 1 if newest else 1,
+            time=time,
+            who=who,
+            changed=[path.removeprefix("honeydue:") for path in changed],
+            rollback_to=self.attempt.rollback_to,
+            release=release,
+        )
+        if failing_urls:
+            return self.model_copy(update={**done, "unverified": record})
+        return self.model_copy(update={**done, "records": [record, *self.records][:KEPT]})
+
+
+def _fingerprint(settings: Settings, pod: Service) -> str:
+    unused = set() if pod.port else {"healthcheck", "start_seconds"}
+    parts = {
+        "fields": pod.model_dump(
+            mode="json", exclude=_NOT_IN_A_POD | unused, exclude_defaults=True
+        ),
+        "variables": settings.variables_of(pod),
+        "secrets": {name: settings.secret_values.get(name) for name in settings.secrets_of(pod)},
+        "authority": settings.database.ca if pod.secrets == ALL else None,
+        "probed host": services.hosts([pod])[:1],
+        "is spread": pod.replicas > 1,
+    }
+    return content_hash({"pod": json.dumps(parts, sort_keys=True)})
+
+
+def _routes(settings: Settings) -> dict[str, Exposure]:
+    """A path behind Access counts as a route of its own."""
+    chains = middlewares.chains(settings.services)
+    by_address = {route.host + route.path: route for route in chains}
+    hosts = settings.dns.admin_hosts if settings.dns.admin_emails else ()
+    behind_access = tuple(host if "/" in host else f"{host}/" for host in hosts)
+    routes = {}
+    for address in (*by_address, *behind_access):
+        if route := by_address.get(longest_prefix(address, by_address)):
+            kinds = {entry.kind for entry in chains[route]}
+            protections = {_PROTECTIONS[kind] for kind in kinds & _PROTECTIONS.keys()}
+            if address.startswith(behind_access):
+                protections.add("Cloudflare Access")
+            routes[address] = Exposure(row=route.row, protections=sorted(protections))
+    return routes
+
+
+def longest_prefix(address: str, routes: dict[str, Any]) -> str:
+    """Return the route that gets the requests for this host and path, or ""."""
+    return max(filter(address.startswith, routes), key=len, default="")
+
+
+def _databases(settings: Settings, row: Service) -> list[str]:
+    values = settings.values_of(row)
+    texts = " ".join(filled(text, values) for text in values.values())
+    addresses = re.findall(r"\bpostgres[\w+]*://(?:\S*@)?([^?\s]+)", texts)
+    if host := values.get("DB_HOST"):
+        addresses.append(f"{host}:{values.get('DB_PORT', 5432)}/{values.get('POSTGRES_DB', '')}")
+    return addresses

@@ -1,0 +1,54 @@
+"""Pulumi's preview of a deploy, in a few lines."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from textwrap import indent
+from typing import Final
+
+from pulumi.automation.events import EngineEvent
+
+from ops.pulumi.failures import without_marks
+from ops.pulumi.stack import Stack, Step
+from ops.terminal import say
+from ops.vendors.inventory import VENDORS
+
+_OPERATIONS: Final = ("create", "update", "replace", "delete")
+_IRREPLACEABLE: Final = (*VENDORS, "tls:", "random:")
+
+
+def show_preview(draft: Stack) -> list[Step]:
+    """Print the program's summary and warnings. Return the steps that change something."""
+
+    def show(event: EngineEvent) -> None:
+        diagnostic = event.diagnostic_event
+        if diagnostic and diagnostic.severity == "info" and not diagnostic.urn:
+            say(indent(without_marks(diagnostic.message), "  "))
+
+    steps = [s for s in draft.preview(quiet=True, on_event=show) if s.op.value in _OPERATIONS]
+    visible = [step for step in steps if step.type.startswith((*VENDORS, "kubernetes:"))]
+    for operation in _OPERATIONS:
+        if kinds := Counter(_kind(step) for step in visible if step.op.value == operation):
+            say(f"  {operation:<11}{', '.join(f'{count} {kind}' for kind, count in kinds.items())}")
+    say(f"  {'details':<11}{draft.log}")
+    for warning in dict.fromkeys(draft.warnings):
+        if not warning.startswith("DANGER"):  # `require_consent` prints those.
+            say(warning, "yellow")
+    return steps
+
+
+def losses(steps: Sequence[Step]) -> list[str]:
+    """Name the servers, addresses and keys that would go. The summary names the hosts."""
+    return [
+        f"{_kind(step)} {step.urn.rpartition('::')[2]} would be deleted or replaced"
+        for step in steps
+        if step.op.value in ("delete", "replace")
+        and step.type.startswith(_IRREPLACEABLE)
+        and (_kind(step), step.op.value) != ("DnsRecord", "delete")
+        and "Kubeconfigs$" not in step.urn  # a person's key, which the settings renew
+    ]
+
+
+def _kind(step: Step) -> str:
+    return step.type.rpartition(":")[2]

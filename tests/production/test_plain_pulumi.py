@@ -1,0 +1,225 @@
+"""Releases by `pulumi` alone, on the official Kubernetes plugin. Each goes on from the last."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import signal
+from collections.abc import Iterator
+from typing import Final
+
+import pytest
+
+from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
+from tests.production.test_outages import PARTIES, away
+from tests.production.test_table import (
+    DEPLOY,
+    ROLLBACK,
+    change,
+    migrations,
+    objects,
+    said,
+    templates,
+)
+
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+
+UP: Final = ("pulumi", "up", "--yes", "--skip-preview", "--non-interactive", "--suppress-outputs")
+PREVIEW: Final = ("pulumi", "preview")
+SET: Final = ("pulumi", "config", "set", "--path")
+KUBECTL: Final = ("kubectl", "-n", "honeydue")
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have a production of their own."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    operator = Operator.in_folder(tmp_path_factory.mktemp("plain"))
+    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
+    change(operator, {"api": {"replicas": 2}, "admin": {"replicas": 1}})
+    try:
+        answer = operator.rehearsal()
+        assert answer.code == 0, answer.text
+        assert re.search(r"(?s)Official .*kubernetes\s+v4.*Imitated", answer.out)
+        yield operator
+    finally:
+        operator.rehearsal("reset")
+
+
+def set_commit(operator: Operator, *behaviour: str) -> None:
+    (commit,) = re.findall(r"of the commit (\w+)", operator.rehearsal("behave", *behaviour).out)
+    operator.must("pulumi", "config", "set", "honeydue:release", commit)
+
+
+def fails(operator: Operator) -> str:
+    """Run an `up` that adds no record, loses none, and leaves no pending operation."""
+    records = operator.records()
+    text = said(operator, *UP, code=1)
+    assert "Traceback" not in text
+    assert operator.records() == records
+    assert "pending_operations" not in operator.must("pulumi", "stack", "export")
+    return text
+
+
+def test_a_preview_says_how_to_release_a_commit_and_up_backs_up_before_it_migrates(
+    operator: Operator,
+) -> None:
+    operator.rehearsal("behave", "api", "ok")
+    (command,) = re.findall("To release it: (.*)", said(operator, *PREVIEW))
+    operator.must(*shlex.split(command))
+    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
+    operator.must(*SET, "--secret", "honeydue:secrets.TRIAL", typed="a-planted-canary")
+    preview = said(operator, *PREVIEW)
+    for line in (
+        "commit .* → ",
+        "secret +secrets.TRIAL is new",
+        "preDeploy of api runs",
+        "restart +api",
+    ):
+        assert re.search(line, preview)
+    text = said(operator, *UP)
+    assert re.search(r"(?s)api: \d of 2 ready.*Production runs release 2", text)
+    assert "planted" not in preview + text
+    jobs = objects(operator, "jobs")
+    backup = jobs.pop("database-backup-now")
+    (migration,) = (job for name, job in jobs.items() if "pre-deploy" in name)
+    assert backup["status"]["completionTime"] <= migration["metadata"]["creationTimestamp"]
+    assert operator.changes() == {}
+
+
+def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file(
+    operator: Operator,
+) -> None:
+    pods = templates(operator)
+    set_commit(operator, "api", "ok", "1")
+    said(operator, *UP)
+    file = operator.checkout / STACK_FILE
+    text = file.read_text()
+    file.write_text("<<<<<<< HEAD: {")
+    with away(operator, *PARTIES) as shell:
+        answer = operator.run(*ROLLBACK, **shell)
+    file.write_text(text)
+    assert templates(operator) == pods, answer.text
+    assert not migrations(operator)
+    said(operator, *ROLLBACK, *re.findall(r"then: ops rollback (\d+)", answer.text))
+    assert operator.changes() == {}
+
+
+def test_a_crashing_worker_is_named_and_fails_each_time(operator: Operator) -> None:
+    pods = templates(operator)
+    set_commit(operator, "worker", "crashes")
+    for _ in range(2):
+        assert re.search(r"(?s)\| panic: this commit crashes.*fix: ops rollback", fails(operator))
+    for _ in range(2):
+        assert "again." in said(operator, *DEPLOY, code=3).splitlines()[-1]
+        assert templates(operator) == pods
+        assert objects(operator, "deployments")["worker"]["status"]["availableReplicas"] == 1
+    set_commit(operator, "worker", "ok")
+
+
+def test_a_migration_that_never_ends_shows_its_last_line_until_its_job_is_deleted(
+    operator: Operator,
+) -> None:
+    pods = templates(operator)
+    set_commit(operator, "api", "slow", "900")
+    with operator.terminal(*UP) as terminal:
+        terminal.wait_for("runs | this container is pretended")
+        operator.must(*KUBECTL, "delete", "job", "-l", "app.kubernetes.io/name=api-pre-deploy")
+        terminal.wait_for("was deleted, and no service was changed")
+        assert terminal.process.wait() == 1
+    assert templates(operator) == pods
+
+
+def test_after_ctrl_c_a_rollback_takes_the_newest_record(operator: Operator) -> None:
+    pods = templates(operator)
+    set_commit(operator, "api", "never-ready")
+    with operator.terminal(*UP) as terminal:
+        terminal.wait_for("api: 0 of 2 ready")
+        terminal.process.send_signal(signal.SIGINT)
+        assert terminal.process.wait(300)
+    said(operator, *ROLLBACK)
+    assert templates(operator) == pods
+
+
+def test_a_release_whose_urls_fail_or_loop_is_not_recorded(operator: Operator) -> None:
+    set_commit(operator, "api", "answers-500")
+    change(operator, {"api": {"middlewares": [{"replacePath": {"path": "/api/tasks"}}]}})
+    assert re.search("the smoke test failed: https://.*: 500", fails(operator))
+    loop = {"redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
+    change(operator, {"api": {"middlewares": [loop]}})
+    assert "its redirects go in a loop" in fails(operator)
+    status = said(operator, *OPS, "status", code=1)
+    assert re.search(r"in a loop\n +fix +ops rollback", status)
+    said(operator, *ROLLBACK)
+
+
+def test_a_preview_names_changes_by_hand_and_up_restores_them(operator: Operator) -> None:
+    operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=1")
+    operator.must(*KUBECTL, "delete", "networkpolicy/default-deny", "deploy/admin")
+    change(operator, {"admin": {"memory": "400Mi"}})  # an update of the missing object
+    preview = said(operator, *PREVIEW)
+    for line in (
+        "api: it differs in replicas",
+        "default-deny: it is missing",
+        "admin: it is missing",
+    ):
+        assert line in preview
+    said(operator, *UP)
+    assert objects(operator, "deployments")["api"]["status"]["availableReplicas"] == 2
+    assert "400Mi" in str(templates(operator)["admin"])
+    assert "default-deny" in objects(operator, "networkpolicies")
+    assert "warning" not in said(operator, *PREVIEW, "--expect-no-changes")
+
+
+def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change(
+    operator: Operator,
+) -> None:
+    holder = json.dumps({"title": "nodes upgrade", "user": "anna", "machine": "mac", "process": 1})
+    operator.must(*KUBECTL, "create", "configmap", "operation", f"--from-literal=by={holder}")
+    operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
+    assert "nodes upgrade, by anna" in fails(operator)
+    assert "198.51.100.7" not in str(operator.stand_in("hcloud")["firewalls"])
+    operator.must(*KUBECTL, "delete", "configmap", "operation")
+    operator.must("kubectl", "cordon", "honeydue-1")
+    operator.must(*KUBECTL, "delete", "pod", "-l", "app.kubernetes.io/name=admin")
+    text = said(operator, *UP)
+    operator.must("kubectl", "uncordon", "honeydue-1")
+    assert "fails, as it did before" in text
+    assert "198.51.100.7" in str(operator.stand_in("hcloud")["firewalls"])
+
+
+def test_a_targeted_run_adds_no_record_and_loses_none(operator: Operator) -> None:
+    records = operator.records()
+    change(operator, {"worker": {"memory": "400Mi"}})
+    for option in ("--target=**:Firewall::**", "--exclude=**::workloads-worker"):
+        assert "is not recorded" in said(operator, *UP, option)
+        assert operator.records() == records
+
+
+def test_the_page_of_the_audit_answers_each_question_without_the_passphrase(
+    operator: Operator,
+) -> None:
+    def ask(block: str) -> str:
+        script = f"unset PULUMI_CONFIG_PASSPHRASE; set -eo pipefail; {block}"
+        return operator.must("bash", "-c", script)
+
+    blocks = re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/audit.md").read_text())
+    _, running, releases, ports, people, certificates, in_clear = map(ask, blocks)
+    print(running, releases, ports, people, certificates, sep="\n")
+    image = templates(operator)["api"]["spec"]["containers"][0]["image"]
+    assert f"api\t{operator.settings()['honeydue:release']}\t{image}" in running
+    assert re.search(
+        r"2\t20\S+\t\S+@\S+\t\w{7}\trelease,secrets.TRIAL,services.api.preDeploy", releases
+    )
+    assert "back to 2" in releases
+    assert re.search(r"tcp\t22\t.*\t198.51.100.7/32", ports)
+    assert people.startswith("operator\tsince 20")
+    assert re.search(r"(?s)^20\d\d-\d\d-\d\d\t.*kubeconfigs-operator.*edge-origin", certificates)
+    assert in_clear == ""
+    assert "planted" not in (operator.checkout / "state.json").read_text()
+    operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
+    assert "Stash::releases" in ask(blocks[-1])

@@ -1,0 +1,43 @@
+"""Takes the place of all that a release does outside of Pulumi, and notes the order."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from honeydue.errors import OpsError
+
+
+class Steps:
+    """`failing`: the step that raises."""
+
+    def __init__(self, failing: str = "") -> None:
+        self.done: list[str] = []
+        self._failing = failing
+
+    def note(self, step: str) -> list[Any]:
+        if step == self._failing:
+            raise OpsError(f"{step} has failed")
+        self.done.append(step)
+        return []
+
+    def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        replacements = {
+            "application.database_runs.run": lambda *_, **__: self.note("backup"),
+            "application.pre_deploy.run": lambda *_: self.note("migration"),
+            "application.rollout.wait": lambda _, name, __: self.note(f"{name} is ready"),
+            "release.smoke_test.run": lambda *_: self.note("smoke test"),
+            "release.pruning.prune_cluster": lambda *_: self.note("pruning"),
+        }
+        for name, replacement in replacements.items():
+            monkeypatch.setattr(f"honeydue.{name}", replacement)
+        for name in (
+            "application.pre_deploy.is_done",
+            "application.rollout.observed",
+            "application.rollout.require_no_singleton_on_lost_node",
+            "clients.jobs.wait_for_pre_deploy",
+            "release.smoke_test.failing_urls",
+        ):
+            monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])
+        monkeypatch.setattr("honeydue.clients.state.objects", list)

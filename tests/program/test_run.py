@@ -1,0 +1,119 @@
+"""The order of a release in the real `__main__.py`, and what it records."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+import pytest
+
+from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
+from honeydue.errors import OpsError
+from honeydue.release.plan import Plan
+from honeydue.release.record import History
+from honeydue.release.store import read_history
+from tests.release.production import PASSWORD, USERS
+from tests.settings import sample
+from tests.settings.sample import config, env, row
+
+from .conftest import nothing
+from .production import vendor
+from .recording import Recorded, Recording
+from .steps import Steps
+from .test_whole_program import EVERYTHING, run, run_anew
+
+MIGRATES: Final = row("api", preDeploy=["migrate"])
+COMMIT: Final = config("release", "bbbbbbb")
+ORDER: Final = [
+    *("release", "backup", "migration"),
+    *("workloads-api", "api is ready", "workloads-worker", "worker is ready"),
+    *("smoke test", "releases", "pruning"),
+]
+
+
+def history_of(recording: Recording) -> History:
+    return read_history(map(vars, recording))
+
+
+def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -> Recording:
+    """Run a second release. As with `--exclude`, `left_out` keeps its old outputs."""
+    before = run(monkeypatch, EVERYTHING, MIGRATES)
+
+    def made(resource: Recorded) -> Mapping[str, Any]:
+        if not resource.custom:
+            return {}
+        steps.done.append(resource.name)
+        return before.named(left_out).outputs if resource.name == left_out else vendor(resource)
+
+    changes = (EVERYTHING, MIGRATES, COMMIT, env("EMAIL_PORT", "2525"))
+    return run_anew(monkeypatch, *changes, state=before, outputs=made, steps=steps)
+
+
+def test_a_release_takes_its_steps_in_order_and_is_recorded(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    steps = Steps()
+    history = history_of(release(monkeypatch, steps))
+    assert [step for step in steps.done if step in ORDER] == ORDER
+    assert steps.done.index("attempt") < steps.done.index("backup")
+    assert [str(record) for record in history.records] == [
+        "release 2 (bbbbbbb)",
+        "release 1 (237c6b8)",
+    ]
+    assert history.records[0].changed == ["environment.EMAIL_PORT", "release"]
+    assert not history.is_unfinished
+
+
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
+@pytest.mark.parametrize(
+    "failing", ["backup", "migration", "api is ready", "worker is ready", "smoke test"]
+)
+def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, failing: str) -> None:
+    steps = Steps(failing)
+    with pytest.raises(OpsError, match=f"{failing} has failed"):
+        release(monkeypatch, steps)
+    assert [step for step in steps.done if step in ORDER] == ORDER[: ORDER.index(failing)]
+
+
+@pytest.mark.parametrize(
+    "left_out", ["attempt", "release", "configuration-config-api", "workloads-worker"]
+)
+def test_a_targeted_run_is_not_recorded(monkeypatch: pytest.MonkeyPatch, left_out: str) -> None:
+    history = history_of(release(monkeypatch, Steps(), left_out))
+    assert [record.number for record in history.records] == [1]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        row("admin", replicas=3),
+        row("api", replicas=9),
+        row("worker", memory="1Gi"),
+        config("secrets.B2_KEY_ID", "another-key"),
+        config("redis.memory", "1Gi"),
+        row("api", hosts=["www", "api"]),
+    ],
+)
+def test_the_summary_names_those_whose_pod_templates_change(
+    monkeypatch: pytest.MonkeyPatch, change: sample.Change
+) -> None:
+    before = run(monkeypatch, EVERYTHING)
+    changed = {
+        new.inputs["metadata"]["name"]
+        for new in run(monkeypatch, EVERYTHING, change).all("Deployment")
+        if new.inputs["spec"]["template"] != before.named(new.name).inputs["spec"]["template"]
+    }
+    assert {*Plan(history_of(before), sample.settings(EVERYTHING, change)).restarts} == changed
+
+
+def test_a_password_comes_before_its_route_which_keeps_its_name(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Middlewares, "_try_out", nothing)
+    guarded = run(monkeypatch, row("admin", middlewares=PASSWORD), config("secrets.USERS", USERS))
+    (route,) = (r for r in guarded.all("networking.k8s.io/v1:Ingress") if "admin." in str(r.inputs))
+    middleware = guarded.one("Middleware")
+    users = guarded.named(middleware.inputs["spec"]["basicAuth"]["secret"])
+    assert middleware.name in route.inputs["metadata"]["annotations"][ANNOTATION]
+    assert {middleware.urn, users.urn} <= guarded.closure(route)
+    assert run(monkeypatch).named(route.name)

@@ -1,0 +1,70 @@
+"""The smoke test's verdict on what a real HTTP server answers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from unittest import mock
+
+import pytest
+from werkzeug.utils import redirect
+from werkzeug.wrappers import Request, Response
+
+from honeydue.clients import urls
+from honeydue.errors import OpsError
+from honeydue.release import smoke_test
+from rehearsal.clouds.http import Listener
+from tests.release.production import FIRST, PASSWORD, USERS, edited, settings_of
+
+NOBODY = "http://127.0.0.1:9/"
+
+
+@pytest.fixture(scope="module")
+def site() -> Iterator[str]:
+    @Request.application
+    def answer(request: Request) -> Response:
+        if request.path == "/hang":
+            time.sleep(2)
+        targets = {"/loop": "/loop", "/away": NOBODY, "/hang": "/200"}
+        if request.path in targets:
+            return redirect(targets[request.path])
+        return Response(status=int(request.path[1:]))
+
+    listener = Listener(answer).start()
+    yield listener.url
+    listener.stop()
+
+
+@pytest.mark.parametrize(
+    ("path", "cause"),
+    [("loop", "loop"), ("hang", "hangs"), ("away", "leads to"), ("500", "500"), ("522", "no node")],
+)
+def test_an_error_fails_a_release_unless_it_was_there_before(
+    site: str, monkeypatch: pytest.MonkeyPatch, path: str, cause: str
+) -> None:
+    monkeypatch.setattr(urls, "ANSWER_SECONDS", 0.2 if path == "hang" else 60)
+    url = f"{site}/{path}"
+    answers = urls.check({"api": [url]}, {url: [302]})
+    with pytest.raises(OpsError, match=f"{url}: .*{cause}"):
+        smoke_test.judge(answers, [])
+    assert "as it did before" in smoke_test.judge(answers, [url])[0]
+
+
+def test_only_a_failure_to_connect_is_the_networks() -> None:
+    assert "was not checked" in smoke_test.judge(urls.check({"api": [NOBODY]}), [])[0]
+
+
+@pytest.mark.parametrize("status", [200, 401])
+def test_a_route_with_a_password_must_ask_for_it(
+    site: str, monkeypatch: pytest.MonkeyPatch, status: int
+) -> None:
+    guard = [{**PASSWORD[0], "path": "/staff"}]
+    config = edited(FIRST, {"secrets.USERS": USERS, "services.admin.middlewares": guard})
+    ask = urls._ask
+
+    def at_the_site(row: str, url: str, *rest: mock.Mock) -> urls.UrlAnswer:
+        return ask(row, f"{site}/{status if url.endswith('/staff') else 200}", *rest)
+
+    monkeypatch.setattr(urls, "_ask", at_the_site)
+    answers = smoke_test.ask(settings_of(config).services, ["admin.myhoneydue.com"])
+    assert [answer.wrong for answer in answers] == ["", urls.OPEN if status == 200 else ""]
