@@ -45,16 +45,20 @@ WHERE_TO_LOOK: Final = """
 Where to look
 
   No browser knows these URLs: `ops status` asks them as a user would.
-  These two lines lead the later commands of this shell to the rehearsal:
+  To point this shell at the rehearsal:
 
     source .venv/bin/activate
     eval "$(python -m rehearsal env)"
 
+  pulumi preview                                what would a change of Pulumi.rehearsal.yaml do?
+  pulumi up                                     deploy it
+  pulumi stack export                           the audit: docs/audit.md
   ops status                                    is production well?
+  ops rollback                                  go back to the release before
+  python -m rehearsal behave api crashes        commit a bad release, to see `ops deploy` fail
+  python -m rehearsal lose server honeydue-2    lose a server
+  ops rebuild                                   bring back whatever is lost
   kubectl get pods --all-namespaces
-  ops deploy                                    after a change of Pulumi.rehearsal.yaml
-  ops rollback                                  takes that change back
-  python -m rehearsal lose server honeydue-2    ops rebuild brings it back
   make down                                     end every process; the state stays
   make reset                                    delete the state, too
   git restore Pulumi.rehearsal.yaml             discard the changes of the settings

@@ -48,7 +48,7 @@ jobs:
             *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
           esac
       - name: commit the settings
-        # After a rollback, too: the next `pulumi up` reads from them what runs.
+        # The next `pulumi up` reads from them what runs.
         if: always() && github.event_name == 'workflow_dispatch'
         run: |
           git diff --quiet && exit
