@@ -42,8 +42,8 @@ def hide_abandoned_program() -> None:
     show = sys.unraisablehook
 
     def hook(unraisable: "sys.UnraisableHookArgs") -> None:
-        code = getattr(unraisable.object, "cr_code", None)
-        if not (code and "/pulumi/runtime/" in code.co_filename):
+        trace = unraisable.exc_traceback
+        if not (trace and "/pulumi/runtime/" in trace.tb_frame.f_code.co_filename):
             show(unraisable)
 
     sys.unraisablehook = hook

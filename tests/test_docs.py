@@ -73,7 +73,9 @@ def messages(source: Path) -> Iterator[str]:
             skipped.add(node.value)
         elif isinstance(node, ast.JoinedStr):
             skipped.update(node.values)
-            yield "".join(str(getattr(part, "value", "X")) for part in node.values)
+            yield "".join(
+                str(part.value) if isinstance(part, ast.Constant) else "X" for part in node.values
+            )
         elif isinstance(node, ast.Constant) and node not in skipped:
             yield str(node.value)
 

@@ -178,5 +178,5 @@ def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
             raise OpsError(
                 f"{node} is not Ready and still has a pod of {name}, so no new one can start",
                 "ops status\n       If you cannot wait, and that server is off or gone: "
-                f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force, then the same again",
+                f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force",
             )

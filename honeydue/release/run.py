@@ -146,7 +146,7 @@ class ReleaseRun:
         except OpsError as error:
             raise OpsError(
                 f"no service was changed, because the backup failed: {error.what}",
-                f"{error.fix}\n       Without a backup: {mode.NO_BACKUP}=1 pulumi up, "
+                f"{error.fix}\n       Without a backup: {mode.NO_BACKUP}=1 pulumi up; "
                 "or: ops deploy --no-backup",
             ) from None
 

@@ -115,7 +115,7 @@ def test_a_crashing_worker_is_named_and_fails_each_time(operator: Operator) -> N
     for _ in range(2):
         assert re.search(r"(?s)\| panic: this commit crashes.*fix: ops rollback", fails(operator))
     for _ in range(2):
-        assert "again." in said(operator, *DEPLOY, code=3).splitlines()[-1]
+        assert re.search("Production runs .* again", said(operator, *DEPLOY, code=3))
         assert templates(operator) == pods
         assert objects(operator, "deployments")["worker"]["status"]["availableReplicas"] == 1
     set_commit(operator, "worker", "ok")
