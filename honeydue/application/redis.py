@@ -62,7 +62,8 @@ class Redis(pulumi.ComponentResource):
             ),
             immutable=True,
             data=conf,
-            opts=child,
+            # After a failed run, Pulumi would delete the replaced one by the name that is back.
+            opts=child.merge(pulumi.ResourceOptions(retain_on_delete=True)),
         )
         # No key needed for this hash: 40 random characters cannot be guessed from ten hex digits.
         digest = password.apply(lambda text: content_hash({"password": encoded(text)}))

@@ -18,7 +18,9 @@ from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.record import KEPT, History
 
-_HASHED: Final = re.compile(r"honeydue-(config|files|secrets)(-[a-z0-9-]+)?-[0-9a-f]{10}")
+_HASHED: Final = re.compile(
+    r"honeydue-(config|files|secrets|redis-config)(-[a-z0-9-]+)?-[0-9a-f]{10}"
+)
 _USERS: Final = ("ReplicaSet", "CronJob", "Job", "Pod")
 
 

@@ -151,7 +151,9 @@ def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     """Another name is a replacement. When that breaks off and is taken back, Pulumi takes the old
     object over, and then deletes it by its name."""
     renamed = sample.both(
-        sample.row("admin", hosts=["panel"]), sample.config("dns.adminHosts", ["panel"])
+        sample.row("admin", hosts=["panel"]),
+        sample.config("dns.adminHosts", ["panel"]),
+        sample.config("redis.memory", "1Gi"),
     )
     names: dict[str, set[str]] = {}
     for changes in ([], [EVERYTHING], [EVERYTHING, renamed]):
