@@ -12,7 +12,7 @@ from honeydue.config import changes
 from honeydue.errors import OpsError
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record
-from honeydue.release.rollback import choose_record, settings_for
+from honeydue.release.rollback import choose_record, plan_rollback, with_people
 from honeydue.release.summary import summarize
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
 from ops.pulumi.changes import write
@@ -48,8 +48,9 @@ def rollback(
         apply.require_no_running_command(stack, break_lock=break_lock)
     history = stack.releases()
     record = choose_record(history, release)
-    settings = settings_for(stack.name, history, record, code_only=code_only)
-    plan = Plan(history, settings, rollback_to=record.number)
+    if history.is_unfinished and not release:  # A rollback goes on as it began.
+        code_only = code_only or history.attempt.code_only
+    plan = plan_rollback(stack.name, history, record, code_only=code_only)
     if code_only and not plan.is_an_attempt:
         raise OpsError(f"the images of {record} run already", _code_only(history, record))
 
@@ -101,7 +102,8 @@ def _write_settings(stack: Stack, plan: Plan) -> None:
     """Write the release into the operator's file, or else the next `up` would undo the rollback."""
     try:
         written = stack.config(secrets=True)
-        change = changes.difference(written, changes.with_release(written, plan.release.settings))
+        wanted = changes.with_release(written, plan.release.settings)
+        change = changes.difference(written, with_people(wanted, plan.release.admin_emails))
         if change:
             copy = keep(stack.file.name, stack.file.read_text())
             say(f"{stack.file.name} gets this release. Commit it. Your old version is {copy}")

@@ -16,6 +16,7 @@ ENVIRONMENT: Final = "honeydue:environment"
 SECRETS: Final = "honeydue:secrets"
 INHERITED_VALUES: Final = "honeydue:inherited"
 ADMIN_HOSTS: Final = "honeydue:dns.adminHosts"
+ADMIN_EMAILS: Final = "honeydue:dns.adminEmails"
 OF_A_RELEASE: Final = (
     RELEASE,
     SERVICES,
@@ -23,6 +24,7 @@ OF_A_RELEASE: Final = (
     SECRETS,
     INHERITED_VALUES,
     ADMIN_HOSTS,
+    "honeydue:dns.suffix",
     "honeydue:redis",
     "honeydue:database.ca",
     "honeydue:database.maxConnections",
@@ -105,5 +107,5 @@ def with_release(config: Config, release: Config) -> dict[str, Any]:
     """Return the infrastructure of `config` with the whole of another release."""
     change = {path: value(release, path) for path in OF_A_RELEASE}
     if not change[ADMIN_HOSTS]:  # The settings refuse people who have no host to open.
-        change["honeydue:dns.adminEmails"] = None
+        change[ADMIN_EMAILS] = None
     return applied(config, change)

@@ -23,8 +23,7 @@ def read_plan() -> Plan:
         history = store.read_history(state.resources())
         record = rollback.choose_record(history, str(number))
         code_only = mode.is_set(mode.CODE_ONLY)
-        recorded = rollback.settings_for(pulumi.get_stack(), history, record, code_only=code_only)
-        return Plan(history, recorded, rollback_to=number)
+        return rollback.plan_rollback(pulumi.get_stack(), history, record, code_only=code_only)
     return Plan(
         settings=settings.load(),
         history=store.read_history(state.resources()),

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from honeydue.config import changes, services
-from honeydue.config.changes import SERVICES
+from honeydue.config.changes import SERVICES, Change
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
 from honeydue.release.record import Attempt, History, Release
@@ -19,6 +19,7 @@ class Plan:
     history: History
     settings: Settings
     rollback_to: int | None = None
+    code_only: bool = False
     no_backup: bool = False
     no_migration: bool = False
 
@@ -72,9 +73,8 @@ class Plan:
         writers = [row.name for row in rows if row.pre_deploy or row.secrets or row.pod_secrets]
         if any(self.release.images[row] != current.images.get(row) for row in writers):
             return True
-        changed = changes.difference(current.settings, self.release.settings)
         commands = tuple(f"{SERVICES}.{job.row}.preDeploy" for job in self.migrations)
-        if any(path.startswith(commands) for path in changed):
+        if any(path.startswith(commands) for path in self._changed):
             return True
         return bool(self.migrations) and current.databases != self.release.databases
 
@@ -96,10 +96,17 @@ class Plan:
             number=last.number + 1,
             commit=self.release.commit,
             images=sorted({*self.release.images.values()}),
+            changed=[*self._changed],
             rollback_to=self.rollback_to,
+            code_only=self.code_only,
             returned_images=sorted(self._returned),
             failing_before=last.failing_before if self.history.is_unfinished else failing_now,
         )
+
+    @property
+    def _changed(self) -> Change:
+        current = self.history.current
+        return changes.difference(current.settings, self.release.settings) if current else {}
 
     @cached_property
     def _returned(self) -> set[str]:

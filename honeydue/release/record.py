@@ -62,6 +62,8 @@ class Release(Stored):
     """By host and path: `api.myhoneydue.com/`."""
     databases: list[str] = Field(repr=False)
     """The address of each PostgreSQL that a row gets."""
+    admin_emails: list[str] = []
+    """Whom Access let in. A rollback takes them only when the infrastructure has nobody."""
 
     @staticmethod
     def of(settings: Settings, known: Digests) -> Release:
@@ -82,6 +84,7 @@ class Release(Stored):
             images={row.name: row.image or built[row.image_row] for row in table.values()},
             pods=pods,
             routes=_routes(settings),
+            admin_emails=[*settings.dns.admin_emails],
             databases=sorted({a for row in table.values() for a in _databases(settings, row)}),
         )
 
@@ -125,7 +128,10 @@ class Attempt(Stored):
     number: int = 0
     commit: str = ""
     images: list[str] = []
+    changed: list[str] = []
+    """The paths of the settings that it changes."""
     rollback_to: int | None = None
+    code_only: bool = False
     returned_images: list[str] = []
     """Images that have come back after newer ones. They do not know the database's schema."""
     failing_before: list[str] = []
@@ -221,6 +227,7 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
         "secrets": {name: settings.secret_values.get(name) for name in settings.secrets_of(pod)},
         "authority": settings.database.ca if pod.secrets == ALL else None,
         "probed host": services.hosts([pod])[:1],
+        "registry": settings.image_prefix if pod.build else None,
         "is spread": pod.replicas > 1,
     }
     return content_hash({"pod": json.dumps(parts, sort_keys=True)})

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from honeydue.config import changes, digests
-from honeydue.config.changes import IMAGES, RELEASE, SERVICES
+from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Config
 from honeydue.config.messages import SettingsError
 from honeydue.config.settings import Settings, parse
 from honeydue.errors import OpsError
+from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record, Release
 
 
@@ -38,13 +40,30 @@ def _find(history: History, wanted: str) -> Record:
     raise OpsError(f"no release {wanted} is recorded", "ops releases")
 
 
-def settings_for(stack: str, history: History, record: Record, *, code_only: bool) -> Settings:
-    """Return the settings of a rollback, with the digest of each image. Raises OpsError."""
+def plan_rollback(stack: str, history: History, record: Record, *, code_only: bool) -> Plan:
+    """Return the plan, whose settings have the digest of each image. Raises OpsError."""
+    settings = _settings(stack, history, record, code_only=code_only)
+    plan = Plan(history, settings, rollback_to=record.number, code_only=code_only)
+    if not code_only and plan.release.hosts != record.release.hosts:
+        what = f"{record} ran in another zone, and a rollback changes no infrastructure"
+        raise OpsError(what, "put the old honeydue:dns back into the settings, then: pulumi up")
+    return plan
+
+
+def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:
+    """Give Access these people if it has none, because without people there is no Access."""
+    people = changes.value(config, ADMIN_EMAILS) or [*emails] or None
+    return changes.applied(config, {ADMIN_EMAILS: people})
+
+
+def _settings(stack: str, history: History, record: Record, *, code_only: bool) -> Settings:
+    release = record.release
     try:
         if code_only:
-            return parse(stack, _with_images(stack, history, record.release))
-        config = changes.with_release(history.infrastructure, record.release.settings)
-        return parse(stack, {**config, IMAGES: record.release.digests})
+            config = _with_images(stack, history, release)
+            return parse(stack, with_people(config, history.past[0].release.admin_emails))
+        config = changes.with_release(history.infrastructure, release.settings)
+        return parse(stack, with_people({**config, IMAGES: release.digests}, release.admin_emails))
     except SettingsError as error:
         problem = error.problems[0]
         raise OpsError(

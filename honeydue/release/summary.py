@@ -44,6 +44,8 @@ def summarize(plan: Plan) -> Summary:
     lines = [*_settings(plan, current), *_steps(plan)]
     if plan.history.is_unfinished:
         lines.append(("unfinished", "the last run failed or was killed. This one takes its place"))
+        if names := [path.removeprefix("honeydue:") for path in plan.history.attempt.changed]:
+            lines.append(("", f"It had begun to change: {', '.join(names)}"))
     if not plan.is_an_attempt:
         lines.insert(0, ("release", "it does not change"))
     return Summary(lines, [*_dangers(plan, current)])
@@ -81,6 +83,10 @@ def _verb(old: Any, new: Any) -> str:
 
 
 def _steps(plan: Plan) -> Iterator[tuple[str, str]]:
+    if plan.code_only:
+        (target,) = (record for record in plan.history.records if record.number == plan.rollback_to)
+        for row in sorted(plan.release.commits.keys() - target.release.images.keys()):
+            yield "image", f"{row} keeps its newer image, because {target} has none of it"
     if plan.takes_a_backup:
         yield "backup", "is taken first"
     for job in plan.changed_migrations:

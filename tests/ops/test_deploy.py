@@ -277,3 +277,26 @@ def test_service_says_whose_commit_is_meant(stack: FakeStack) -> None:
     stack.edit({"services.web": {"build": {"path": "../web"}}})
     assert deploy(stack, "bbbbbbb", service="web", yes=True) == 0
     assert (stack.running(), stack.running("services.web.build.commit")) == ("aaaaaaa", "bbbbbbb")
+
+
+def test_access_and_the_hosts_come_back_after_a_failed_deploy_without_them(
+    stack: FakeStack,
+) -> None:
+    access = {"dns.adminHosts": ["admin"], "dns.adminEmails": ["me@myhoneydue.com"]}
+    stack.release("bbbbbbb", access)
+    records = stack.releases().records
+    stack.edit({**dict.fromkeys(access), "dns.suffix": "x"})
+    assert deploy(stack, "badbad0", yes=True, allow_danger=True) == 3
+    assert stack.releases().records == records
+    assert rollback(stack, "2", yes=True) == 0
+    assert stack.is_as_its_file()
+
+
+def test_an_unfinished_rollback_of_the_code_does_not_go_on_as_a_whole_one(stack: FakeStack) -> None:
+    stack.release("bbbbbbb", {"environment.EMAIL_PORT": "2525"})
+    stack.fake.ends["aaaaaaa"] = "fails"
+    with pytest.raises(OpsError):
+        rollback(stack, code_only=True, yes=True)
+    stack.fake.ends.clear()
+    assert rollback(stack, yes=True) == 0
+    assert (stack.running(), stack.running("environment.EMAIL_PORT")) == ("aaaaaaa", "2525")

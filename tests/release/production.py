@@ -16,7 +16,7 @@ from honeydue.config.changes import Config
 from honeydue.config.settings import Settings, parse
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release
-from honeydue.release.rollback import choose_record, settings_for
+from honeydue.release.rollback import choose_record, plan_rollback
 from tests.program.test_whole_program import EVERYTHING
 from tests.settings import sample
 
@@ -58,8 +58,7 @@ class Production:
 
     def plan_rollback(self, wanted: str | None = None, *, code_only: bool = False) -> Plan:
         record = choose_record(self.history, wanted)
-        settings = settings_for("prod", self.history, record, code_only=code_only)
-        return Plan(self.history, settings, rollback_to=record.number)
+        return plan_rollback("prod", self.history, record, code_only=code_only)
 
     def run(self, plan: Plan, end: End = "passes") -> Production:
         """A run that is killed leaves the same history as one that fails."""

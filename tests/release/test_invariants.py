@@ -90,9 +90,10 @@ def check_summary(world: World, plan: Plan) -> None:
     summary = summarize(plan)
     old = world.running | world.infrastructure
     new = values(plan.settings.config, RELEASE + INFRASTRUCTURE)
+    text = str([line for line in summary.lines if line[0] in ("commit", "setting", "secret")])
     for path in old:
         name = "commit" if path == "release" else path
-        assert (name in str(summary)) == (old[path] != new[path]), "4: each change is named"
+        assert (name in text) == (old[path] != new[path]), "4: each change is named"
     assert "hunter" not in repr(summary)
     assert "sample-" not in repr(summary)
     dangers = {

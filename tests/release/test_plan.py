@@ -16,7 +16,7 @@ from tests.release.production import FIRST, PASSWORD, USERS, Production, edited
 INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),
     *("protect", "move", "operator", "cluster", "k3s", "database.backups"),
-    *("dns.zoneId", "dns.zone", "dns.suffix", "dns.ssl", "dns.clientLimit", "dns.adminEmails"),
+    *("dns.zoneId", "dns.zone", "dns.ssl", "dns.clientLimit", "dns.adminEmails"),
 }
 DERIVED: Final = {"images", "pulumi:stack", "pulumi:derivesConnections"}
 
