@@ -127,7 +127,9 @@ async def wait(
     if all(name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS for name in ids):
         return ids
     components = state.of_type("honeydue:hetzner:Nodes")
-    joined = {id_ for component in components for id_ in (component.get("joined") or {}).values()}
+    # After `--continue-on-error`, the state can have a text for "unknown" there.
+    known = [one["joined"] for one in components if isinstance(one.get("joined"), dict)]
+    joined = {id_ for servers in known for id_ in servers.values()}
     if not (names := [name for name in ids if ids[name] not in joined]):
         return ids
     servers = await asyncio.to_thread(hetzner.all, "servers")

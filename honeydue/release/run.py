@@ -14,7 +14,7 @@ import socket
 from collections.abc import Collection, Coroutine, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 import pulumi
 
@@ -32,6 +32,8 @@ from honeydue.release.background import Background
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release
 from honeydue.release.resources import Resources
+
+_INCOMPLETE: Final = "a resource has failed or was left out, so nothing in the cluster is changed"
 
 
 class ReleaseRun:
@@ -92,12 +94,16 @@ class ReleaseRun:
         settings = store.as_secret(changes.infrastructure_of(self._plan.settings.config))
 
         async def wait_for_vendors() -> None:
-            await self._is_targeted(at_vendors)
+            await self._note.urn.future()
+            if not await self._resources.are_applied(at_vendors) and not self._plan.rollback_to:
+                raise OpsError(_INCOMPLETE, "run `pulumi up` without other options")
 
         stash = pulumi.Stash("infrastructure", input=self._after(wait_for_vendors(), settings))
 
         async def enter() -> None:
             known: Any = await pulumi.Output.all(api, nodes, stash.urn).future()
+            if not known:
+                raise OpsError(_INCOMPLETE, "run `pulumi up` without other options")
             self._cluster = known[0]
             await self._background.run(partial(self._restore_objects, state.objects()))
 
@@ -207,7 +213,9 @@ class ReleaseRun:
         plan = self._plan
         await asyncio.gather(*self._steps)
         if await self._is_targeted(self._resources.of("command", "kubernetes", "cloudflare")):
-            pulumi.log.warn("A targeted run migrates nothing, tests nothing and is not recorded.")
+            pulumi.log.warn(
+                "This run has left a resource out, so it is not tested and is not recorded."
+            )
             return plan.history
         await self._restore_workloads(self._resources.of("kubernetes"))
         declared = await self._resources.object_names()

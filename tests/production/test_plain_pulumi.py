@@ -184,10 +184,13 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     assert "nodes upgrade, by anna" in fails(operator)
     assert "198.51.100.7" not in str(operator.stand_in("hcloud")["firewalls"])
     operator.must(*KUBECTL, "delete", "configmap", "operation")
+    operator.rehearsal("refuse", "hcloud", "forbidden", "POST /firewalls*")
+    assert "Traceback" not in said(operator, *UP, "--continue-on-error", code=1)
     operator.must("kubectl", "cordon", "honeydue-1")
     operator.must(*KUBECTL, "delete", "pod", "-l", "app.kubernetes.io/name=admin")
     text = said(operator, *UP)
     operator.must("kubectl", "uncordon", "honeydue-1")
+    assert "setting    operator.sshCidrs" in text
     assert "fails, as it did before" in text
     assert "198.51.100.7" in str(operator.stand_in("hcloud")["firewalls"])
 
