@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -14,6 +14,7 @@ from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import is_true, name_of
 from honeydue.clients.registry import Credentials, RegistryError, read_only_credentials
+from honeydue.clients.state import Entry
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.record import KEPT, History
@@ -22,6 +23,23 @@ _HASHED: Final = re.compile(
     r"honeydue-(config|files|secrets|redis-config)(-[a-z0-9-]+)?-[0-9a-f]{10}"
 )
 _USERS: Final = ("ReplicaSet", "CronJob", "Job", "Pod")
+
+
+def replaced_ingresses(
+    state: Iterable[Entry], declared: Collection[tuple[str, str]], settings: Settings
+) -> list[str]:
+    """Return the old Ingresses that take requests from the declared ones.
+
+    Those of a host that goes, or of another `ssl`, are needed until Cloudflare has changed.
+    """
+    ingresses = [entry["outputs"] for entry in state if entry["type"].endswith(":Ingress")]
+    return [
+        name_of(ingress)
+        for ingress in ingresses
+        if ("Ingress", name_of(ingress)) not in declared
+        and ("tls" in ingress["spec"]) == (settings.dns.ssl != "flexible")
+        and all(rule.get("host") in settings.hosts for rule in ingress["spec"].get("rules", ()))
+    ]
 
 
 def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> None:

@@ -220,7 +220,8 @@ class ReleaseRun:
         await self._restore_workloads(self._resources.of("kubernetes"))
         declared = await self._resources.object_names()
         await asyncio.to_thread(drift.delete_left_over, self._cluster, self._drifts, declared)
-        failing_urls = await self._smoke_test()
+        old_routes = pruning.replaced_ingresses(state.objects(), declared, plan.settings)
+        failing_urls = await self._smoke_test(old_routes)
         built = {key: str(await digest.future()) for key, digest in digests.items()}
         begun = {"attempt": self._attempt, "rollouts": self._rollouts}
         return plan.history.model_copy(update=begun).completed(
@@ -230,10 +231,12 @@ class ReleaseRun:
             time=datetime.now(UTC).isoformat(timespec="seconds"),
         )
 
-    async def _smoke_test(self) -> list[str]:
+    async def _smoke_test(self, old_routes: list[str]) -> list[str]:
         """Return the URLs that fail through no fault of this run. Raises OpsError for others."""
         table = self._plan.settings.services
-        if self._old_table and middlewares.chains(table) != middlewares.chains(self._old_table):
+        for name in old_routes:  # Pulumi would delete them after the test, and only if it passes.
+            await asyncio.to_thread(self._cluster.delete, "Ingress", name)
+        if old_routes or middlewares.chains(table) != middlewares.chains(self._old_table or table):
             await asyncio.sleep(TRAEFIK_SECONDS)  # The old routes would pass the test.
 
         def test(report: Report) -> list[str]:

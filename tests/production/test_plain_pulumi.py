@@ -149,11 +149,12 @@ def test_a_release_whose_urls_fail_or_loop_is_not_recorded(operator: Operator) -
     set_commit(operator, "api", "answers-500")
     change(operator, {"api": {"middlewares": [{"replacePath": {"path": "/api/tasks"}}]}})
     assert re.search("the smoke test failed: https://.*: 500", fails(operator))
-    loop = {"redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
+    loop = {"path": "/api/health", "redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
     change(operator, {"api": {"middlewares": [loop]}})
     assert "its redirects go in a loop" in fails(operator)
     status = said(operator, *OPS, "status", code=1)
-    assert re.search(r"in a loop\n +fix +ops rollback", status)
+    assert "its redirects go in a loop" in status
+    assert re.findall("fix +(.*)", status)[0] == "ops rollback"
     said(operator, *ROLLBACK)
 
 
