@@ -7,6 +7,7 @@ from dataclasses import dataclass
 
 import pulumi
 
+from honeydue.clients import state
 from honeydue.clients.cloudflare import MADE_BY
 from honeydue.cloudflare.resources import CloudflareResource
 from honeydue.config.mode import is_rollback
@@ -38,11 +39,15 @@ class Dns(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:cloudflare:Dns", name, None, opts)
         self.records = []
+        existing = {server["name"] for server in state.of_type("server:Server")}
         for host, record_name in args.hosts.items():
             for node in args.addresses:
                 # Pulumi deletes a record before its server only with this direct dependency.
                 # No input comes from the server, or a new server would replace the record.
-                after = [*args.after, args.servers[node.name]]
+                # A rollback creates no server, and a dependency on a missing one breaks the state.
+                after = [*args.after]
+                if node.name in existing or not is_rollback():
+                    after.append(args.servers[node.name])
                 for kind, content in (("A", node.ipv4), ("AAAA", node.ipv6)):
                     record = CloudflareResource(
                         "DnsRecord",
