@@ -64,9 +64,8 @@ class Workloads(pulumi.ComponentResource):
             before += self._grant_pod_access(service) if service.reads_pods else ()
         for job in services.pre_deploy_jobs(settings.services):
             self._cron_job(job, before)
-        ready = pulumi.ComponentResource(
-            "honeydue:kubernetes:Prerequisites", name, None, self._options(before)
-        )
+        options = pulumi.ResourceOptions(parent=self, depends_on=list(before))
+        ready = pulumi.ComponentResource("honeydue:kubernetes:Prerequisites", name, None, options)
         before.append(args.steps.migrate(ready))
         for service in settings.services.values():
             if service.schedule:

@@ -148,6 +148,8 @@ def drop_dead_links(state: Exported) -> None:
             name: [urn for urn in urns if urn in before]
             for name, urns in (entry.get("propertyDependencies") or {}).items()
         }
+        if entry.get("deletedWith") not in before:
+            entry.pop("deletedWith", None)
         before.add(entry["urn"])
 
 
