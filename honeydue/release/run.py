@@ -34,6 +34,10 @@ from honeydue.release.record import History, Release
 from honeydue.release.resources import Resources
 
 _INCOMPLETE: Final = "a resource has failed or was left out, so nothing in the cluster is changed"
+_UNPREPARED: Final = (
+    "no service is changed: this release needs its backup or its migration first, and a resource "
+    "that they may need has failed or was left out"
+)
 
 
 class ReleaseRun:
@@ -129,9 +133,13 @@ class ReleaseRun:
         async def run() -> None:
             await asyncio.gather(*steps)
             await last.urn.future()
-            if self._plan.is_an_attempt and not await self._is_targeted(resources):
+            if not self._plan.is_an_attempt:
+                return
+            if not await self._is_targeted(resources):
                 await self._restore_workloads(resources)
                 await self._background.run(self._migrate)
+            elif self._plan.takes_a_backup or self._plan.migrations:
+                raise OpsError(_UNPREPARED, "run `pulumi up` without other options")
 
         done: pulumi.Input[pulumi.Resource] = self._after(run(), last)
         return done

@@ -75,11 +75,19 @@ def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, fail
     assert [step for step in steps.done if step in ORDER] == ORDER[: ORDER.index(failing)]
 
 
-@pytest.mark.parametrize(
-    "left_out", ["attempt", "release", "configuration-config-api", "workloads-worker"]
-)
-def test_a_targeted_run_is_not_recorded(monkeypatch: pytest.MonkeyPatch, left_out: str) -> None:
-    history = history_of(release(monkeypatch, Steps(), left_out))
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
+@pytest.mark.parametrize("left_out", ["attempt", "release", "configuration-config-api"])
+def test_a_targeted_run_rolls_nothing_out_without_its_migration(
+    monkeypatch: pytest.MonkeyPatch, left_out: str
+) -> None:
+    steps = Steps()
+    with pytest.raises(OpsError, match="needs its backup or its migration first"):
+        release(monkeypatch, steps, left_out)
+    assert not {"workloads-api", "workloads-worker", "releases"} & {*steps.done}
+
+
+def test_a_targeted_run_is_not_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+    history = history_of(release(monkeypatch, Steps(), "workloads-worker"))
     assert [record.number for record in history.records] == [1]
 
 
