@@ -67,8 +67,13 @@ class Postgres:
         self._wait_until_ready(self._process)
         if first:
             self.admin(f"CREATE ROLE {NAME} LOGIN CREATEDB")
-            self.admin(f"CREATE DATABASE {NAME} OWNER {NAME}")
+            self.create_database(NAME)
         return self
+
+    def create_database(self, name: str) -> None:
+        """Create an empty database of the application, unless it exists."""
+        if name not in self.ask("SELECT datname FROM pg_database", database="postgres").split():
+            self.admin(f"CREATE DATABASE {name} OWNER {NAME}")
 
     def _wait_until_ready(self, process: Supervised) -> None:
         limit = time.monotonic() + START_SECONDS

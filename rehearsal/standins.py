@@ -22,7 +22,7 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens, refuse_taken
 from rehearsal.environment import variables
 from rehearsal.home import REPOSITORY, Home, RehearsalError
-from rehearsal.old import OldProduction
+from rehearsal.old import OLD_DATABASE, OldProduction
 from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
 from rehearsal.registry.made_up import RegistryStandIn
@@ -76,9 +76,9 @@ def serve(home: Home) -> None:
         running.callback(redis.stop)
         old = OldProduction(home, at.block, store, cluster, way=way, redis=redis)
         running.callback(old.stop)
-        _declare_old(hetzner, old)
         running.callback(_s3_vendor(home, at).stop)
         server = running.enter_context(database.Postgres(home.root / "database"))
+        _declare_old(hetzner, old, server)
         cluster.programs |= database.programs(server, f"http://{at.s3}")
         running.callback(start_plugins(home, at).stop)
         hetzner.resume()
@@ -123,9 +123,10 @@ def _declare_registry(hetzner: HetznerStandIn, forge: Forge) -> None:
         return reply
 
 
-def _declare_old(hetzner: HetznerStandIn, old: OldProduction) -> None:
+def _declare_old(hetzner: HetznerStandIn, old: OldProduction, server: database.Postgres) -> None:
     @hetzner.app.operator("POST", "/old")
     def _start(call: Call) -> Reply:
+        server.create_database(OLD_DATABASE)
         old.start()
         call.after(old.wait)
         return Reply({"kubeconfig": str(old.kubeconfig)})

@@ -37,6 +37,7 @@ if TYPE_CHECKING:
 
 OBJECTS: Final = [Path(__file__).with_name(name) for name in ("system.yaml", "production.yaml")]
 ZONE: Final = "honeydue.test"
+OLD_DATABASE: Final = "honeydue_prod"  # as in production.yaml
 NETWORK: Final = 2**31 - 1  # and number of its server: Hetzner's stand-in counts from 1
 AUTHORITIES: Final = (
     *("server-ca", "client-ca", "request-header-ca", "etcd/peer-ca", "etcd/server-ca"),
