@@ -224,5 +224,5 @@ def _make_program(folder: Path) -> None:
     shutil.copy(ROOT / f"Pulumi.{STACK}.yaml", folder)
     servers, cut, _ = (ROOT / "__main__.py").read_text().partition("# The objects in the cluster.")
     assert cut
-    without_images = re.sub(r"(?m)^images = .*", "", servers)
-    (folder / "__main__.py").write_text(without_images + WAIT_FOR_NO_NODE)
+    without_release = re.sub(r"(?m)^(images|release) = .*", "", servers)
+    (folder / "__main__.py").write_text(without_release + WAIT_FOR_NO_NODE)
