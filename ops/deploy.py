@@ -60,7 +60,8 @@ def deploy(
         raise OpsError(what, "record what runs: pulumi up; or run the same with --no-rollback")
 
     say(f"{title}, on the stack {stack.name}", "bold")
-    with stack.draft() as draft, variables(**{mode.NO_BACKUP: str(no_backup)}):
+    options = {mode.NO_BACKUP: "1"} if no_backup else {}
+    with stack.draft() as draft, variables(**options):
         write(draft, commits)
         steps = show_preview(draft)
         dangers = [*apply.dangers_of(draft), *losses(steps)]

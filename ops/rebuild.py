@@ -99,7 +99,8 @@ def run(
     elif not (losses.lost or losses.off):
         refuse_during_maintenance(stack)
     _show(stack, settings, losses, to_delete)
-    require_consent(dangers_of(stack), allowed=allow_danger)
+    fix = "undo that edit; or, if you mean it: ops rebuild --allow-danger"
+    require_consent(dangers_of(stack), allowed=allow_danger, fix=fix)
     if not _agreed(stack, to_delete, yes=yes):
         return False
     if not (anew and break_lock):  # A thief could hold it, and take it again at once.
