@@ -74,7 +74,7 @@ config:
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
   # The first commit of .rehearsal/app: rehearsal/app in a repository of its own, with fixed dates.
-  honeydue:release: "a3c680a"
+  honeydue:release: "6d4c6a8"
   honeydue:app:
     path: .rehearsal/app
 

@@ -19,6 +19,7 @@ from typing import Final
 
 from rehearsal import serve
 from rehearsal.home import EXAMPLE, Home, RehearsalError, replace_file
+from rehearsal.kubelet.router import missing_for_policies
 from rehearsal.registry.service import Forge, why_not
 from rehearsal.tools import binaries, cache
 
@@ -91,6 +92,8 @@ def turn_on(home: Home) -> None:
         )
     if reason := why_not():
         raise RehearsalError(reason)
+    if module := missing_for_policies():
+        print(f"network policies are not enforced: this kernel has no {module}", flush=True)
     cache.make(*binaries.IMAGES)
     serve.ensure_registry(home)
     write_docker(home, Forge(home, serve.REGISTRY_PORT).build_args)

@@ -27,8 +27,8 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import replace_file
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
 from rehearsal.kubelet.invocation import localize
+from rehearsal.kubelet.network import splice
 from rehearsal.tools.binaries import SERVERS, path
-from rehearsal.traffic.pods import splice
 
 PORT: Final = 6379
 DNS_SECONDS: Final = 5

@@ -8,6 +8,7 @@ from typing import Any, Final
 from rehearsal.clouds.machines import Machine
 from rehearsal.cluster.boot import AgentConfig
 from rehearsal.cluster.clients import Api, now
+from rehearsal.kubelet.router import DNS
 
 USABLE_MEMORY: Final = 0.95
 """Of a server's nominal memory, what Linux reports: the kernel keeps some (8 GB: 7.6 GiB)."""
@@ -105,6 +106,7 @@ def install_packaged(api: Api) -> None:
     """What K3s leaves in a cluster, as far as the program uses it: the definition of
     HelmChartConfig, and CoreDNS."""
     api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", _helm_chart_config())
+    api.create("/api/v1/namespaces/kube-system/services", _dns_service())
     api.create(_DEPLOYMENTS, _coredns())
 
 
@@ -125,6 +127,12 @@ def _helm_chart_config() -> Object:
     }
 
 
+def _dns_service() -> Object:
+    ports = [{"name": name.lower(), "protocol": name, "port": 53} for name in ("UDP", "TCP")]
+    spec = {"clusterIP": DNS, "selector": {"k8s-app": "kube-dns"}, "ports": ports}
+    return {"metadata": {"name": "kube-dns"}, "spec": spec}
+
+
 def _coredns() -> Object:
     """What matters of K3s's manifest: no number of replicas, and never two on one node."""
     labels = {"k8s-app": "kube-dns"}
@@ -137,6 +145,7 @@ def _coredns() -> Object:
     container = {
         "name": "coredns",
         "image": "rancher/mirrored-coredns-coredns:1.14.2",
+        "readinessProbe": {"tcpSocket": {"port": 53}, "periodSeconds": 2},
         "resources": {"limits": {"memory": "170Mi"}, "requests": {"cpu": "100m", "memory": "70Mi"}},
     }
     return {

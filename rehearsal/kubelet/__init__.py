@@ -7,10 +7,10 @@ invocation.py  what a program gets that runs in a container's place
 addresses.py   which programs there are, and where they listen
 logs.py        containerLogs, as the API server asks for them
 
-With IMAGES=1 the application's are real:
+With IMAGES=1 the application's, Redis' and CoreDNS' are real:
 
-real.py        kubelet, containerd and runc, in namespaces of their own
+real.py        kubelet, containerd, kube-proxy and the policy controller, in namespaces of their own
 network.py     such a namespace
 relay.py       the ways out of it, and in
-outside.py     the name server and the database, as real containers find them
+router.py      the network between the nodes, and the database outside of it
 """

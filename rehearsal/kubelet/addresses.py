@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from rehearsal.home import Home
-from rehearsal.kubelet.network import NetworkNamespace
+from rehearsal.kubelet.router import Router
 
 Address = tuple[str, int]
 
@@ -58,19 +58,18 @@ class Kubelets:
     pods: dict[str, Known] = field(default_factory=dict)
     """By address. One that has ended stays until another one gets its address, since Traefik asks
     it until it has heard of its end; those of a node without power are gone at once."""
-    networks: dict[str, NetworkNamespace] = field(default_factory=dict)
-    """Of the nodes with real containers, by the first three numbers of their pods' addresses."""
+    router: Router = field(default_factory=Router)
 
     def at(self, address: str, port: int) -> Address | None:
         """Where that port of a pod's process listens."""
         pod = self.pods.get(address)
         return pod.ports.get(port) if pod else None
 
-    def connect(self, address: str, port: int) -> socket.socket | None:
-        """To a pod's process; None: nothing leads there."""
+    def connect(self, node: str, address: str, port: int) -> socket.socket | None:
+        """Connect from a node, by its private address, to a pod. None: nothing leads there."""
         if at := self.at(address, port):
             return socket.create_connection(at)
-        network = self.networks.get(address.rpartition(".")[0])
+        network = self.router.nodes.get(node)
         return network.connect(address, port) if network else None
 
 

@@ -20,8 +20,10 @@ from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair
 from rehearsal.cluster.clients import Api, NoAnswer, Refused, Watch, now
 from rehearsal.kubelet import logs
+from rehearsal.kubelet.addresses import image_name
 from rehearsal.kubelet.pod import NodeFacts, Pod, path_of
 from rehearsal.kubelet.real import REAL, RealKubelet
+from rehearsal.registry.base import LOCAL
 
 Json = dict[str, Any]
 
@@ -61,7 +63,7 @@ class Kubelet:
             def pretended(namespace: str, name: str) -> int:
                 return listener.port if self._find(namespace, name) else 0
 
-            self._containers = RealKubelet(self._node, server, tls, pretended)
+            self._containers = RealKubelet(self._node, server, tls, pretended, self._admin)
         else:
             self._logs = Listener(app, self._node.address, tls=tls).start()
         for thread in self._threads:
@@ -182,15 +184,18 @@ class Kubelet:
         uid, status = pod["metadata"]["uid"], pod.get("status") or {}
         if known := self._pods.get(uid):
             known.see(pod)
-        elif self._containers and pod["spec"]["containers"][0]["image"].startswith(
-            self._registry()
-        ):
+        elif self._containers and self._can_run(pod["spec"]["containers"][0]["image"]):
+            for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
+                self._containers.provide(container["image"])
             self._hand_over(pod)
         elif status.get("phase") not in ("Succeeded", "Failed") or (
             "deletionTimestamp" in pod["metadata"]
         ):
             address = status.get("podIP") or self._address_of(pod)
             self._pods[uid] = Pod(pod, address, self._node).start()
+
+    def _can_run(self, image: str) -> bool:
+        return image.startswith(self._registry()) or image_name(image) in LOCAL
 
     def _hand_over(self, pod: Json) -> None:
         """To the real kubelet. After an error the pods are listed again."""

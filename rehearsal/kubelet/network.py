@@ -3,13 +3,17 @@
 Nothing of it is seen on this machine, so no address can be taken, and it goes with its last user.
 """
 
+import contextlib
 import ctypes
 import os
 import socket
 import subprocess
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
+
+from rehearsal.registry.buildkit import path
 
 Result = TypeVar("Result")
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
@@ -41,6 +45,11 @@ class NetworkNamespace:
 
         return _apart(go)
 
+    def run(self, script: str) -> None:
+        """Run shell commands in this network. Raises CalledProcessError."""
+        command = ["nsenter", f"--net={self.path}", "sh", "-ec", script]
+        subprocess.run(command, env={"PATH": path()}, capture_output=True, check=True)
+
     def connect(self, address: str, port: int) -> socket.socket:
         return self.inside(lambda: socket.create_connection((address, port)))
 
@@ -58,3 +67,20 @@ def _check(result: int) -> None:
     if result:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
+
+
+def splice(first: socket.socket, other: socket.socket) -> None:
+    """Passes data both ways, until both have ended."""
+    back = threading.Thread(target=_pass, args=(other, first), daemon=True)
+    back.start()
+    _pass(first, other)
+    back.join()
+
+
+def _pass(source: socket.socket, target: socket.socket) -> None:
+    """All that comes from `source`, and then its end."""
+    with contextlib.suppress(OSError):
+        while data := source.recv(1 << 16):
+            target.sendall(data)
+    with contextlib.suppress(OSError):
+        target.shutdown(socket.SHUT_WR)

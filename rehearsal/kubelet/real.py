@@ -1,12 +1,11 @@
 """With IMAGES=1: real containers on a node, by kubelet, containerd and runc.
 
 All of it is in namespaces of its own, so the kernel ends it with its first process: containers,
-mounts and interfaces. Three relays lead out of its network: to the API server, to the registry, and
+mounts and interfaces. Relays lead out of its network: to the API server, to the registry, and
 in again for `kubectl logs` and `exec`.
 
-The real kubelet has the pods whose image is in the rehearsal's registry. No other image can be
-pulled here, so the pretended kubelet beside it has the rest. Real containers find the rehearsal's
-PostgreSQL as db.honeydue.test.
+The real kubelet has the pods whose image is in the rehearsal's registry, and those of Redis and
+CoreDNS (registry/base.py). No other image can be pulled, so the pretended kubelet has the rest.
 """
 
 import contextlib
@@ -17,14 +16,17 @@ import re
 import shlex
 import socket
 import ssl
+import subprocess
 import urllib.parse
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
 from rehearsal.cluster.boot import KERNEL_DEFAULTS
+from rehearsal.cluster.clients import Api, NoAnswer
 from rehearsal.cluster.processes import Supervised
-from rehearsal.kubelet import outside
+from rehearsal.kubelet import router
+from rehearsal.kubelet.addresses import image_name
 from rehearsal.kubelet.network import NetworkNamespace
 from rehearsal.kubelet.pod import NodeFacts
 from rehearsal.kubelet.relay import Relay
@@ -34,6 +36,7 @@ from rehearsal.tools import binaries
 
 REAL: Final = "honeydue.test/real"
 """The label of the pods that the real kubelet has."""
+Admin = Callable[[], Api | None]
 Others = Callable[[str, str], int]
 """Namespace and name of a pretended pod → the port where its log is; 0: it is not pretended."""
 API_PORT: Final = 6443
@@ -47,8 +50,15 @@ mount -t tmpfs none /run && mount -t tmpfs none /var/log && mkdir /run/kernel ||
 mkdir -p kubelet /run/kubelet && mount --bind kubelet /run/kubelet || exit
 {kernel}
 containerd --config containerd.toml &
-until ctr --namespace k8s.io images import {pause}; do sleep 0.2; done
-{kubelet} --config=kubelet.json --kubeconfig=kubeconfig --root-dir=/run/kubelet \
+for image in {images}/*.tar; do
+  until ctr --namespace k8s.io images import "$image"; do sleep 0.2; done
+done
+keep() {{ while sleep 1; do "$@"; done; }}
+keep {programs}/kube-proxy --master={api} --hostname-override={name} --cluster-cidr={pods} \
+  --oom-score-adj=0 --conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 \
+  --conntrack-tcp-timeout-close-wait=0 > kube-proxy.log 2>&1 &
+[ -z {policies} ] || keep {policies} {api} {name} {services} > policies.log 2>&1 &
+{programs}/kubelet --config=kubelet.json --kubeconfig=kubeconfig --root-dir=/run/kubelet \
   --hostname-override={name} --cloud-provider=external
 exit # not by `exec`: the first process of its namespace has to clear away ended ones
 """
@@ -75,7 +85,9 @@ KUBELET: Final = {
     "failSwapOn": False,
     "failCgroupV1": False,
     "evictionHard": {},  # this machine's disk may be as full as it is
-    "clusterDNS": [outside.ADDRESS],
+    "clusterDNS": [router.DNS],
+    "clusterDomain": "cluster.local",
+    "imageGCHighThresholdPercent": 100,  # An imported image cannot be pulled again.
     "resolvConf": "",
 }
 KUBECONFIG: Final = {
@@ -86,21 +98,26 @@ KUBECONFIG: Final = {
 
 
 class RealKubelet:
-    """`registry`: where it listens; `tls`: how the API server asks for logs."""
+    """`registry`: where it listens; `tls`: how the API server asks for logs; `admin`: the
+    client whose rights kube-proxy, the policy controller and CoreDNS get."""
 
-    def __init__(self, node: NodeFacts, registry: str, tls: ssl.SSLContext, others: Others) -> None:
+    def __init__(
+        self, node: NodeFacts, registry: str, tls: ssl.SSLContext, others: Others, admin: Admin
+    ) -> None:
+        self._admin = admin
+        self._tagged: set[str] = set()
         self._node = node
         self._folder = node.folder / "containers"
         self._others = others
         self._network = NetworkNamespace()
         self._process: Supervised | None = None
         port = int(registry.rpartition(":")[2])
-        self._outside = outside.Outside(self._network, node.kubelets.home)
+        self._network.run(f"ip address add {router.NODE_LOCAL} dev lo")
         entrance = socket.create_server((node.address, 0))
         self.port: int = entrance.getsockname()[1]
 
-        def inside(port: int) -> socket.socket:
-            return self._network.inside(lambda: socket.create_server((_HERE, port)))
+        def inside(port: int, address: str = _HERE) -> socket.socket:
+            return self._network.inside(lambda: socket.create_server((address, port)))
 
         def to_registry(line: str) -> tuple[str, socket.socket, None]:
             return line, socket.create_connection((_HERE, port)), None
@@ -108,6 +125,7 @@ class RealKubelet:
         self._relay = Relay(
             [
                 (inside(API_PORT), self._to_api, None),
+                (inside(API_PORT, router.NODE_LOCAL), self._to_api_as_admin, None),
                 (inside(port), to_registry, None),
                 (entrance, self._to_kubelet, tls),
             ]
@@ -122,7 +140,7 @@ class RealKubelet:
         root.mkdir(parents=True, exist_ok=True)
         addresses = [[{"subnet": cidr, "rangeEnd": last}]]
         bridge = {
-            "type": "bridge", "isDefaultGateway": True,
+            "type": "bridge", "isDefaultGateway": True, "hairpinMode": True,
             "ipam": {"type": "host-local", "ranges": addresses, "dataDir": "/run/cni"},
         }  # fmt: skip
         network = {"cniVersion": "0.4.0", "name": "pods", "plugins": [bridge]}
@@ -131,10 +149,9 @@ class RealKubelet:
             f" mount --bind /run/kernel/{key} /proc/sys/{key.replace('.', '/')} || exit"
             for key, value in KERNEL_DEFAULTS.items()
         ]
-        pause, kubelet = (
-            base.pause_file(self._node.kubelets.home),
-            str(binaries.KUBERNETES.bin / "kubelet"),
-        )
+        kubelets = self._node.kubelets
+        kubelets.router.attach(kubelets.home, self._network, self._node.host_ip, cidr)
+        policies = "" if router.missing_for_policies() else str(binaries.POLICIES.path)
         for file, text in {
             "containerd/pods.conflist": json.dumps(network),
             "containerd.toml": CONTAINERD.format(root=json.dumps(str(root)), pause=base.PAUSE),
@@ -142,7 +159,9 @@ class RealKubelet:
             "kubeconfig": json.dumps(KUBECONFIG),
             "start.sh": START.format(
                 kernel="\n".join(kernel), name=name,
-                pause=shlex.quote(str(pause)), kubelet=shlex.quote(kubelet),
+                images=shlex.quote(str(base.node_images(kubelets.home))),
+                programs=shlex.quote(str(binaries.KUBERNETES.bin)), policies=shlex.quote(policies),
+                api=base.API, pods=router.PODS, services=router.SERVICES,
             ),
         }.items():  # fmt: skip
             (self._folder / file).write_text(text)
@@ -152,17 +171,28 @@ class RealKubelet:
             log=self._folder / "log",  # it runs in the log's folder
             environment={"PATH": path()},
         ).start()
-        self._node.kubelets.networks[cidr.rpartition(".")[0]] = self._network
+
+    def provide(self, image: str) -> None:
+        """Give a local image the name by which a pod asks for it. Raises NoAnswer at first."""
+        if image in self._tagged or image_name(image) not in base.LOCAL:
+            return
+        assert self._process  # It was started.
+        address = f"--address=/proc/{self._process.pid}/root/run/containerd/containerd.sock"
+        # containerd knows an image by its whole name, and by its digest alone if it has one.
+        name = re.sub(r":[^:/]+@", "@", image)
+        name = name if re.match(r"[^/]+[.:][^/]+/", name) else f"docker.io/{name}"
+        tag = ["images", "tag", "--force", base.LOCAL[image_name(image)], name]
+        command = ["ctr", address, "--namespace=k8s.io", *tag]
+        if subprocess.run(command, capture_output=True, check=False).returncode:
+            raise NoAnswer("containerd has not imported its images yet")
+        self._tagged.add(image)
 
     def stop(self) -> None:
-        networks = self._node.kubelets.networks
-        for known in [key for key, network in networks.items() if network is self._network]:
-            del networks[known]
+        self._node.kubelets.router.detach(self._node.host_ip)
         if self._process:
             self._process.stop()
         self._clear()
         self._relay.stop()
-        self._outside.stop()
         self._network.close()
 
     @property
@@ -192,6 +222,11 @@ class RealKubelet:
         elif line.startswith("GET /api/v1/pods?"):
             line = line.replace("?", f"?labelSelector={urllib.parse.quote(REAL, '')}&", 1)
         api = self._node.api
+        return line, socket.create_connection((api.host, api.port)), api.context
+
+    def _to_api_as_admin(self, line: str) -> tuple[str, socket.socket, ssl.SSLContext]:
+        api = self._admin()
+        assert api  # The node is up.
         return line, socket.create_connection((api.host, api.port)), api.context
 
     def _to_kubelet(self, line: str) -> tuple[str, socket.socket, ssl.SSLContext | None]:

@@ -1,21 +1,43 @@
 """Base images where no public registry can be reached: made of what this machine has.
 
-Only one is needed: `go`, with the machine's own Go and a static busybox, stands in for
-golang:alpine when the application is built. What runs needs no base: it is `FROM scratch`.
+`go`, with the machine's own Go and a static busybox, stands in for golang:alpine when the
+application is built. Each node imports three more: the pods' sandbox, Redis and CoreDNS.
 """
 
 import hashlib
+import re
 import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 from typing import Final
 
 from rehearsal.home import EXAMPLE, Home, RehearsalError
+from rehearsal.kubelet import router
 from rehearsal.registry.buildkit import BuildKit
 from rehearsal.registry.gitea import USER
+from rehearsal.tools import binaries
 from rehearsal.tools.go import download_modules, go_root
 
 PAUSE: Final = "honeydue.test/pause:1"
+_REDIS: Final = "honeydue.test/redis:1"
+_DNS: Final = "honeydue.test/coredns:1"
+LOCAL: Final = {"redis": _REDIS, "mirrored-coredns-coredns": _DNS}
+"""The last part of a public image's name → the image that runs in its place."""
+API: Final = f"http://{router.NODE_LOCAL}:6443"
+_COREFILE: Final = f"""\
+.:53 {{
+    errors
+    kubernetes cluster.local {{
+        endpoint {API}
+    }}
+    hosts /dev/null {{
+        {router.DATABASE} db.honeydue.test
+    }}
+    cache 30
+    loadbalance
+}}
+"""
 _LEFT_OUT: Final = ("testdata", "*_test.go", "__pycache__")
 _UNNEEDED: Final = ("src/cmd", "test", "api", "doc")  # the tools themselves are in pkg
 _DOCKERFILE: Final = """\
@@ -33,6 +55,12 @@ FROM files
 ENV PATH=/usr/local/go/bin:/go/bin:/usr/bin:/bin GOPATH=/go GOTOOLCHAIN=local
 ENV GOPROXY=file:///modules
 WORKDIR /go
+"""
+_NODE_IMAGE: Final = """\
+FROM scratch
+COPY --chmod=755 root /
+RUN ["/bin/busybox", "--install", "-s", "/bin"]
+ENV LD_LIBRARY_PATH=/lib
 """
 # Compressed lightly: it goes over loopback only, while someone waits.
 _PACKED: Final = (
@@ -66,22 +94,43 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
     return f"{image}@{digest}"
 
 
-def pause_file(home: Home) -> Path:
-    return home.registry / "pause.tar"
+def node_images(home: Home) -> Path:
+    """Return the folder with the archives that each node imports."""
+    return home.registry / "node-images"
 
 
-def pause_image(builder: BuildKit, file: Path) -> None:
-    """What keeps a pod's namespaces while its containers come and go."""
-    if file.exists():
-        return
-    with tempfile.TemporaryDirectory(dir=file.parent) as folder:
-        shutil.copy(_busybox(), Path(folder) / "sleep")
-        command = 'FROM scratch\nCOPY sleep /\nENTRYPOINT ["/sleep", "2147483647"]\n'
-        (Path(folder) / "Dockerfile").write_text(command)
-        new = file.with_suffix(".new")
-        output = f"type=docker,name={PAUSE},dest={new}"
-        builder.build(["--provenance=false", "--output", output, folder])
-        new.rename(file)
+def make_node_images(builder: BuildKit, folder: Path) -> None:
+    """Make those that are missing."""
+    folder.mkdir(parents=True, exist_ok=True)
+    redis = [binaries.SERVERS.bin / f"redis-{name}" for name in ("server", "cli", "check-aof")]
+    recipes = {
+        PAUSE: ([], 'ENTRYPOINT ["sleep", "2147483647"]'),
+        _REDIS: ([*redis, Path("/usr/bin/getent")], ""),
+        _DNS: ([binaries.DNS.bin / "coredns"], 'COPY Corefile /\nENTRYPOINT ["coredns"]'),
+    }
+    for name, (programs, instructions) in recipes.items():
+        archive = folder / f"{name.rpartition('/')[2]}.tar"
+        if archive.exists():
+            continue
+        with tempfile.TemporaryDirectory(dir=folder) as scratch:
+            context = Path(scratch)
+            for program in (_busybox(), *programs):
+                _copy_with_libraries(program, context / "root")
+            (context / "Corefile").write_text(_COREFILE)
+            (context / "Dockerfile").write_text(_NODE_IMAGE + instructions)
+            output = f"type=docker,name={name},dest={context / 'image'}"
+            builder.build(["--provenance=false", "--output", output, scratch])
+            (context / "image").rename(archive)
+
+
+def _copy_with_libraries(program: Path, root: Path) -> None:
+    listed = subprocess.run(["ldd", program.resolve()], capture_output=True, text=True, check=False)
+    files = {f"bin/{program.name}": str(program)}
+    files |= {f"lib/{name}": file for name, file in re.findall(r"(\S+) => (/.+) \(", listed.stdout)}
+    files |= {loader[1:]: loader for loader in re.findall(r"(?m)^\s*(/\S+)", listed.stdout)}
+    for name, source in files.items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(source, root / name)
 
 
 def _fill(folder: Path, go: Path, busybox: Path) -> None:

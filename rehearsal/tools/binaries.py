@@ -23,8 +23,12 @@ _KUBERNETES: Final = (
     f"https://dl.k8s.io/{KUBERNETES_VERSION}/kubernetes-server-linux-{{arch}}.tar.gz"
 )
 _ETCD: Final = f"https://github.com/etcd-io/etcd/releases/download/{ETCD_VERSION}"
+_DNS: Final = (
+    "https://github.com/coredns/coredns/releases/download/v1.14.2/coredns_1.14.2_linux_{arch}.tgz"
+)
 _OF_KUBERNETES: Final = (
     *("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "kubelet"),
+    "kube-proxy",
 )
 
 PULUMI_RELEASE: Final = Download(
@@ -83,15 +87,19 @@ BUILDKITD: Final = GoProgram(  # A newer one needs a module that the public prox
     ldflags="-X github.com/moby/buildkit/version.Version=v0.25.2",
     tags=("osusergo", "netgo", "grpcnotrace"),
 )
-IMAGES: Final = (REGISTRY, BUILDKITD)
+DNS: Final = Packages(
+    "dns", ("coredns",), ("coredns",), releases=(Download(_DNS, f"{_DNS}.sha256", ("coredns",)),)
+)
+POLICIES: Final = GoProgram("kube-router", WRAPPERS / "policies")
+IMAGES: Final = (REGISTRY, BUILDKITD, DNS, POLICIES)
 """Those of `make rehearse IMAGES=1`."""
 
 WORKFLOWS: Final = Packages("workflows", ("act", "actionlint"), ("act", "actionlint"))
 PYTHON: Final = Packages("python", ("python=3.14",), ("python3.14",))
 """Those of the tests."""
 
-OF_CONDA: Final = (KUBERNETES, SERVERS, REGISTRY, WORKFLOWS, GO, PYTHON)
-RELEASES: Final = (PULUMI_RELEASE, *KUBERNETES.releases)
+OF_CONDA: Final = (KUBERNETES, SERVERS, REGISTRY, DNS, WORKFLOWS, GO, PYTHON)
+RELEASES: Final = (PULUMI_RELEASE, *KUBERNETES.releases, *DNS.releases)
 
 
 def path() -> str:

@@ -27,11 +27,13 @@ PACKAGES: Final = {
         "busybox": "busybox-static",
     },
     "tests": {"shellcheck": "shellcheck", "pgbouncer": "pgbouncer"},
-    # The first four run build steps and containers, and a test runs the book's metrics agent.
+    # The first six run build steps and containers, and a test runs the book's metrics agent.
     "images": {
         "runc": "runc",
         "containerd": "containerd",
         "ip": "iproute2",
+        "iptables": "iptables",
+        "ipset": "ipset",
         "/usr/lib/cni/bridge": "containernetworking-plugins",
         "vmagent": "victoria-metrics",
         "debootstrap": "debootstrap",  # for the test of the Mac's container

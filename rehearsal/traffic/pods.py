@@ -15,18 +15,20 @@ from socketserver import ThreadingTCPServer
 from typing import Final
 
 from rehearsal.kubelet.addresses import Known, Kubelets
+from rehearsal.kubelet.network import splice
 
 CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
 
 
 class Pods(ThreadingTCPServer):
-    """Begins at once, on a free port of 127.0.0.1."""
+    """Begins at once, on a free port of 127.0.0.1. `node`: the private address of its Traefik."""
 
     daemon_threads = True
 
-    def __init__(self, kubelets: Kubelets) -> None:
+    def __init__(self, kubelets: Kubelets, node: str = "") -> None:
         super().__init__(("127.0.0.1", 0), _Connection)
         self.kubelets = kubelets
+        self.node = node
         self.url = f"socks5://127.0.0.1:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, name="pods", daemon=True).start()
 
@@ -43,14 +45,14 @@ class _Connection(BaseHTTPRequestHandler):
     pod: Known
 
     def handle(self) -> None:
-        with contextlib.suppress(ConnectionError):
+        with contextlib.suppress(OSError):
             address, port = self._asked()
             pod = self.server.kubelets.pods.get(address)
             if pod and pod.answers:
                 self.pod = pod
                 self.wfile.write(CONNECTED)
                 super().handle()
-            elif process := self.server.kubelets.connect(address, port):
+            elif process := self.server.kubelets.connect(self.server.node, address, port):
                 self._lead_to(process)
             # Else it is hung up, and Traefik says 502 at once. In production it waits 30 s for a
             # node without power, and says 504.
@@ -81,20 +83,3 @@ class _Connection(BaseHTTPRequestHandler):
 
     def log_message(self, *_: object) -> None:
         """Traefik's own log has each request."""
-
-
-def splice(first: socket.socket, other: socket.socket) -> None:
-    """Passes data both ways, until both have ended."""
-    back = threading.Thread(target=_pass, args=(other, first), daemon=True)
-    back.start()
-    _pass(first, other)
-    back.join()
-
-
-def _pass(source: socket.socket, target: socket.socket) -> None:
-    """All that comes from `source`, and then its end."""
-    with contextlib.suppress(OSError):
-        while data := source.recv(1 << 16):
-            target.sendall(data)
-    with contextlib.suppress(OSError):
-        target.shutdown(socket.SHUT_WR)

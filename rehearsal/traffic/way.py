@@ -41,7 +41,7 @@ class Way:
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(pair.crt, pair.key)
         edge = CloudflareProxy(store.snapshot, self.reach, self._address, pair)
-        self._pods = lru_cache(maxsize=None)(Pods)  # one for each private network
+        self._pods = lru_cache(maxsize=None)(Pods)  # one for each node
         self._listener = Listener(edge, port=port, tls=tls).start()
         cluster.programs[image_name(chart.IMAGE)] = self._traefik
         cluster.programs[image_name(helm.IMAGE)] = self._chart_job
@@ -83,7 +83,7 @@ class Way:
         manager = node if node.layout else self._manager(kubelets)
         node.disk.write(kubeconfig, of_service_account(manager, "traefik"))
         environment = {
-            "HTTP_PROXY": self._pods(kubelets).url,
+            "HTTP_PROXY": self._pods(kubelets, container.address).url,
             "KUBECONFIG": str(node.disk.path(kubeconfig)),
         }
         return Program([str(SERVERS.bin / "traefik"), *arguments], environment, ports)

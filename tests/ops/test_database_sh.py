@@ -20,9 +20,9 @@ from typing import Final
 import pytest
 
 from rehearsal.database import NAME, Postgres, as_postgres
+from rehearsal.kubelet.network import splice
 from rehearsal.tools import cache
 from rehearsal.tools.binaries import SERVERS, path
-from rehearsal.traffic.pods import splice
 from tests.program.cluster_program import declared
 from tests.program.conftest import _vendors, cloudflare, hetzner
 

@@ -23,7 +23,7 @@ def forge(forge_home: Home) -> Iterator[Forge]:
     """Ready: Gitea, BuildKit, the base image. Leave it as you found it, but for new images."""
     if reason := why_not():
         pytest.skip(reason)
-    cache.make(*binaries.IMAGES)
+    cache.make(binaries.SERVERS, *binaries.IMAGES)
     running = Forge(forge_home, free_port())
     try:
         running.start()

@@ -3,7 +3,9 @@ package main
 
 import (
 	"fmt"
+	"log"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/hibiken/asynq"
@@ -14,6 +16,18 @@ import (
 
 func main() {
 	tasks := asynq.NewClient(queue.Redis())
+	if len(os.Args) > 1 {
+		if err := run(os.Args[1:], tasks); err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(os.Args[1], "is done")
+		return
+	}
+	http.HandleFunc("GET /api/database", func(w http.ResponseWriter, _ *http.Request) {
+		if err := connect(""); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	})
 	http.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "honeyDue")
 	})

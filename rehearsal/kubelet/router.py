@@ -1,0 +1,115 @@
+"""The network between the nodes of a cluster with real containers.
+
+It is a namespace with a link to each node and no default route, so no packet leaves this machine.
+The only thing outside of the cluster is the database.
+"""
+
+import contextlib
+import socket
+import subprocess
+import threading
+from functools import cache
+from socketserver import BaseRequestHandler, ThreadingTCPServer
+from typing import Final
+
+from rehearsal.home import Home
+from rehearsal.kubelet.network import NetworkNamespace, splice
+
+# K3s's defaults
+PODS: Final = "10.42.0.0/16"
+SERVICES: Final = "10.43.0.0/16"
+DNS: Final = "10.43.0.10"
+
+DATABASE: Final = "192.0.2.10"
+DATABASE_PORTS: Final = (5432, 6432)
+NODE_LOCAL: Final = "169.254.0.1"
+"""Each node has this address, at which kube-proxy and CoreDNS find the API server."""
+_GATEWAY: Final = "169.254.0.2"
+
+_ROUTER: Final = """
+ip link add {link} type veth peer name eth0 netns {namespace}
+ip link set {link} up
+ip route replace {address} dev {link}
+ip route replace {cidr} via {address} dev {link} onlink
+"""
+# As with flannel, the node's own packets to another node's pods come from x.y.z.0.
+_NODE: Final = f"""
+ip link set eth0 up
+ip address add {{address}} dev eth0
+ip address add {{flannel}} dev eth0
+ip route add default via {_GATEWAY} dev eth0 onlink src {{address}}
+ip route add {PODS} via {_GATEWAY} dev eth0 onlink src {{flannel}}
+echo 1 > /proc/sys/net/ipv4/ip_forward
+echo 1 > /proc/sys/net/bridge/bridge-nf-call-iptables || true
+iptables -t nat -A POSTROUTING -s {PODS} ! -d {PODS} -j MASQUERADE
+"""
+_NEEDED_BY_POLICIES: Final = {
+    "br_netfilter": "test -e /proc/sys/net/bridge/bridge-nf-call-iptables",
+    "ip_set": "ipset create pods hash:ip && ipset create blocks hash:net",
+    "xt_set": "iptables -A FORWARD -m set --match-set pods src -j REJECT",
+    "xt_physdev": "iptables -A FORWARD -m physdev --physdev-is-bridged",
+    "xt_NFLOG": "iptables -A FORWARD -m limit -j NFLOG",
+}
+
+
+@cache
+def missing_for_policies() -> str:
+    """Return the first kernel module that kube-router would lack, or ""."""
+    with contextlib.closing(NetworkNamespace()) as network:
+        for module, trial in _NEEDED_BY_POLICIES.items():
+            try:
+                network.run(trial)
+            except subprocess.CalledProcessError:
+                return module
+    return ""
+
+
+class Router:
+    """It exists from the first node that is attached until the last one is detached."""
+
+    _network: NetworkNamespace
+
+    def __init__(self) -> None:
+        self.nodes: dict[str, NetworkNamespace] = {}
+        """By their private addresses."""
+        self._lock = threading.Lock()
+        self._running = contextlib.ExitStack()
+
+    def attach(self, home: Home, node: NetworkNamespace, address: str, cidr: str) -> None:
+        """`address`: the node's private one. `cidr`: its share of the pods' addresses."""
+        with self._lock:
+            if not self.nodes:
+                self._start(home)
+            self.nodes[address] = node
+            self._network.run(
+                _ROUTER.format(link=address, namespace=node.path, address=address, cidr=cidr)
+            )
+            node.run(_NODE.format(address=address, flannel=cidr.partition("/")[0]))
+
+    def detach(self, address: str) -> None:
+        with self._lock:
+            if node := self.nodes.pop(address, None):
+                node.run("ip link delete eth0")
+            if not self.nodes:
+                self._running.close()
+
+    def _start(self, home: Home) -> None:
+        class Database(BaseRequestHandler):
+            def handle(self) -> None:
+                with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as server:
+                    server.connect(str(home.root / "database" / ".s.PGSQL.5432"))
+                    splice(self.request, server)
+
+        def listen() -> list[ThreadingTCPServer]:
+            return [ThreadingTCPServer((DATABASE, port), Database) for port in DATABASE_PORTS]
+
+        self._network = self._running.enter_context(contextlib.closing(NetworkNamespace()))
+        self._network.run("echo 1 > /proc/sys/net/ipv4/ip_forward")
+        self._network.run(f"ip route add blackhole {PODS}")  # A lost node is silent.
+        for address in (_GATEWAY, DATABASE):
+            self._network.run(f"ip address add {address} dev lo")
+        for server in self._network.inside(listen):
+            server.daemon_threads = True
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            self._running.enter_context(server)
+            self._running.callback(server.shutdown)
