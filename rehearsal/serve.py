@@ -29,7 +29,7 @@ from typing import Any, Final
 
 from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 
-FORMAT: Final = 7
+FORMAT: Final = 8
 """Of a home. It grows when the stand-ins keep their records in another form."""
 REGISTRY_PORT: Final = 5443
 """The same in every home, since Pulumi.rehearsal.yaml names it: one at a time has real images."""

@@ -33,6 +33,7 @@ _COREFILE: Final = f"""\
     }}
     hosts /dev/null {{
         {router.DATABASE} db.honeydue.test
+        fallthrough
     }}
     cache 30
     loadbalance
