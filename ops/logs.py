@@ -153,7 +153,8 @@ class Reader:
                 has_log = status.get("lastState") or not (previous or "waiting" in status["state"])
                 if has_log and (name, status["name"]) not in self._known:
                     self._known.add((name, status["name"]))
-                    label = f"{name}/{status['name']}" if len(statuses(pod)) > 1 else name
+                    is_the_row = status["name"] in _names(pod) or len(statuses(pod)) == 1
+                    label = name if is_the_row else f"{name}/{status['name']}"
                     log = ContainerLog(self._cluster, pod, status["name"], self._since)
                     containers.append(Container(name, status["name"], label, log))
                     self._width = max(self._width, len(label))

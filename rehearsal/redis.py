@@ -51,6 +51,9 @@ class RedisPods:
         """The `host:port` at which a client reaches a Service, such as `redis.honeydue`."""
         self._answers: dict[tuple[Kubelets, str], tuple[float, list[str]]] = {}
         self._stops: list[Callable[[], None]] = []
+        self._silent = f"127.{block}.199.1"
+        """For the pods of a lost node, which refuses nothing: nobody accepts a connection here."""
+        self._stops.append(socket.create_server((self._silent, PORT)).close)
         datacenter.programs["redis"] = self._start
 
     def stop(self) -> None:
@@ -85,7 +88,10 @@ class RedisPods:
                 where = f"/api/v1/namespaces/{namespace}/endpoints/{name}"
                 subsets = (api_of(self._datacenter, kubelets).get(where) or {}).get("subsets") or ()
                 ready = [entry["ip"] for subset in subsets for entry in subset.get("addresses", ())]
-                addresses = [self._address(kubelets, address) for address in ready]
+                addresses = [
+                    self._address(kubelets, ip) if ip in kubelets.pods else self._silent
+                    for ip in ready
+                ]
                 self._answers[kubelets, f"{name}.{namespace}"] = time.monotonic(), addresses
         return random.sample(addresses, len(addresses))
 
@@ -105,11 +111,13 @@ class RedisPods:
         return listener.url
 
     def _new_way(self, kubelets: Kubelets, host: str) -> str:
-        resolve = self._resolve
+
+        def resolve() -> list[str]:
+            return [pod for pod in self._resolve(kubelets, host) if pod != self._silent]
 
         class Connection(BaseRequestHandler):
             def handle(self) -> None:
-                for address in resolve(kubelets, host):  # As Go does, it tries one after the other.
+                for address in resolve():  # As Go does, it tries one after the other.
                     with (
                         contextlib.suppress(OSError),
                         socket.create_connection((address, PORT)) as pod,

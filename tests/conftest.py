@@ -25,7 +25,7 @@ os.environ["PATH"] = binaries.path()
 _SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_life.py": 2, "test_destroy.py": 3}
 """The places of the files that must come first or last."""
 _OWN_PRODUCTION = (
-    *("test_moving_in.py", "test_redis.py", "test_table.py", "test_upgrade.py", "test_miniflux.py"),
+    *("test_moving_in.py", "test_redis.py", "test_table.py", "test_upgrade.py"),
     "test_plain_pulumi.py",
 )
 
@@ -53,6 +53,8 @@ class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
         folder, _, name = file.rpartition("/")
+        if name in ("test_miniflux.py", "test_pod_network.py"):
+            return "the registry's port"
         is_shared = folder in ("tests/production", "tests/kubernetes")
         return folder if is_shared and name not in _OWN_PRODUCTION else file
 

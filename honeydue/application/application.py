@@ -97,16 +97,16 @@ class Application(pulumi.ComponentResource):
                 policies,
                 admission,
                 *([redis] if redis else ()),
-                *middlewares.loaded,
+                *middlewares.load({}),
             ],
         )
         workloads = Workloads("workloads", workloads_args, child)
         ingress_args = IngressArgs(
             namespace=namespace,
             routes=middlewares.chains,
-            services=workloads.services,
+            rows=workloads.ready,
             origin=args.origin,
-            after=[*running, *middlewares.loaded],
+            after=[*running, *middlewares.load(workloads.ready)],
         )
         self.answers = Ingress("ingress", ingress_args, child).answers
         self.namespace = namespace.namespace

@@ -36,12 +36,12 @@ class Origin(Protocol):
 @dataclass(frozen=True, kw_only=True)
 class IngressArgs:
     """`origin`: the nodes' certificate in `strict` mode; without it the origin speaks http.
-    `routes`: with the names of their middlewares. `services`: by their rows. `after`: once Traefik
+    `routes`: with the names of their middlewares. `rows`: once each serves. `after`: once Traefik
     runs, and has loaded these middlewares."""
 
     namespace: Namespace
     routes: Mapping[Route, tuple[str, ...]]
-    services: Mapping[str, pulumi.Resource]
+    rows: Mapping[str, pulumi.Input[pulumi.Resource]]
     origin: Origin | None
     after: Sequence[pulumi.Input[pulumi.Resource]]
 
@@ -70,7 +70,7 @@ class Ingress(pulumi.ComponentResource):
             deleted_with=args.namespace.resource,
         )
         # A host goes to a row only when that row runs.
-        first = [*args.after, *(args.services[route.row] for route in args.routes)]
+        first = [*args.after, *(args.rows[route.row] for route in args.routes)]
         tls = args.origin is not None
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))

@@ -3,13 +3,17 @@
 K3s enforces them with its embedded kube-router controller. Default is deny, both ways; what follows
 is the whole list of what is allowed. Traffic from a pod's own node (kubelet's probes) is always
 allowed, by the NetworkPolicy API's own definition.
+
+No policy is ever changed. Other rules are another policy, which Pulumi creates before the new pods
+and deletes after the old ones. A call needs two of them: the callee's says who may call, and
+`allow-ports` says at which port. So an old caller also reaches a new pod with another port.
 """
 
 from __future__ import annotations
 
+import json
 import re
-from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
 from pulumi_kubernetes.meta.v1 import LabelSelectorArgsDict
@@ -18,13 +22,15 @@ from pulumi_kubernetes.networking import v1 as networking
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes import NAME
 from honeydue.config import networks, services
-from honeydue.config.services import ALL, PRE_DEPLOY, RUN, Service, Table
+from honeydue.config.hashing import content_hash
+from honeydue.config.services import ALL, RUN, Service, Table
 from honeydue.config.settings import Settings
 from honeydue.config.table import filled
 from honeydue.kubernetes.manifests import DATABASE
 
 Policy = networking.NetworkPolicySpecArgsDict
 Peer = networking.NetworkPolicyPeerArgsDict
+Rule = networking.NetworkPolicyEgressRuleArgsDict
 
 HTTPS: Final = 443
 APNS: Final = 2197  # Apple's second port for push messages
@@ -40,6 +46,16 @@ _WITH_PORT: Final = re.compile(rf"{_HOST}:(\d{{1,5}})\b(?!\S*@)|(?i:(?<![\w-])po
 _WITHOUT_PORT: Final = re.compile(rf"\b([a-z]+)[\w+]*://(?:\S*@)?{_HOST}(?![\w.:-]|\S*@)")
 
 LINK_LOCAL: Final = "169.254.0.0/16"  # holds 169.254.169.254: user_data, and so the cluster's CAs
+# Outside means outside: neither nodes nor their API server, etcd and kubelet, neither pods nor
+# services, nor the metadata service.
+_INSIDE: Final = [*map(str, (networks.PRIVATE, networks.PODS, networks.SERVICES)), LINK_LOCAL]
+_OUTSIDE: Final[Peer] = {"ip_block": {"cidr": "0.0.0.0/0", "except_": _INSIDE}}
+_NODES: Final[Peer] = {"ip_block": {"cidr": str(networks.NODES)}}
+_DNS: Final[Peer] = {
+    "namespace_selector": {"match_labels": {"kubernetes.io/metadata.name": "kube-system"}},
+    "pod_selector": {"match_labels": {"k8s-app": "kube-dns"}},
+}
+_EVERYBODY: Final = "policies"
 
 
 def flannel_addresses() -> list[str]:
@@ -72,106 +88,74 @@ def external_ports(settings: Settings, service: Service) -> set[int]:
     return {port for port in ports if 0 < port < 65536}
 
 
-def network_policies(settings: Settings) -> dict[str, Policy]:
-    """Name → spec of every policy."""
-    dns: Peer = {
-        "namespace_selector": {"match_labels": {"kubernetes.io/metadata.name": "kube-system"}},
-        "pod_selector": {"match_labels": {"k8s-app": "kube-dns"}},
-    }
-    pods = services.with_pre_deploy_jobs(settings.services)
-    pods.sort(key=lambda pod: pod.secrets != ALL)
-    everybody = [*(pod.name for pod in pods), DATABASE]
-    everybody += [REDIS.name] if services.has_redis(settings.services) else []
-    return {
-        "default-deny": {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]},
-        "allow-dns": _egress(
-            everybody, {"to": [dns], "ports": [*_ports(53, udp=True), *_ports(53)]}
-        ),
-        **_to_the_outside(settings, pods),
-        **_from_traefik(settings.services),
-        **_calls(settings.services, pods),
-    }
-
-
-def _to_the_outside(settings: Settings, pods: Sequence[Service]) -> dict[str, Policy]:
-    # Outside means outside: neither nodes nor their API server, etcd and kubelet, neither pods nor
-    # services, nor the metadata service.
-    inside = [*map(str, (networks.PRIVATE, networks.PODS, networks.SERVICES)), LINK_LOCAL]
-    outside: Peer = {"ip_block": {"cidr": "0.0.0.0/0", "except_": inside}}
-    # A database to restore into, and a bucket, may have any port.
-    policies = {"allow-backups": _egress([DATABASE], {"to": [outside]})}
-    ports = {pod.name: external_ports(settings, pod) for pod in pods}
-    for title, has_all in (("allow-external", True), ("allow-https", False)):
-        if not (group := [pod.name for pod in pods if (pod.secrets == ALL) == has_all]):
-            continue
-        common = set.intersection(*(ports[name] for name in group)) if has_all else {HTTPS}
-        policies[title] = _egress(group, {"to": [outside], "ports": _ports(*common)})
-        for name in group:
-            if own := ports[name] - common:
-                rule: networking.NetworkPolicyEgressRuleArgsDict = {"to": [outside]}
-                rule["ports"] = _ports(*own)
-                policies[f"allow-external-from-{name}"] = _egress([name], rule)
-    if readers := [pod.name for pod in pods if pod.reads_pods]:
-        # Policies see the address behind the Service `kubernetes`: that of a manager.
-        managers: Peer = {"ip_block": {"cidr": str(networks.NODES)}}
-        policies["allow-api-server"] = _egress(
-            readers, {"to": [managers], "ports": _ports(API_SERVER)}
-        )
+def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
+    """Name of each policy → the workload that needs it, and its spec."""
+    deny: Policy = {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]}
+    policies = {"default-deny": (_EVERYBODY, deny)}
+    for title, workload, spec in (*_outgoing(settings), *_incoming(settings.services)):
+        digest = content_hash({"spec": json.dumps(spec, sort_keys=True)})
+        policies[f"allow-{title}-{digest}"] = workload, spec
     return policies
 
 
-def _from_traefik(table: Table) -> dict[str, Policy]:
+def _outgoing(settings: Settings) -> Iterator[tuple[str, str, Policy]]:
+    table = settings.services
+    for pod in services.with_pre_deploy_jobs(table):
+        rules: list[Rule] = [{"to": [_OUTSIDE], "ports": _ports(*external_ports(settings, pod))}]
+        if pod.reads_pods:  # Policies see the address behind the Service `kubernetes`.
+            rules.append({"to": [_NODES], "ports": _ports(API_SERVER)})
+        yield f"from-{pod.name}", pod.name, _egress(pod.name, rules)
+    # A database to restore into, and a bucket, may have any port.
+    yield f"from-{DATABASE}", DATABASE, _egress(DATABASE, [{"to": [_OUTSIDE]}])
+    ports = {name: row.port for name, row in sorted(table.items()) if row.port}
+    if services.has_redis(table):
+        ports[REDIS.name] = REDIS.port
+        files = _to(REDIS.name, REDIS.files_port)
+        yield f"from-{REDIS.name}", REDIS.name, _egress(REDIS.name, [files])
+    if rules := [_to(name, port) for name, port in ports.items()]:
+        yield "ports", _EVERYBODY, {"pod_selector": {}, "policy_types": ["Egress"], "egress": rules}
+
+
+def _incoming(table: Table) -> Iterator[tuple[str, str, Policy]]:
     # Traefik by its addresses, as policies cannot select pods in the host's network: the node's
     # private one (what host-gw or a masquerading kube-proxy would show) and flannel's.
-    traefik: list[Peer] = [
-        {"ip_block": {"cidr": cidr}} for cidr in (str(networks.NODES), *flannel_addresses())
-    ]
+    flannel: list[Peer] = [{"ip_block": {"cidr": cidr}} for cidr in flannel_addresses()]
+    asked = {row.name for row in table.values() if row.hosts}
+    asked |= {entry.callee for row in table.values() for entry in row.middlewares if entry.callee}
+    if asked:
+        yield "traefik", _EVERYBODY, _ingress(asked, [_NODES, *flannel])
+    calls = {pod.name: pod.calls for pod in services.with_pre_deploy_jobs(table) if pod.calls}
+    if services.has_redis(table):  # A new pod replicates the old one, and then the other way round.
+        calls[REDIS.name] = (REDIS.name,)
+    for caller, callees in calls.items():
+        yield f"calls-of-{caller}", caller, _ingress(callees, [{"pod_selector": _pods_of(caller)}])
+
+
+def _to(name: str, port: int) -> Rule:
+    """The port is the pod's, and not that of its Service."""
+    return {"to": [{"pod_selector": _any_of([name])}], "ports": _ports(port)}
+
+
+def _egress(name: str, rules: Sequence[Rule]) -> Policy:
+    dns: Rule = {"to": [_DNS], "ports": [*_ports(53, udp=True), *_ports(53)]}
+    return {"pod_selector": _pods_of(name), "policy_types": ["Egress"], "egress": [dns, *rules]}
+
+
+def _ingress(names: Iterable[str], peers: Sequence[Peer]) -> Policy:
     return {
-        f"allow-traefik-to-{service.name}": _ingress(service.name, traefik, service.port)
-        for service in table.values()
-        if service.hosts and service.port
-    }
-
-
-def _calls(table: Table, pods: Sequence[Service]) -> dict[str, Policy]:
-    """Both directions of each call. The port is the pod's, and not that of its Service."""
-    callers: dict[str, list[str]] = defaultdict(list)
-    for pod in pods:
-        for name in dict.fromkeys(pod.calls):
-            callers[name].append(pod.name)
-    if REDIS.name in callers:  # A new pod replicates the old one, and then the other way round.
-        callers[REDIS.name].append(REDIS.name)
-    policies = {}
-    for name, clients in callers.items():
-        port = REDIS.port if name == services.REDIS else table[name].port
-        assert port  # table.py refuses a call to a row without one
-        server: Peer = {"pod_selector": {"match_labels": {NAME: name}}}
-        policies[f"allow-clients-to-{name}"] = _ingress(
-            name, [{"pod_selector": _any_of(clients)}], port
-        )
-        title = "allow-redis" if name == services.REDIS else f"allow-calls-to-{name}"
-        policies[title] = _egress(clients, {"to": [server], "ports": _ports(port)})
-    return policies
-
-
-def _egress(names: Iterable[str], rule: networking.NetworkPolicyEgressRuleArgsDict) -> Policy:
-    return {"pod_selector": _any_of(names), "policy_types": ["Egress"], "egress": [rule]}
-
-
-def _ingress(name: str, peers: Sequence[Peer], port: int) -> Policy:
-    return {
-        "pod_selector": {"match_labels": {NAME: name}},
+        "pod_selector": _any_of(names),
         "policy_types": ["Ingress"],
-        "ingress": [{"from_": peers, "ports": _ports(port)}],
+        "ingress": [{"from_": peers}],
     }
+
+
+def _pods_of(name: str) -> LabelSelectorArgsDict:
+    """Also the pods of `ops run`."""
+    return _any_of([name, name + RUN])
 
 
 def _any_of(names: Iterable[str]) -> LabelSelectorArgsDict:
-    """Also the pods of `ops run` for these rows."""
-    values = list(names)
-    values += [
-        name + RUN for name in values if name != REDIS.name and not name.endswith(PRE_DEPLOY)
-    ]
+    values = sorted({*names})
     return {"match_expressions": [{"key": NAME, "operator": "In", "values": values}]}
 
 

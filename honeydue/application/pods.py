@@ -7,15 +7,18 @@ import posixpath
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any, Final, cast
 
 import pulumi
 from pulumi_kubernetes.core import v1 as core
 from pydantic.alias_generators import to_snake
 
+from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes import NAME, PULL_SECRET
 from honeydue.config.services import Service
 from honeydue.config.table import in_order
+from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, SERVING, TOLERATIONS
 
@@ -23,6 +26,10 @@ CA_FILE: Final = "ca.pem"  # in its ConfigMap, and in the pods
 PROBE_SECONDS: Final = 5  # the period of the startup and readiness probes
 PRE_STOP_SECONDS: Final = 10
 """Between "terminating" and SIGTERM: Traefik needs that long to see the endpoint removed."""
+CALLEE_SECONDS: Final = 20
+"""How long a new pod waits for what it calls. Then it starts all the same."""
+WAIT_FOR_CALLS: Final = "wait-for-calls"
+WAIT_SCRIPT: Final = Path(__file__).with_name("wait_for_calls.sh")
 
 Mount = tuple[core.VolumeArgsDict, list[core.VolumeMountArgsDict]]
 
@@ -74,6 +81,8 @@ def pod_spec(
         "containers": [container],
         "volumes": [volume for volume, _ in mounts],
     }
+    if callees := sorted({*service.calls} - {service.name}):
+        pod["init_containers"] = [_wait_for(callees)]
     if service.reads_pods:
         pod["service_account_name"] = f"{service.row}-reads-pods"
     if service.schedule or is_pre_deploy:
@@ -88,6 +97,20 @@ def pod_spec(
         own = {key: own[key] for key in own if not re.search("Probe$|^lifecycle$|^ports$", key)}
         patched["containers"] = [{**own, "args": list(service.command)}]
     return cast("core.PodSpecArgsDict", patched)
+
+
+def _wait_for(callees: Sequence[str]) -> core.ContainerArgsDict:
+    """A callee's network policy learns of a new pod a second or two after its start."""
+    addresses = [f"{name}:{REDIS.port if name == REDIS.name else 80}" for name in callees]
+    return {
+        "name": WAIT_FOR_CALLS,
+        "image": REDIS_IMAGE,  # It has a shell, and is small, pinned and admitted already.
+        "image_pull_policy": "IfNotPresent",
+        "command": ["sh", "-c", WAIT_SCRIPT.read_text(), "sh", *addresses],
+        "env": [{"name": "TIMEOUT", "value": str(CALLEE_SECONDS)}],
+        "resources": manifests.resources(cpu="10m", memory="32Mi"),
+        "security_context": manifests.container_security(),
+    }
 
 
 def merged(base: Any, patch: Any) -> Any:

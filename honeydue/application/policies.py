@@ -27,8 +27,8 @@ class Policies(pulumi.ComponentResource):
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
             deleted_with=namespace.resource,
         )
-        for title, rule in network_policies(settings).items():
-            about = metadata(title, namespace.namespace, "policies")
+        for title, (workload, rule) in network_policies(settings).items():
+            about = metadata(title, namespace.namespace, workload)
             networking.NetworkPolicy(f"{name}-{title}", metadata=about, spec=rule, opts=child)
         for workload, budget in disruption_budgets(settings.services).items():
             about = metadata(workload, namespace.namespace, workload)

@@ -55,11 +55,11 @@ def _follow(cluster: Cluster, name: str, title: str, report: Report) -> None:
     hint = f"It gets its image's ENTRYPOINT. To end it: kubectl -n {NAMESPACE} delete job {name}"
     while not is_true(job := cluster.find("Job", name), "Complete"):
         if not job:
-            raise OpsError(f"the Job of {title} was deleted, and no service was changed", _AGAIN)
+            raise OpsError(f"the Job of {title} was deleted, and the rollout was stopped", _AGAIN)
         pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
         log = [line for pod in pods for line in last_log_lines(cluster, name_of(pod), mask, 10)]
         if is_true(job, "Failed"):
-            what = f"{title} {jobs.outcome(pods, mask)}, and no service was changed"
+            what = f"{title} {jobs.outcome(pods, mask)}, and the rollout was stopped"
             raise OpsError("\n  | ".join([what, *log]), _AGAIN)
         waited = time.monotonic() - began
         if waited > FAILURE_SECONDS and all(pod["status"]["phase"] == "Pending" for pod in pods):

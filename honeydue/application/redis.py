@@ -1,7 +1,7 @@
 """Redis: a cache and a queue for the rows that call it.
 
 A new pod takes over every key from the old one (redis.sh), and a restart of its process loses
-nothing. After a lost node it begins empty, elsewhere, within a minute. So everything that must not
+nothing. After a lost node it begins empty, elsewhere. So everything that must not
 be lost is in PostgreSQL.
 """
 
@@ -14,9 +14,16 @@ import pulumi_random as random
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.application.redis_manifests import REDIS, redis_deployment, redis_files, redis_service
+from honeydue.application.redis_manifests import (
+    REDIS,
+    peers_service,
+    redis_deployment,
+    redis_files,
+    redis_service,
+)
 from honeydue.application.rollout import SKIP_AWAIT, Steps, workload_annotations
 from honeydue.config.hashing import content_hash
+from honeydue.config.services import REDIS_PEERS
 from honeydue.config.settings import RedisSettings
 from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
@@ -76,6 +83,13 @@ class Redis(pulumi.ComponentResource):
             data={"password": password.apply(encoded)},
             opts=child,
         )
+        about_peers = metadata(REDIS_PEERS, namespace.namespace, REDIS.name)
+        peers = core.Service(
+            f"{name}-peers",
+            metadata={**about_peers, "annotations": SKIP_AWAIT},
+            spec=peers_service(),
+            opts=child,
+        )
         about = metadata(REDIS.name, namespace.namespace, REDIS.name)
         spec = redis_deployment(args.settings, config=name_of(config), secret=name_of(secret))
         server = apps.Deployment(
@@ -83,7 +97,7 @@ class Redis(pulumi.ComponentResource):
             metadata={**about, "annotations": workload_annotations(spec)},
             spec=spec,
             # The namespace has its priority.
-            opts=child.merge(pulumi.ResourceOptions(depends_on=[namespace, *args.after])),
+            opts=child.merge(pulumi.ResourceOptions(depends_on=[namespace, peers, *args.after])),
         )
         rolled_out = args.steps.roll_out(REDIS.name, server)
         core.Service(

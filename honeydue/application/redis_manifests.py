@@ -11,7 +11,7 @@ import pulumi
 from pulumi_kubernetes.apps import v1 as apps
 from pulumi_kubernetes.core import v1 as core
 
-from honeydue.clients.kubernetes import HANDS_OVER, NAME, NAMESPACE
+from honeydue.clients.kubernetes import DEFAULT_CONTAINER, HANDS_OVER, NAME, NAMESPACE
 from honeydue.config import services
 from honeydue.config.settings import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS
@@ -26,13 +26,15 @@ class RedisSpec:
 
     name: str = services.REDIS
     port: int = 6379
+    files_port: int = 6380
     cpu_millis: int = 100
     overhead: float = 1.5  # of maxmemory, for the copy-on-write of a rewrite or a handover
     disk: str = "5Gi"  # at least; of the node's own
     user: int = 999
     group: int = 1000
     dns_seconds: int = 7  # CoreDNS keeps an answer for five
-    grace_seconds: int = 30
+    patience_seconds: int = 10  # with a pod that does not answer as the master
+    grace_seconds: int = 180  # for a new pod that has to start once more
 
 
 REDIS: Final = RedisSpec()
@@ -63,6 +65,11 @@ def redis_service() -> core.ServiceSpecArgsDict:
     }
 
 
+def peers_service() -> core.ServiceSpecArgsDict:
+    """The Service by which Redis' pods find each other, whether they are Ready or not."""
+    return {**redis_service(), "publish_not_ready_addresses": True}
+
+
 def redis_deployment(
     settings: RedisSettings, *, config: pulumi.Input[str], secret: pulumi.Input[str]
 ) -> apps.DeploymentSpecArgsDict:
@@ -84,32 +91,48 @@ def redis_deployment(
             "failure_threshold": failures,
         }
 
-    container: core.ContainerArgsDict = {
+    variables = {
+        "SERVICE": f"{REDIS.name}.{NAMESPACE}.svc.cluster.local",
+        "PEERS": f"{services.REDIS_PEERS}.{NAMESPACE}.svc.cluster.local",
+        "DNS_SECONDS": str(REDIS.dns_seconds),
+        "PATIENCE": str(REDIS.patience_seconds),
+        "FILES_PORT": str(REDIS.files_port),
+        "DATA": "/data",
+    }
+    shared: core.ContainerArgsDict = {
         "name": REDIS.name,
         "image": REDIS_IMAGE,
         "image_pull_policy": "IfNotPresent",
-        "command": [*script, "start"],
-        "ports": [{"name": "redis", "container_port": REDIS.port, "protocol": "TCP"}],
         "env": [
             {
                 "name": "REDISCLI_AUTH",
                 "value_from": {"secret_key_ref": {"name": secret, "key": "password"}},
             },
             {"name": "POD_IP", "value_from": {"field_ref": {"field_path": "status.podIP"}}},
-            {"name": "SERVICE", "value": f"{REDIS.name}.{NAMESPACE}.svc.cluster.local"},
-            {"name": "DNS_SECONDS", "value": str(REDIS.dns_seconds)},
-            {"name": "DATA", "value": "/data"},
+            *(core.EnvVarArgsDict(name=name, value=value) for name, value in variables.items()),
         ],
-        "resources": manifests.resources(cpu=f"{REDIS.cpu_millis}m", memory=f"{memory}Mi"),
         "security_context": manifests.container_security(),
-        "startup_probe": probe(60),  # reading a long append-only file takes up to 5 minutes
-        "readiness_probe": probe(3),
-        "liveness_probe": manifests.liveness_probe("redis"),
-        "lifecycle": {"pre_stop": {"exec_": {"command": [*script, "stop"]}}},
         "volume_mounts": [
             {"name": "data", "mount_path": "/data"},
             {"name": "config", "mount_path": "/etc/redis", "read_only": True},
         ],
+    }
+    sidecar: core.ContainerArgsDict = {
+        **shared,
+        "name": "files",
+        "command": [*script, "files"],
+        "resources": manifests.resources(cpu="1m", memory="32Mi"),
+        "restart_policy": "Always",
+    }
+    container: core.ContainerArgsDict = {
+        **shared,
+        "command": [*script, "start"],
+        "ports": [{"name": "redis", "container_port": REDIS.port, "protocol": "TCP"}],
+        "resources": manifests.resources(cpu=f"{REDIS.cpu_millis}m", memory=f"{memory}Mi"),
+        "startup_probe": probe(60),  # reading a long append-only file takes up to 5 minutes
+        "readiness_probe": probe(3),
+        "liveness_probe": manifests.liveness_probe("redis"),
+        "lifecycle": {"pre_stop": {"exec_": {"command": [*script, "stop"]}}},
     }
     return {
         "replicas": 1,
@@ -119,7 +142,10 @@ def redis_deployment(
         # The new pod is ready, and so has every key, before the old one terminates.
         "strategy": manifests.strategy(singleton=False),
         "template": {
-            "metadata": {"labels": {**labels(REDIS.name), HANDS_OVER: "true"}},
+            "metadata": {
+                "labels": {**labels(REDIS.name), HANDS_OVER: "true"},
+                "annotations": {DEFAULT_CONTAINER: REDIS.name},
+            },
             "spec": {
                 "automount_service_account_token": False,
                 "enable_service_links": False,
@@ -127,6 +153,7 @@ def redis_deployment(
                 "tolerations": list(TOLERATIONS),
                 "termination_grace_period_seconds": REDIS.grace_seconds,
                 "security_context": manifests.pod_security(user=REDIS.user, group=REDIS.group),
+                "init_containers": [sidecar],
                 "containers": [container],
                 "volumes": [
                     {"name": "data", "empty_dir": {"size_limit": disk}},

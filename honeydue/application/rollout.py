@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
@@ -19,6 +19,7 @@ from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, dig, is_true, n
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.waiting import Report
 from honeydue.config.hashing import content_hash
+from honeydue.config.services import Service
 from honeydue.errors import NoAnswerError, OpsError
 
 SPEC_HASH: Final = "honeydue.com/spec-hash"
@@ -32,11 +33,17 @@ SILENCE_SECONDS: Final = 120
 """How long the API servers or the Deployment's controller may be silent."""
 _REVISION: Final = ("metadata", "annotations", "deployment.kubernetes.io/revision")
 
+After = Sequence[pulumi.Input[pulumi.Resource]]
+
 
 class Steps(Protocol):
     """The steps of a release between the application's resources (release/run.py)."""
 
-    def migrate(self, last: pulumi.Resource) -> pulumi.Input[pulumi.Resource]: ...
+    def back_up(self, last: pulumi.Resource) -> pulumi.Input[pulumi.Resource]: ...
+
+    def migrate(self, job: Service, after: After) -> pulumi.Input[pulumi.Resource]: ...
+
+    def make_room(self, row: Service, after: After) -> pulumi.Input[pulumi.Resource]: ...
 
     def roll_out(self, name: str, deployment: pulumi.Resource) -> pulumi.Input[pulumi.Resource]: ...
 
@@ -79,7 +86,7 @@ def wait(cluster: Cluster, name: str, report: Report) -> Object:
     live = observed(cluster, name, report)
     pod = live["spec"]["template"]["spec"]
     timeout = live["spec"]["progressDeadlineSeconds"]
-    if _is_singleton(live):
+    if is_singleton(live):
         timeout += pod["terminationGracePeriodSeconds"]
     new_pods = _NewPods(cluster, name)
     progress: dict[tuple[int, ...], float] = {}
@@ -103,7 +110,7 @@ def _counts(deployment: Object) -> tuple[int, ...]:
     return tuple(deployment["status"].get(name, 0) for name in names)
 
 
-def _is_singleton(deployment: Object) -> bool:
+def is_singleton(deployment: Object) -> bool:
     return bool(dig(deployment, "spec", "strategy", "type") == "Recreate")
 
 
@@ -128,7 +135,7 @@ class _NewPods:
         if now - self._checked_at < DIAGNOSIS_SECONDS:
             return
         self._checked_at = now
-        if _is_singleton(deployment):
+        if is_singleton(deployment):
             require_no_singleton_on_lost_node(self._cluster, self._name)
         objects = self._read(deployment)
         self.ready = sum(is_true(pod, "Ready") for pod in objects["Pod"])
@@ -171,7 +178,7 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
 def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
     """A singleton's new pod waits until the old one has ended, and a lost node never says so."""
     lost = {name_of(node) for node in cluster.all("Node") if not is_true(node, "Ready")}
-    if not lost or not _is_singleton(cluster.find("Deployment", name)):
+    if not lost or not is_singleton(cluster.find("Deployment", name)):
         return
     for pod in cluster.all("Pod", labelSelector=f"{NAME}={name}"):
         if (node := pod["spec"].get("nodeName")) in lost:

@@ -13,6 +13,7 @@ import pulumi
 from pulumi_kubernetes import apiextensions
 from pulumi_kubernetes.core import v1 as core
 
+from honeydue.application.rollout import After
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import dig
 from honeydue.config import middlewares
@@ -41,43 +42,53 @@ class Middlewares:
 
     chains: dict[Route, tuple[str, ...]]
     """Every route, with the names of its Middleware objects."""
-    loaded: list[pulumi.Input[pulumi.Resource]]
-    """`up` has them when every Traefik has taken them."""
 
     def __init__(self, args: MiddlewaresArgs, parent: pulumi.Resource) -> None:
         self._args, table = args, args.settings.services
         self._options = pulumi.ResourceOptions(parent=parent, deleted_with=args.namespace.resource)
         self._secrets: dict[str, core.Secret] = {}
         self._objects: dict[str, apiextensions.CustomResource] = {}
-        self._settings: dict[str, str] = {}
-        for row in table.values():
-            for index, entry in enumerate(row.middlewares):
-                self._declare(row.name, entry, f"honeydue:services.{row.name}.middlewares[{index}]")
+        self._entries = [
+            (row.name, entry, f"honeydue:services.{row.name}.middlewares[{index}]")
+            for row in table.values()
+            for index, entry in enumerate(row.middlewares)
+        ]
         self.chains = {}
         for route, chain in middlewares.chains(table).items():
             if chain == [middlewares.NO_OP]:
-                self._declare(route.row, chain[0], f"honeydue:services.{route.row}.middlewares")
+                setting = f"honeydue:services.{route.row}.middlewares"
+                self._entries.append((route.row, chain[0], setting))
             self.chains[route] = tuple(_name(route.row, entry) for entry in chain)
-        self.loaded = [*self._objects.values()]
-        if self._objects and not pulumi.runtime.is_dry_run():
-            created = pulumi.Output.all(
-                args.api, *(middleware.id for middleware in self._objects.values())
-            )
-            tried: pulumi.Output[Any] = created.apply(lambda known: self._try_out(known[0]))
-            self.loaded.append(tried.apply(lambda _: self.loaded[0]))
 
-    def _declare(self, row: str, entry: Middleware, setting: str) -> None:
-        name, spec = _name(row, entry), _spec(entry)
-        if name in self._objects:
-            return
-        after = [*self._args.after, *([self._secret(entry.secret)] if entry.secret else ())]
+    def load(self, rows: Mapping[str, pulumi.Input[pulumi.Resource]]) -> After:
+        """Declare the remaining middlewares that name no row, or one of these.
+
+        Return what resolves when every Traefik has taken them.
+        """
+        new = {}
+        for row, entry, setting in self._entries:
+            if _name(row, entry) not in self._objects and entry.callee in (None, *rows):
+                self._declare(row, entry, setting, [rows[entry.callee]] if entry.callee else [])
+                new[_name(row, entry)] = setting
+        objects = [self._objects[name] for name in new]
+        if not objects or pulumi.runtime.is_dry_run():
+            return objects
+        created = pulumi.Output.all(self._args.api, *(middleware.id for middleware in objects))
+        tried: pulumi.Output[Any] = created.apply(lambda known: self._try_out(known[0], new))
+        return [*objects, tried.apply(lambda _: objects[0])]
+
+    def _declare(self, row: str, entry: Middleware, setting: str, callees: After) -> None:
+        name = _name(row, entry)
+        spec = _spec(entry)
+        after = [*self._args.after, *callees]
+        if entry.secret:
+            after.append(self._secret(entry.secret))
         if pulumi.runtime.is_dry_run():
             # The plugin would refuse it too, without the setting's name. So it waits for the check.
             checked = self._args.api.apply(
                 lambda api: middleware_trial.check_schema(api, setting, name, spec)
             )
             after.append(checked.apply(lambda _: self._args.namespace.resource))
-        self._settings[name] = setting
         self._objects[name] = apiextensions.CustomResource(
             name,
             api_version=middleware_trial.VERSION,
@@ -100,13 +111,13 @@ class Middlewares:
             )
         return self._secrets[name]
 
-    async def _try_out(self, cluster: Cluster) -> None:
+    async def _try_out(self, cluster: Cluster, settings: Mapping[str, str]) -> None:
         """Those that no Ingress names yet."""
         ingresses = await asyncio.to_thread(cluster.all, "Ingress")
         in_use = " ".join(
             str(dig(ingress, "metadata", "annotations", ANNOTATION)) for ingress in ingresses
         )
-        if new := {name: place for name, place in self._settings.items() if name not in in_use}:
+        if new := {name: place for name, place in settings.items() if name not in in_use}:
             await asyncio.to_thread(middleware_trial.try_out, cluster, new, _say)
 
 

@@ -15,16 +15,15 @@ from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.application.configuration import Configuration
 from honeydue.application.pods import pod_spec
-from honeydue.application.rollout import SKIP_AWAIT, Steps, workload_annotations
-from honeydue.clients.kubernetes import NAME, TAG_ANNOTATION
-from honeydue.config import services
+from honeydue.application.rollout import SKIP_AWAIT, After, Steps, workload_annotations
+from honeydue.clients import state
+from honeydue.clients.kubernetes import NAME, TAG_ANNOTATION, name_of
+from honeydue.config import order, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
 from honeydue.config.timeouts import rollout_seconds
 from honeydue.kubernetes.manifests import labels, metadata, strategy
 from honeydue.kubernetes.namespace import Namespace
-
-After = Sequence[pulumi.Input[pulumi.Resource]]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -42,17 +41,17 @@ class WorkloadsArgs:
 
 
 class Workloads(pulumi.ComponentResource):
-    """First every `preDeploy`, then the primary, and the others when that is healthy. So a release
-    that fails early leaves the rest as it is."""
+    """They start in the order of config/order.py. A release that fails leaves the later ones."""
 
-    services: dict[str, core.Service]
-    """Row → its Service, which exists once the row's pods are ready."""
+    ready: dict[str, pulumi.Input[pulumi.Resource]]
+    """Row or `preDeploy` → what resolves when it serves, or has run."""
 
     def __init__(
         self, name: str, args: WorkloadsArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Workloads", name, None, opts)
-        self._name, self._args, self.services = name, args, {}
+        self._name = name
+        self._args = args
         settings = args.settings
         # As a whole, since pull secret and PriorityClass are used by name only.
         before: list[pulumi.Input[pulumi.Resource]] = [
@@ -61,22 +60,31 @@ class Workloads(pulumi.ComponentResource):
             *args.after,
         ]
         for service in settings.services.values():
-            before += self._grant_pod_access(service) if service.reads_pods else ()
+            if service.reads_pods:
+                before += self._grant_pod_access(service)
+            if service.port:
+                before.append(self._service(service, service.port))
         for job in services.pre_deploy_jobs(settings.services):
             self._cron_job(job, before)
         options = pulumi.ResourceOptions(parent=self, depends_on=list(before))
         ready = pulumi.ComponentResource("honeydue:kubernetes:Prerequisites", name, None, options)
-        before.append(args.steps.migrate(ready))
-        for service in settings.services.values():
-            if service.schedule:
-                self._cron_job(service, before)
-                continue
-            deployment = args.steps.roll_out(service.name, self._deployment(service, before))
-            if service.port:
-                self.services[service.name] = self._service(service, deployment)
-            if service.primary:
-                before.append(deployment)
+        before.append(args.steps.back_up(ready))
+        pods = {pod.name: pod for pod in services.with_pre_deploy_jobs(settings.services)}
+        self.ready = {}
+        for pod, earlier in order.predecessors(settings.services).items():
+            after = [self.ready[other] for other in sorted(earlier)]
+            self.ready[pod] = self._start(pods[pod], [*before, *after])
         self.register_outputs({})
+
+    def _start(self, service: Service, after: After) -> pulumi.Input[pulumi.Resource]:
+        steps = self._args.steps
+        if service.name != service.row:
+            return steps.migrate(service, after)
+        if (service.singleton or service.schedule) and self._replicas(service):
+            after = [*after, steps.make_room(service, after)]
+        if service.schedule:
+            return self._cron_job(service, after)
+        return steps.roll_out(service.name, self._deployment(service, after))
 
     def _options(self, after: After) -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions(
@@ -124,13 +132,10 @@ class Workloads(pulumi.ComponentResource):
             opts=self._options(after),
         )
 
-    def _service(self, service: Service, deployment: pulumi.Input[pulumi.Resource]) -> core.Service:
+    def _service(self, service: Service, own_port: int) -> core.Service:
         about = metadata(service.name, self._args.namespace.namespace, service.name)
         about["annotations"] = SKIP_AWAIT
-        ports = {"http": 80}
-        is_called = any(service.name in row.calls for row in self._args.settings.services.values())
-        if is_called and service.port and service.port != 80:  # `http://api:8000` works, too.
-            ports["own"] = service.port
+        ports = service_ports(own_port, _declared_ports(service.name))
         return core.Service(
             f"{self._name}-{service.name}-service",
             metadata=about,
@@ -139,18 +144,20 @@ class Workloads(pulumi.ComponentResource):
                 "selector": {NAME: service.name},
                 "ports": [
                     {"name": name, "port": port, "target_port": "http", "protocol": "TCP"}
-                    for name, port in ports.items()
+                    for port, name in ports.items()
                 ],
             },
-            opts=self._options([deployment]),
+            opts=self._options([]),
         )
 
-    def _cron_job(self, service: Service, after: After) -> None:
+    def _cron_job(self, service: Service, after: After) -> batch.CronJob:
         """That of a `preDeploy` is suspended. It only holds the template of its Jobs."""
         pod = self._pod(service)
-        batch.CronJob(
+        # Other calls are no reason to migrate again.
+        hashed = pod if service.schedule else self._pod(service.model_copy(update={"calls": ()}))
+        return batch.CronJob(
             f"{self._name}-{service.name}",
-            metadata=self._metadata(service, pod),
+            metadata=self._metadata(service, hashed),
             spec={
                 "schedule": service.schedule or "0 0 1 1 *",
                 "time_zone": "Etc/UTC",
@@ -187,3 +194,20 @@ class Workloads(pulumi.ComponentResource):
         )
         account = core.ServiceAccount(f"{self._name}-{name}", metadata=about, opts=options)
         return [role, binding, account]
+
+
+def service_ports(own: int, before: Mapping[int, str]) -> dict[int, str]:
+    """Return port → name for a Service. All lead to the pod's port, whichever that is.
+
+    `http://api:8000` works beside `http://api`. The port before this one stays for old callers.
+    """
+    previous = [port for port in before if port not in (80, own)][:1]
+    names = {**before, 80: "http"}
+    return {port: names.get(port, f"port-{port}") for port in (80, own, *previous)}
+
+
+def _declared_ports(name: str) -> dict[int, str]:
+    """Return the ports that the last run gave this Service, in its order."""
+    manifests = [entry["inputs"] for entry in state.objects() if entry["type"].endswith(":Service")]
+    ports = [port for item in manifests if name_of(item) == name for port in item["spec"]["ports"]]
+    return {port["port"]: port["name"] for port in ports}

@@ -24,6 +24,7 @@ from honeydue.errors import NoAnswerError, OpsError
 NAMESPACE: Final = "honeydue"
 NAME: Final = "app.kubernetes.io/name"
 """The label that names the workload of an object."""
+DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 HANDS_OVER: Final = "honeydue.com/hands-over"
 """The label of a pod that passes its data on to its successor. An eviction would lose them."""
 PULL_SECRET: Final = "gitea-credentials"

@@ -24,6 +24,7 @@ from honeydue.config.base import Commit, Folder, Section, WholeNumber, YesOrNo, 
 from honeydue.config.hashing import content_hash
 
 REDIS: Final = "redis"
+REDIS_PEERS: Final = "redis-peers"
 PRE_DEPLOY: Final = "-pre-deploy"
 """Ends the name of the pods that run a row's `preDeploy`."""
 RUN: Final = ".run"
@@ -32,6 +33,10 @@ ROW_NAME: Final = r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?"
 """With PRE_DEPLOY and a hash, it fits into the 63 characters of a label."""
 IMAGE: Final = r"[a-z0-9][\w.:/-]*@sha256:[0-9a-f]{64}"
 ALL: Final = "all"
+SERVICE_URL: Final = (
+    rf"\w+://(?P<name>{ROW_NAME})(?P<namespace>\.honeydue(\.svc(\.cluster\.local\.?)?)?)?"
+    r"(:(?P<port>\d+))?(?![\w.:@-])"
+)
 
 
 def _exact_text(value: object) -> object:
@@ -108,10 +113,11 @@ class Build(Section):
 
 
 class PreDeploy(Section):
-    """A command that must succeed before any Deployment changes. A list is the command alone."""
+    """A command that must succeed before the rollout. A list is the command alone."""
 
     command: Annotated[Words, Field(min_length=1)]
     environment: Variables = {}
+    calls: Annotated[tuple[RowName, ...], _LIST] | None = None  # None: all that its row calls
 
     @model_validator(mode="before")
     @classmethod
@@ -155,6 +161,15 @@ class Middleware(Section):
                 " { headers: { frameDeny: true } }, and beside it only host and path"
             )
         return {"kind": kinds[0], "options": fields[kinds[0]] or {}, **where}
+
+    @property
+    def callee(self) -> str | None:
+        """The Service of this namespace that Traefik asks for it: for a page, or for a login."""
+        if self.kind == "errors" and isinstance(service := self.options.get("service"), dict):
+            return str(service.get("name"))
+        address = str(self.options.get("address")) if self.kind == "forwardAuth" else ""
+        inside = re.match(SERVICE_URL, address)
+        return inside["name"] if inside else None
 
     @property
     def secret(self) -> str | None:
@@ -285,6 +300,7 @@ class Service(Row):
                 "name": self.name + PRE_DEPLOY,
                 "command": self.pre_deploy.command,
                 "environment": self.environment | self.pre_deploy.environment,
+                "calls": self.calls if self.pre_deploy.calls is None else self.pre_deploy.calls,
             }
         )
 

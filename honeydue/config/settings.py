@@ -489,6 +489,11 @@ class Settings(Section):
                 fix = Advice(f"give the row {name}, or write $$({name})")
                 yield ("services", service.row, "environment"), cause, fix
 
+        for service in self.services.values():
+            own = [*service.environment.values(), *service.command]
+            shared = self.variables_of(service).values()
+            yield from table.doubtful_addresses(service, self.services, own, shared)
+
     # What a row gets
 
     @property
@@ -509,15 +514,13 @@ class Settings(Section):
         return sorted(names.union(service.pod_secrets, of_redis))
 
     def secret_variables_of(self, service: Service) -> list[str]:
-        """Those of its secrets that are no files, and those that its `environment` names."""
-        has_a_folder = any(file.secrets for file in service.files.values())
+        """Those of its secrets that are no files, and those that its `environment` names. A folder
+        takes only the operator's secrets out of the variables, and not those of Redis."""
         files = {file.secret for file in service.files.values()}
+        if any(file.secrets for file in service.files.values()):
+            files.update(self.secrets)
         named = {name for text in service.environment.values() for name in table.references(text)}
-        return [
-            name
-            for name in self.secrets_of(service)
-            if name in named or not (has_a_folder or name in files)
-        ]
+        return [name for name in self.secrets_of(service) if name in named or name not in files]
 
     def values_of(self, service: Service) -> dict[str, str]:
         """All variables and secrets that the operator gives a row, secrets in clear."""

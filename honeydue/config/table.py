@@ -3,19 +3,29 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final
 
 from pydantic import ValidationError
 
-from honeydue.config import middlewares, stacks
+from honeydue.config import middlewares, order, stacks
 from honeydue.config.base import REMOVE, Advice, Error, Place, errors_of
-from honeydue.config.services import IMAGE, PRE_DEPLOY, REDIS, ROW_NAME, Row, Service, Table
+from honeydue.config.services import (
+    IMAGE,
+    PRE_DEPLOY,
+    REDIS,
+    REDIS_PEERS,
+    ROW_NAME,
+    SERVICE_URL,
+    Row,
+    Service,
+    Table,
+)
 
 BOOK: Final = "docs/book/06-services.md"
 RESERVED: Final = (
-    *(REDIS, "traefik", "database"),
+    *(REDIS, REDIS_PEERS, "traefik", "database"),
     *("database-backup", "database-verify", "database-restore"),
 )
 _SOURCES: Final = ("build", "image", "extends")
@@ -70,8 +80,8 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
         else:
             rows[name], wrong = _row(fields)
             errors += _at(name, wrong)
-    order = sorted(rows, key=lambda name: (not rows[name].primary, name))
-    table = {name: _complete(name, rows, zone, suffix) for name in order}
+    names = sorted(rows, key=lambda name: (not rows[name].primary, name))
+    table = {name: _complete(name, rows, zone, suffix) for name in names}
     for name, service in table.items():
         written = given[name] if isinstance(given[name], dict) else {}
         written = {field: value for field, value in written.items() if value is not None}
@@ -79,6 +89,7 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
             _source(service, written, rows),
             _contradictions(rows[name], written),
             _calls(rows[name], given),
+            _calls_of_pre_deploy(service),
             _hosts(service, table, zone),
             middlewares.errors(service, table),
             _files(service),
@@ -87,10 +98,10 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
             _patched_containers(service),
         )
         errors += _at(name, [error for check in checks for error in check])
-    primaries = [name for name in order if rows[name].primary]
+    primaries = [name for name in names if rows[name].primary]
     for name in primaries[1:]:
         errors.append(((name, "primary"), f"{primaries[0]} is the primary already", REMOVE))
-    return table, errors
+    return table, [*errors, *order.errors(table)]
 
 
 def _at(row: str, errors: list[Error]) -> list[Error]:
@@ -189,6 +200,13 @@ def _calls(row: Row, given: Mapping[str, Any]) -> Iterator[Error]:
             )
 
 
+def _calls_of_pre_deploy(service: Service) -> Iterator[Error]:
+    job = service.pre_deploy_job or service
+    for name in sorted({*job.calls} - {*service.calls}):
+        fix = Advice(f"add {name} to the calls of {service.name}")
+        yield ("preDeploy", "calls"), f"names {name}, which its row does not call", fix
+
+
 def _hosts(service: Service, table: Table, zone: str) -> Iterator[Error]:
     for index, route in enumerate(service.routes):
         if cause := stacks.host_problem(route.host, zone):
@@ -223,6 +241,24 @@ def _variables(service: Service) -> Iterator[Error]:
     except CycleError as error:
         cause = f"has variables that name each other: {', '.join(error.args[1][1:])}"
         yield ("environment",), cause, Advice("write one of their values out")
+
+
+def doubtful_addresses(
+    service: Service, table: Table, own: Iterable[str], shared: Iterable[str]
+) -> Iterator[Error]:
+    """Warn of a row's URL that leads nowhere. One in a `shared` value may be for another row."""
+    place = ("services", service.name)
+    called = {name for row in table.values() for name in row.calls}
+    for texts, callees in ((own, {*service.calls}), (shared, called)):
+        for url in re.finditer(SERVICE_URL, " ".join(texts)):
+            if not (row := table.get(url["name"])):
+                continue
+            if row.name not in callees:
+                fix = Advice(f"add {row.name} to the calls of {service.name}")
+                yield place, f"has the address {url[0]}, and may not reach it", fix
+            elif int(url["port"] or 80) not in (80, row.port):
+                fix = Advice(f"write http://{row.name}, which leads to its port {row.port}")
+                yield place, f"has the address {url[0]}, which is no port of that row", fix
 
 
 def references(value: str) -> list[str]:

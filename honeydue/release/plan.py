@@ -55,7 +55,7 @@ class Plan:
 
     @property
     def migrations(self) -> list[Service]:
-        """Those of them that run, in their order."""
+        """Those of them that run."""
         if self.rollback_to:
             return []
         images = self.release.images

@@ -228,6 +228,7 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
         "authority": settings.database.ca if pod.secrets == ALL else None,
         "probed host": services.hosts([pod])[:1],
         "registry": settings.image_prefix if pod.build else None,
+        "waits for": sorted({*pod.calls} - {pod.name}) if pod.name == pod.row else None,
         "is spread": pod.replicas > 1,
     }
     return content_hash({"pod": json.dumps(parts, sort_keys=True)})

@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import getpass
 import socket
-from collections.abc import Collection, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Final
@@ -20,19 +20,22 @@ import pulumi
 
 from honeydue.application import database_runs, pre_deploy, rollout
 from honeydue.application.ingress import TRAEFIK_SECONDS
+from honeydue.application.rollout import After
 from honeydue.clients import jobs, state
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import Object, dig
+from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.clients.waiting import Report
 from honeydue.config import changes, middlewares, mode
+from honeydue.config.services import Service
 from honeydue.config.settings import read_table
 from honeydue.errors import OpsError
-from honeydue.release import begin, drift, pruning, smoke_test, store
+from honeydue.release import begin, drift, pruning, smoke_test, store, succession
 from honeydue.release.background import Background
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release
 from honeydue.release.resources import Resources
 
+_WHOLE_RUN: Final = "run `pulumi up` without other options"
 _INCOMPLETE: Final = "a resource has failed or was left out, so nothing in the cluster is changed"
 _UNPREPARED: Final = (
     "no service is changed: this release needs its backup or its migration first, and a resource "
@@ -57,6 +60,8 @@ class ReleaseRun:
         self._new_hosts = self._hosts - {record["name"] for record in state.of_type(":DnsRecord")}
         self._old_table = read_table(plan.settings.stack, plan.history.config)[0]
         self._drifts: list[drift.Drift] = []
+        self._pending_migrations: list[Service] = []
+        self._is_partial = False
         self._rollouts: dict[str, list[str]] = {}
         self._steps: list[asyncio.Future[Any]] = []
         has_a_way_back = plan.history.records and plan.is_an_attempt and not plan.rollback_to
@@ -83,6 +88,17 @@ class ReleaseRun:
         self._steps.append(asyncio.ensure_future(step))
         return pulumi.Output.from_input(self._steps[-1]).apply(lambda _: result)
 
+    def _step(self, work: Callable[[Report], None], after: After) -> pulumi.Input[pulumi.Resource]:
+        """Do the work after these steps, unless this run leaves the release as it is."""
+
+        async def run() -> None:
+            await pulumi.Output.all(*after).future()
+            if self._plan.is_an_attempt:
+                await self._background.run(work)
+
+        done: pulumi.Input[pulumi.Resource] = self._after(run(), after[-1])
+        return done
+
     async def _is_targeted(self, resources: Sequence[pulumi.Resource]) -> bool:
         """Wait for these resources. Return True when this run leaves one of them out."""
         is_noted = dig(await self._note.input.future(), "number") == self._attempt.number
@@ -100,14 +116,14 @@ class ReleaseRun:
         async def wait_for_vendors() -> None:
             await self._note.urn.future()
             if not await self._resources.are_applied(at_vendors) and not self._plan.rollback_to:
-                raise OpsError(_INCOMPLETE, "run `pulumi up` without other options")
+                raise OpsError(_INCOMPLETE, _WHOLE_RUN)
 
         stash = pulumi.Stash("infrastructure", input=self._after(wait_for_vendors(), settings))
 
         async def enter() -> None:
             known: Any = await pulumi.Output.all(api, nodes, stash.urn).future()
             if not known:
-                raise OpsError(_INCOMPLETE, "run `pulumi up` without other options")
+                raise OpsError(_INCOMPLETE, _WHOLE_RUN)
             self._cluster = known[0]
             await self._background.run(partial(self._restore_objects, state.objects()))
 
@@ -125,8 +141,8 @@ class ReleaseRun:
 
     # Backup and migration
 
-    def migrate(self, last: pulumi.Resource) -> pulumi.Input[pulumi.Resource]:
-        """Back up and migrate, after all that is declared by now. Return `last`."""
+    def back_up(self, last: pulumi.Resource) -> pulumi.Input[pulumi.Resource]:
+        """Take the backup, after all that is declared by now. Return `last`."""
         resources = self._resources.of("command", "kubernetes")
         steps = list(self._steps)
 
@@ -135,23 +151,23 @@ class ReleaseRun:
             await last.urn.future()
             if not self._plan.is_an_attempt:
                 return
-            if not await self._is_targeted(resources):
+            self._is_partial = await self._is_targeted(resources)
+            if not self._is_partial:
                 await self._restore_workloads(resources)
-                await self._background.run(self._migrate)
+                await self._background.run(self._prepare_migrations)
             elif self._plan.takes_a_backup or self._plan.migrations:
-                raise OpsError(_UNPREPARED, "run `pulumi up` without other options")
+                raise OpsError(_UNPREPARED, _WHOLE_RUN)
 
         done: pulumi.Input[pulumi.Resource] = self._after(run(), last)
         return done
 
-    def _migrate(self, report: Report) -> None:
+    def _prepare_migrations(self, report: Report) -> None:
         plan = self._plan
         jobs.wait_for_pre_deploy(self._cluster, report)
         pending = [job for job in plan.migrations if not pre_deploy.is_done(self._cluster, job)]
         if plan.takes_a_backup and (pending or not plan.migrations):
             self._back_up(report)
-        for job in pending:
-            pre_deploy.run(self._cluster, job, report)
+        self._pending_migrations = pending
 
     def _back_up(self, report: Report) -> None:
         purpose = f"before {self._plan.release.commit or 'a release'}"
@@ -164,7 +180,28 @@ class ReleaseRun:
                 "or: ops deploy --no-backup",
             ) from None
 
+    def migrate(self, job: Service, after: After) -> pulumi.Input[pulumi.Resource]:
+        """Run a `preDeploy`, if it is due."""
+
+        def work(report: Report) -> None:
+            if job in self._pending_migrations:
+                pre_deploy.run(self._cluster, job, report)
+
+        return self._step(work, after)
+
     # Rollout
+
+    def make_room(self, row: Service, after: After) -> pulumi.Input[pulumi.Resource]:
+        """Stop whatever does the work of this singleton or scheduled row under another name."""
+
+        def work(report: Report) -> None:
+            old = succession.predecessors(self._cluster, row, self._plan.settings.services)
+            if old and self._is_partial:
+                what = f"{row.name} may replace {old[0]}, which needs a run with every resource"
+                raise OpsError(what, _WHOLE_RUN)
+            succession.make_room(self._cluster, row, old, report)
+
+        return self._step(work, after)
 
     def roll_out(self, name: str, deployment: pulumi.Resource) -> pulumi.Input[pulumi.Resource]:
         """Wait until the Deployment's new pods are available. Return it."""
@@ -260,11 +297,18 @@ class ReleaseRun:
         stored = await stash.input.future()
         if history.unverified:
             pulumi.log.warn("The release runs. The next `up` records it, if all its URLs answer.")
+        if history is self._plan.history:  # The run was targeted.
+            return
+        declared = await self._resources.object_names()
+        objects = [entry["outputs"] for entry in state.objects()]
+        going = [item for item in objects if (item.get("kind"), name_of(item)) not in declared]
+        await self._background.run(
+            partial(succession.retire, self._cluster, going, self._old_table)
+        )
         if dig(stored, "completedAttempt") == self._plan.history.completed_attempt:
             return
         if not history.unverified:
             pulumi.log.info(f"Production runs {history.records[0]}.")
-        declared = await self._resources.object_names()
         try:
             await asyncio.to_thread(pruning.prune_cluster, self._cluster, declared)
             if not self._plan.rollback_to:

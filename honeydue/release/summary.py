@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
-from honeydue.config import changes, messages
+from honeydue.config import changes, messages, order
 from honeydue.config.changes import RELEASE, SECRETS
 from honeydue.config.settings import Settings
 from honeydue.release.plan import Plan
@@ -89,9 +89,12 @@ def _steps(plan: Plan) -> Iterator[tuple[str, str]]:
             yield "image", f"{row} keeps its newer image, because {target} has none of it"
     if plan.takes_a_backup:
         yield "backup", "is taken first"
+    table = plan.settings.services
     for job in plan.changed_migrations:
         if job in plan.migrations:
-            yield "migration", f"preDeploy of {job.row} runs"
+            earlier = ", ".join(sorted(order.predecessors(table)[job.name] & table.keys()))
+            when = f", after the rollout of {earlier}" if earlier else ""
+            yield "migration", f"preDeploy of {job.row} runs{when}"
         else:
             yield "migration", f"preDeploy of {job.row} does not run: its image has run before"
     if plan.restarts:

@@ -45,8 +45,6 @@ def run_once(
     cluster: Kubernetes, row: str, spec: Object, variables: Mapping[str, str] | None = None
 ) -> int:
     """Returns the exit code. `spec`: a pod's, with one container. `variables`: secret ones."""
-    if f"'{row}{RUN}'" not in str(dig(cluster.find("NetworkPolicy", "allow-dns"), "spec")):
-        raise OpsError("the network policies do not know the pods of this command yet", "pulumi up")
     is_terminal = sys.stdin.isatty() and sys.stdout.isatty()
     is_piped = not sys.stdin.isatty() and not os.path.samestat(os.fstat(0), os.stat(os.devnull))
     if has_input := is_terminal or is_piped:

@@ -60,18 +60,29 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
                 yield from _warning("Redis", used, (used + free) / REDIS.overhead, cause, fix)
 
 
-def damaged_redis(cluster: Cluster, pods: Iterable[Object]) -> Iterator[Finding]:
-    """For a day after a start at which redis.sh has repaired its file."""
+def lost_keys(cluster: Cluster, pods: Iterable[Object]) -> Iterator[Finding]:
+    """For a day after a start at which redis.sh has repaired its file, or has found none."""
+    fix = "nothing brings those writes back; look for tasks that are missing"
     for pod in pods:
         state = dig(pod, "status", "containerStatuses", 0, "state")
         started = moment(dig(state, "running", "startedAt"))
         is_redis = is_ours(pod) and dig(pod, "metadata", "labels", NAME) == REDIS.name
         if is_redis and started and datetime.now(UTC) - started < timedelta(days=1):
-            log = cluster.log(name_of(pod), limitBytes=1000)
+            log = cluster.log(name_of(pod), limitBytes=200_000)
             for line in re.findall(r"(?m)^damaged file: (.*)", log):
                 cause = f"at its start {ago(started)}, {line}. A power cut does that"
-                fix = "nothing brings those writes back; look for tasks that are missing"
                 yield Finding("Redis", "damaged file", "", cause, fix, critical=False)
+            empty = re.search(r"(?m)^empty start: (.*)", log)
+            if empty and not _is_the_first_pod(cluster, pod):
+                cause = f"at its start {ago(started)}, {empty[1]}. Tasks and sessions are gone"
+                yield Finding("Redis", "started empty", "", cause, fix, critical=False)
+
+
+def _is_the_first_pod(cluster: Cluster, pod: Object) -> bool:
+    """The program creates the Service when the first pod is ready."""
+    service = cluster.find("Service", REDIS.name)
+    created = ("metadata", "creationTimestamp")
+    return not service or dig(pod, *created) <= dig(service, *created)
 
 
 def _memory(of: Any) -> tuple[int, int]:

@@ -201,6 +201,10 @@ class Pod:
     def _run(self, container: _Container, failure: ImageFault) -> int:
         """Until it ends; returns its exit code."""
         start = self._node.kubelets.programs.get(image_name(container.spec["image"]))
+        is_helper = container is not self._main and image_name(container.spec["image"]) == "redis"
+        if is_helper:  # Its work needs a pod network.
+            self._log(container, container.restarts).touch()
+            return 0
         program = self._started(container, start) if start else None
         if container is self._main:
             self._phase = "Running"

@@ -1,4 +1,4 @@
-"""The script of Redis' pod, with real Redis servers. A file is the cluster's DNS."""
+"""The script of Redis' pod, with real Redis servers. Two files are the cluster's DNS."""
 
 from __future__ import annotations
 
@@ -10,8 +10,11 @@ import subprocess
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
+from socketserver import TCPServer
+from typing import Any
 
 import pytest
 
@@ -27,12 +30,13 @@ class RedisPod:
     def __init__(self, folder: Path, number: int) -> None:
         self.address = f"127.35.{os.getpid() % 256}.{number}"
         self.folder, self.dns = folder / str(number), folder / "dns"
+        self.peers = folder / "peers"
         self.folder.mkdir()
         binding = f"--bind {self.address} --bind-source-addr {self.address}"
         scripts = {
             "redis-server": f'{shutil.which("redis-server")} "$1" {binding} -',
             "redis-cli": f'{shutil.which("redis-cli")} -h {self.address} "$@"',
-            "getent": f"cat {self.dns}",  # Without this file, DNS does not answer.
+            "getent": f'cat {folder}/"$2"',  # Without such a file, DNS does not answer.
         }
         files = redis_files(RedisSettings()) | {
             n: f"#!/bin/sh\nexec {scripts[n]}\n" for n in scripts
@@ -42,13 +46,36 @@ class RedisPod:
             (self.folder / name).chmod(0o755)
         self._variables = {
             **{"PATH": f"{self.folder}:{os.environ['PATH']}", "DATA": str(self.folder)},
-            **{"POD_IP": self.address, "SERVICE": "redis", "DNS_SECONDS": "0"},
+            **{"POD_IP": self.address, "SERVICE": "dns", "DNS_SECONDS": "0"},
+            **{"PEERS": "peers", "PATIENCE": "3", "FILES_PORT": "6380"},
             "REDISCLI_AUTH": PASSWORD,
         }
         self._script = ["busybox", "sh", str(self.folder / SCRIPT.name)]
         self.process: subprocess.Popen[bytes] | None = None
 
-    def start(self) -> None:
+    @contextmanager
+    def sidecar(self) -> Iterator[None]:
+        """In place of `nc -l`, which would listen on each address of this machine."""
+
+        def send(connection: Any, *_: object) -> Any:
+            script = [*self._script, "send"]
+            subprocess.run(
+                script, env=self._variables, stdin=connection, stdout=connection, check=False
+            )
+
+        class Server(TCPServer):
+            allow_reuse_address = True
+
+        with Server((self.address, 6380), send) as server:
+            threading.Thread(target=server.serve_forever).start()
+            try:
+                yield
+            finally:
+                server.shutdown()
+
+    def start(self, *, is_listed: bool = True) -> None:
+        with self.peers.open("a") as peers:
+            peers.write(f"{self.address}\n" if is_listed else "")
         with (self.folder / "log").open("w") as log:
             command = dying_with_parent([*self._script, "start"])
             self.process = subprocess.Popen(
@@ -131,18 +158,21 @@ def test_the_script_passes_shellcheck() -> None:
     subprocess.run(["shellcheck", str(SCRIPT)], check=True)
 
 
-@pytest.mark.parametrize("has_the_hook", [True, False], ids=["by FAILOVER", "from version 1"])
+@pytest.mark.parametrize(
+    "has_the_hook", [True, False], ids=["by the hook", "with a silent kubelet"]
+)
 def test_a_handover_loses_no_acknowledged_write(
     pods: tuple[RedisPod, RedisPod], has_the_hook: bool
 ) -> None:
     old, new = pods
     with writing(old, new) as acknowledged:
+        old.dns.write_text(old.address if has_the_hook else "")
         new.start_and_wait()
         new.dns.write_text(new.address)
         if has_the_hook:
             assert old.step("stop")
             assert old.ask("ROLE").startswith("slave")
-        old.end(signal.SIGTERM)
+        soon(lambda: new.ask("ROLE").startswith("master"))
         before = len(acknowledged)
         soon(lambda: len(acknowledged) > before + 100)
     assert new.ask("SCARD", "written") == str(len(acknowledged))
@@ -158,13 +188,13 @@ def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_silent(
 ) -> None:
     old, new = pods
     assert old.process
-    old.dns.unlink()
+    old.peers.unlink()
     old.process.send_signal(signal.SIGSTOP)
-    new.start()
+    new.start(is_listed=False)
     time.sleep(1.5)
     assert not new.step("ready")
-    old.dns.write_text(old.address)
-    time.sleep(4)
+    old.peers.write_text(f"{old.address}\n{new.address}\n")
+    time.sleep(8)
     assert not new.step("ready")
     old.process.send_signal(signal.SIGCONT)
     soon(lambda: new.step("ready"))
@@ -176,10 +206,46 @@ def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod
     assert old.process
     old.process.send_signal(signal.SIGSTOP)  # A lost node refuses nothing: it is silent.
     new.start()
-    soon(lambda: new.ask("ROLE").startswith("slave"))  # DNS still has the old address.
     new.dns.write_text("")
     soon(lambda: new.step("ready"))
     assert new.ask("SET", "a", "b") == "OK"
+    assert "empty start: " in (new.folder / "log").read_text()
+
+
+def test_the_old_pod_stays_until_a_new_one_that_was_killed_has_taken_over(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    old, new = pods
+    with writing(old, new) as acknowledged, ThreadPoolExecutor() as pool:
+        new.start_and_wait()
+        new.end()
+        old.dns.write_text("")
+        hook = pool.submit(old.step, "stop")
+        time.sleep(5)
+        assert not hook.done()
+        new.start()
+        assert hook.result()
+        old.end()
+    assert new.ask("SCARD", "written") == str(len(acknowledged))
+
+
+def test_a_new_pod_takes_the_files_of_one_that_crashes_which_never_is_a_master_again(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    old, new = pods
+    old.end()
+    old.dns.write_text("")
+    new.start()
+    time.sleep(5)
+    assert not new.step("ready"), "a pod that refuses connections is not gone"
+    with old.sidecar():
+        with socket.create_connection((old.address, 6380)) as stranger:
+            stranger.sendall(b"guess 127.0.0.1\n")
+            assert stranger.recv(1) == b""
+        soon(lambda: new.step("ready"))
+    assert new.ask("DBSIZE") == "20000"
+    old.start_and_wait()
+    assert old.ask("SET", "a", "b").startswith("READONLY")
 
 
 def test_a_new_pod_waits_for_an_old_container_that_restarts_during_the_copy(

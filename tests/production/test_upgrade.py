@@ -44,7 +44,8 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
     def lasting() -> object:
         records = operator.stand_in("cloudflare")["records"]
         keys = operator.output("adminKubeconfig")
-        return operator.servers(), records, keys, templates(operator), migrations(operator)
+        containers = [templates(operator)[row]["spec"]["containers"] for row in ("api", "worker")]
+        return operator.servers(), records, keys, containers, migrations(operator)
 
     take_version_2(operator.checkout)
     change(operator, {"api": {"preDeploy": ["migrate", "up"]}})

@@ -58,8 +58,8 @@ class User:
         )
 
     @contextmanager
-    def asking_all_the_time(self, **headers: str) -> Iterator[list[tuple[str, int]]]:
-        """What was answered meanwhile: when and by whom, and the status."""
+    def asking_all_the_time(self, *paths: str, **headers: str) -> Iterator[list[tuple[str, int]]]:
+        """What was answered meanwhile: when and by whom, and the status. `paths`: of the API."""
         answers: list[tuple[str, int]] = []
         over = threading.Event()
 
@@ -68,7 +68,8 @@ class User:
                 delay = 60 * (len(self.reminders) % 2)
                 api = self.ask("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
                 self.reminders.append(api.text)
-                for answer in (api, self.ask("admin.honeydue.test", **headers)):
+                more = [self.ask("api.honeydue.test", "GET", path) for path in paths]
+                for answer in (api, *more, self.ask("admin.honeydue.test", **headers)):
                     host = answer.request.headers["Host"]
                     answers.append((f"{time.strftime('%H:%M:%S')} {host}", answer.status_code))
 

@@ -25,9 +25,11 @@ class Steps:
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
         replacements = {
             "application.database_runs.run": lambda *_, **__: self.note("backup"),
-            "application.pre_deploy.run": lambda *_: self.note("migration"),
+            "application.pre_deploy.run": lambda _, job, __: self.note(job.name),
             "application.rollout.wait": lambda _, name, __: self.note(f"{name} is ready"),
             "release.smoke_test.run": lambda *_: self.note("smoke test"),
+            "release.succession.make_room": lambda _, row, *__: self.note(f"room for {row.name}"),
+            "release.succession.retire": lambda *_: self.note("retirement"),
             "release.pruning.prune_cluster": lambda *_: self.note("pruning"),
         }
         for name, replacement in replacements.items():
@@ -38,6 +40,7 @@ class Steps:
             "application.rollout.require_no_singleton_on_lost_node",
             "clients.jobs.wait_for_pre_deploy",
             "release.smoke_test.failing_urls",
+            "release.succession.predecessors",
         ):
             monkeypatch.setattr(f"honeydue.{name}", lambda *_: [])
         monkeypatch.setattr("honeydue.clients.state.objects", list)

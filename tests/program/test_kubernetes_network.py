@@ -1,7 +1,8 @@
-"""Who reaches whom. Nothing in a rehearsal enforces network policies, so they are judged here."""
+"""Who reaches whom. production/test_pod_network.py asks a real policy controller."""
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from ipaddress import IPv4Address, IPv4Network
 from itertools import product
 from typing import Any
@@ -38,15 +39,27 @@ def admits(peer: dict[str, Any], other: str) -> bool:
     return not other[0].isdigit() and other != "kube-dns" and selects(peer["podSelector"], other)
 
 
-def allowed(direction: str, name: str, other: str, port: int, *changes: sample.Change) -> bool:
+def is_open(specs: Collection[Any], client: str, server: str, port: int) -> bool:
+    """Each side that is a pod of ours has to allow it."""
+    sides = (("egress", client, server), ("ingress", server, client))
+    ours = [side for side in sides if not side[1][0].isdigit() and side[1] != "kube-dns"]
+    return all(allowed(specs, *side, port) for side in ours)
+
+
+def reaches(client: str, server: str, port: int, *changes: sample.Change) -> bool:
+    specs = [policy.inputs["spec"] for policy in declared(*changes).all(POLICY)]
+    return is_open(specs, client, server, port)
+
+
+def allowed(specs: Collection[Any], direction: str, name: str, other: str, port: int) -> bool:
     """As Kubernetes judges it: by any rule of any policy that selects the pods of `name`."""
     who = "from" if direction == "ingress" else "to"
     return any(
         ("ports" not in rule or port in [entry["port"] for entry in rule["ports"]])
         and (who not in rule or any(admits(peer, other) for peer in rule[who]))
-        for policy in declared(*changes).all(POLICY)
-        if selects(policy.inputs["spec"]["podSelector"], name)
-        for rule in policy.inputs["spec"].get(direction, [])
+        for spec in specs
+        if selects(spec["podSelector"], name)
+        for rule in spec.get(direction, [])
     )
 
 
@@ -68,8 +81,8 @@ def test_ingress_policies_admit_only_the_callers(
     name: str, port: int, may: set[str], may_not: set[str]
 ) -> None:
     """Traefik is in the host's network, so it comes from a node's addresses."""
-    assert {other for other in may | may_not if allowed("ingress", name, other, port)} == may
-    assert not any(allowed("ingress", name, other, 22) for other in may)
+    assert {other for other in may | may_not if reaches(other, name, port)} == may
+    assert not any(reaches(other, name, 22) for other in may - {NODE, FLANNEL})
 
 
 @pytest.mark.parametrize(
@@ -86,17 +99,11 @@ def test_egress_policies_allow_configured_services_and_nothing_internal(
     name: str, ports: set[int]
 ) -> None:
     tried = {22, 53, 80, 443, 587, 2197, 5432, 6379, 6443}
-    assert {port for port in tried if allowed("egress", name, APPLE, port)} == ports
+    assert {port for port in tried if reaches(name, APPLE, port)} == ports
     inside = (METADATA, NODE, POD, SERVICE)
-    assert not any(allowed("egress", name, other, port) for other in inside for port in tried)
-    assert allowed("egress", name, "redis", 6379) == (name in ("api", "worker", "redis"))
-    assert allowed("egress", name, "kube-dns", 53)
-
-
-def reaches(client: str, server: str, port: int) -> bool:
-    return allowed("egress", client, server, port, GROWN) and allowed(
-        "ingress", server, client, port, GROWN
-    )
+    assert not any(reaches(name, other, port) for other in inside for port in tried)
+    assert reaches(name, "redis", 6379) == (name in ("api", "worker", "redis"))
+    assert reaches(name, "kube-dns", 53)
 
 
 def test_exactly_the_calls_of_the_table_are_open() -> None:
@@ -106,19 +113,17 @@ def test_exactly_the_calls_of_the_table_are_open() -> None:
         (client, server)
         for client in pods
         for server, port in ports.items()
-        if allowed("egress", client, server, port, GROWN)
-        or allowed("ingress", server, client, port, GROWN)
+        if reaches(client, server, port, GROWN)
     }
     assert open_pairs == {
         *(("web", "api"), ("agent", "api"), ("web", "pdf")),
         *((client, "redis") for client in ("api", "worker", "cleanup", "api-pre-deploy")),
         ("redis", "redis"),
     }
-    assert all(reaches(client, server, ports[server]) for client, server in open_pairs)
-    assert all(allowed("egress", pod, "kube-dns", 53, GROWN) for pod in pods)
-    assert allowed("ingress", "web", NODE, 3000, GROWN)
-    assert not allowed("ingress", "pdf", NODE, 3000, GROWN), "it has no host"
-    assert [pod for pod in pods if allowed("egress", pod, NODE, 6443, GROWN)] == ["agent"]
+    assert all(reaches(pod, "kube-dns", 53, GROWN) for pod in pods)
+    assert reaches(NODE, "web", 3000, GROWN)
+    assert not reaches(NODE, "pdf", 3000, GROWN), "it has no host"
+    assert [pod for pod in pods if reaches(pod, NODE, 6443, GROWN)] == ["agent"]
 
 
 @pytest.mark.parametrize(
@@ -147,9 +152,5 @@ def test_the_port_of_an_address_in_a_variable_is_open(value: str, ports: set[int
 def test_the_pod_of_ops_run_reaches_what_its_row_does_and_nobody_reaches_it(row: str) -> None:
     others = (APPLE, NODE, METADATA, "kube-dns", "api", "pdf", "redis")
     for other, port in product(others, (53, 443, 3000, 5432, 6379, 6443, 8000)):
-        for direction, pair in (("egress", (row, other)), ("ingress", (other, row))):
-            as_run = tuple(f"{row}.run" if name is row else name for name in pair)
-            if other != row and not (direction == "ingress" and other[0].isdigit()):
-                expected = allowed(direction, pair[0], pair[1], port, GROWN)
-                assert allowed(direction, as_run[0], as_run[1], port, GROWN) == expected
-        assert not allowed("ingress", f"{row}.run", other, port, GROWN)
+        assert reaches(f"{row}.run", other, port, GROWN) == reaches(row, other, port, GROWN)
+        assert not reaches(other, f"{row}.run", port, GROWN)

@@ -104,7 +104,8 @@ def test_a_secret_that_is_a_file_is_no_variable() -> None:
         row("worker", files={"/etc/key.p8": {"secret": "APNS_AUTH_KEY"}}),
     )
     api, worker = container("api", files), container("worker", files)
-    assert "secret" not in str([api["env"], api["envFrom"], worker["envFrom"]])
+    assert "secret" not in str([api["envFrom"], worker["envFrom"]])
+    assert [v["name"] for v in api["env"] if "valueFrom" in v] == ["REDIS_PASSWORD", "REDIS_URL"]
     (folder,) = (v["secret"] for v in pod(workloads(files)["api"])["volumes"] if "secret" in v)
     assert {"SECRET_KEY", "REDIS_URL", "k.p8"} <= {item["path"] for item in folder["items"]}
     variables = {variable["name"] for variable in worker["env"]}

@@ -25,9 +25,9 @@ from .test_whole_program import EVERYTHING, run, run_anew
 MIGRATES: Final = row("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")
 ORDER: Final = [
-    *("release", "backup", "migration"),
-    *("workloads-api", "api is ready", "workloads-worker", "worker is ready"),
-    *("smoke test", "releases", "pruning"),
+    *("release", "backup", "api-pre-deploy"),
+    *("workloads-api", "api is ready", "room for worker", "workloads-worker", "worker is ready"),
+    *("smoke test", "releases", "retirement", "pruning"),
 ]
 
 
@@ -66,7 +66,7 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
 @pytest.mark.parametrize(
-    "failing", ["backup", "migration", "api is ready", "worker is ready", "smoke test"]
+    "failing", ["backup", "api-pre-deploy", "api is ready", "worker is ready", "smoke test"]
 )
 def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, failing: str) -> None:
     steps = Steps(failing)
@@ -97,6 +97,7 @@ def test_a_targeted_run_is_not_recorded(monkeypatch: pytest.MonkeyPatch) -> None
         row("admin", replicas=3),
         row("api", replicas=9),
         row("worker", memory="1Gi"),
+        row("admin", calls=["api"]),
         config("secrets.B2_KEY_ID", "another-key"),
         config("redis.memory", "1Gi"),
         row("api", hosts=["www", "api"]),

@@ -3,7 +3,7 @@ kind: Deployment
 metadata:
   annotations:
     honeydue.com/image-tag: 237c6b8
-    honeydue.com/spec-hash: b7b7442c25
+    honeydue.com/spec-hash: 35013ab23b
     kubernetes.io/change-cause: gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
@@ -99,6 +99,38 @@ spec:
       enableServiceLinks: false
       imagePullSecrets:
       - name: gitea-credentials
+      initContainers:
+      - command:
+        - sh
+        - -c
+        - "# Waits until each HOST:PORT takes connections, for at most TIMEOUT seconds\
+          \ in all.\nend=$(($(date +%s) + TIMEOUT))\nfor callee; do\n  passed=0\n\
+          \  while [ $passed -lt 12 ]; do # Each node learns of a new pod by itself.\n\
+          \    if timeout 2 nc \"${callee%:*}\" \"${callee#*:}\" -e true 2> /dev/null;\
+          \ then\n      passed=$((passed + 1))\n    elif [ \"$(date +%s)\" -lt $end\
+          \ ]; then\n      passed=0\n      sleep 0.2\n    else\n      echo \"${callee%:*}\
+          \ takes no connection. This pod starts all the same.\"\n      break\n  \
+          \  fi\n  done\ndone\n"
+        - sh
+        - redis:6379
+        env:
+        - name: TIMEOUT
+          value: '20'
+        image: public.ecr.aws/docker/library/redis:8.2.6-alpine@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e
+        imagePullPolicy: IfNotPresent
+        name: wait-for-calls
+        resources:
+          limits:
+            memory: 32Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
       priorityClassName: honeydue-serving
       securityContext:
         fsGroup: 1000

@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/spec-hash: caed1dc315
+    honeydue.com/spec-hash: 4146ce461b
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
     pulumi.com/skipAwait: 'true'
@@ -26,6 +26,8 @@ spec:
     type: RollingUpdate
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: redis
       labels:
         app.kubernetes.io/managed-by: pulumi
         app.kubernetes.io/name: redis
@@ -50,8 +52,14 @@ spec:
               fieldPath: status.podIP
         - name: SERVICE
           value: redis.honeydue.svc.cluster.local
+        - name: PEERS
+          value: redis-peers.honeydue.svc.cluster.local
         - name: DNS_SECONDS
           value: '7'
+        - name: PATIENCE
+          value: '10'
+        - name: FILES_PORT
+          value: '6380'
         - name: DATA
           value: /data
         image: public.ecr.aws/docker/library/redis:8.2.6-alpine@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e
@@ -111,6 +119,55 @@ spec:
           name: config
           readOnly: true
       enableServiceLinks: false
+      initContainers:
+      - command:
+        - sh
+        - /etc/redis/redis.sh
+        - files
+        env:
+        - name: REDISCLI_AUTH
+          valueFrom:
+            secretKeyRef:
+              key: password
+              name: honeydue-redis-50d3dafdf0
+        - name: POD_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
+        - name: SERVICE
+          value: redis.honeydue.svc.cluster.local
+        - name: PEERS
+          value: redis-peers.honeydue.svc.cluster.local
+        - name: DNS_SECONDS
+          value: '7'
+        - name: PATIENCE
+          value: '10'
+        - name: FILES_PORT
+          value: '6380'
+        - name: DATA
+          value: /data
+        image: public.ecr.aws/docker/library/redis:8.2.6-alpine@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e
+        imagePullPolicy: IfNotPresent
+        name: files
+        resources:
+          limits:
+            memory: 32Mi
+          requests:
+            cpu: 1m
+            memory: 32Mi
+        restartPolicy: Always
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /data
+          name: data
+        - mountPath: /etc/redis
+          name: config
+          readOnly: true
       priorityClassName: honeydue-serving
       securityContext:
         fsGroup: 1000
@@ -119,7 +176,7 @@ spec:
         runAsUser: 999
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 180
       tolerations:
       - effect: NoExecute
         key: node.kubernetes.io/not-ready
@@ -134,5 +191,5 @@ spec:
           sizeLimit: 5Gi
         name: data
       - configMap:
-          name: honeydue-redis-config-b7df49fbbc
+          name: honeydue-redis-config-8476e3bd4d
         name: config

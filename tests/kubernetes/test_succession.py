@@ -1,0 +1,135 @@
+"""Once means once, and old pods keep what they need: with Kubernetes' own controllers."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final
+
+import pytest
+
+from honeydue.application import rollout
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.jobs import label_of
+from honeydue.clients.kubernetes import NAME, NAMESPACE, path
+from honeydue.clients.waiting import no_report
+from honeydue.config import table
+from honeydue.config.versions import DATABASE_IMAGES
+from honeydue.errors import OpsError
+from honeydue.kubernetes.manifests import labels
+from honeydue.release import succession
+from tests.kubernetes.test_policies import until
+
+pytestmark = pytest.mark.cluster
+
+IMAGE: Final = DATABASE_IMAGES["restic"]  # Any admission policy of the tests beside admits it.
+SECURITY: Final = {
+    "allowPrivilegeEscalation": False,
+    "capabilities": {"drop": ["ALL"]},
+    "runAsNonRoot": True,
+    "seccompProfile": {"type": "RuntimeDefault"},
+}
+
+
+@pytest.fixture
+def cluster(kubeconfig: str) -> Iterator[Cluster]:
+    cluster = Cluster(kubeconfig)
+    cluster.must("POST", path("Namespace"), {"metadata": {"name": NAMESPACE}}, also_ok=(409,))
+    yield cluster
+    for kind in ("Deployment", "CronJob", "Job", "Pod"):
+        cluster.must("DELETE", f"{path(kind)}?labelSelector=succession&gracePeriodSeconds=0")
+
+
+def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
+    """Create a singleton, or with a schedule a CronJob."""
+    about = {"labels": {**labels(name), "succession": "test"}}
+    pod["containers"] = [{"name": name, "image": IMAGE, "securityContext": SECURITY}]
+    pod["restartPolicy"] = "Never" if schedule else "Always"
+    spec: dict[str, Any] = {"template": {"metadata": about, "spec": pod}}
+    if schedule:
+        job = {"metadata": about, "spec": spec}
+        spec = {"schedule": schedule, "timeZone": "Etc/UTC", "jobTemplate": job}
+    else:
+        spec |= {"selector": {"matchLabels": {NAME: name}}, "strategy": {"type": "Recreate"}}
+    kind = "CronJob" if schedule else "Deployment"
+    cluster.create(kind, name, metadata={**about, "name": name}, spec=spec)
+
+
+def make_room(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None:
+    rows, _ = table.read({row: {"image": IMAGE, **fields} for row in (name, *staying)}, "", "")
+    old = succession.predecessors(cluster, rows[name], rows)
+    succession.make_room(cluster, rows[name], old, no_report)
+
+
+def names(cluster: Cluster, kind: str) -> set[str]:
+    return {label_of(item) for item in cluster.all(kind, labelSelector="succession")}
+
+
+def test_a_renamed_singleton_has_ended_before_the_new_one_may_start(cluster: Cluster) -> None:
+    for name in ("mailer", "clock"):
+        create(cluster, name)
+        rollout.wait(cluster, name, no_report)
+    make_room(cluster, "clock", singleton=True)
+    assert names(cluster, "Pod") == {"mailer", "clock"}, "one that runs replaces no other"
+    make_room(cluster, "sender", "clock", singleton=True)
+    running = cluster.all("Pod", labelSelector="succession", fieldSelector="status.phase=Running")
+    assert [*map(label_of, running)] == ["clock"]
+
+
+def test_a_singleton_on_a_lost_node_gets_no_successor(cluster: Cluster) -> None:
+    cluster.create("Node", "lost")
+    try:
+        create(cluster, "stranded", nodeName="lost")
+        until(lambda: "stranded" in names(cluster, "Pod"))
+        for _ in range(2):
+            with pytest.raises(OpsError, match="lost is not Ready and still has a pod of stranded"):
+                make_room(cluster, "sender", singleton=True)
+    finally:
+        cluster.delete("Node", "lost")
+
+
+def test_a_job_that_has_run_does_not_run_again_for_another_time(cluster: Cluster) -> None:
+    ran, wanted = (datetime.now(UTC) - timedelta(minutes=ago) for ago in (2, 1))
+    schedule = f"{wanted:%M %H} * * *"
+    for name in ("digest", "unguarded"):
+        create(cluster, name, f"{ran:%M %H} * * *")
+        status = {"lastScheduleTime": f"{ran:%Y-%m-%dT%H:%M:00Z}"}
+        cluster.must("PATCH", f"{path('CronJob', name)}/status", {"status": status})
+    make_room(cluster, "digest", schedule=schedule)
+    for name in ("digest", "unguarded"):
+        cluster.patch("CronJob", name, spec={"schedule": schedule})
+        cluster.patch("CronJob", name, metadata={"annotations": {"any": "later deploy"}})
+    until(lambda: "unguarded" in names(cluster, "Job"))
+    time.sleep(1)
+    assert "digest" not in names(cluster, "Job")
+
+    make_room(cluster, "renamed", "unguarded", schedule=schedule)
+    assert cluster.find("CronJob", "digest")["spec"]["suspend"]
+    assert not cluster.find("CronJob", "unguarded")["spec"]["suspend"]
+
+
+def test_a_policy_and_a_callee_stay_until_the_last_old_pod_has_ended(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    create(cluster, "callee")
+    going = [rollout.wait(cluster, "callee", no_report)]
+    about = {"namespace": NAMESPACE, "labels": labels("caller")}
+    going.append({"kind": "NetworkPolicy", "metadata": about})
+    # A pretended job ends at once, so this one is only in the answers.
+    (job,) = jobs = cluster.all("Pod", labelSelector=f"{NAME}=callee")
+    job["metadata"] |= {"uid": "job", "labels": labels("caller.run")}
+    job["spec"]["restartPolicy"] = "Never"
+    listed = cluster.all
+    monkeypatch.setattr(
+        cluster, "all", lambda kind, **by: listed(kind, **by) + (jobs if kind == "Pod" else [])
+    )
+    lines: list[str] = []
+    with ThreadPoolExecutor() as pool:
+        retired = pool.submit(succession.retire, cluster, going, {}, lines.append)
+        until(lambda: bool(lines))
+        replicas = cluster.find("Deployment", "callee")["spec"]["replicas"]
+        jobs.clear()
+        retired.result()
+    assert (replicas, cluster.find("Deployment", "callee")["spec"]["replicas"]) == (1, 0)

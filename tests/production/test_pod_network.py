@@ -1,0 +1,157 @@
+"""Changes while users ask, with real containers on two nodes whose policies are enforced.
+
+Each test goes on from the one before.
+"""
+
+from __future__ import annotations
+
+import re
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+
+from rehearsal.kubelet.router import missing_for_policies
+from rehearsal.registry.service import why_not
+from tests.production.operator import OPS, Operator
+from tests.production.test_plain_pulumi import KUBECTL, SET, UP
+from tests.production.test_table import ROLLBACK, SERVICES, change, objects, said
+from tests.production.user import User
+
+pytestmark = [pytest.mark.images, pytest.mark.long]
+
+API: Final = "api.honeydue.test"
+REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--")
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have a production of their own."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    if reason := why_not() or missing_for_policies():
+        pytest.skip(reason)
+    operator = Operator.in_folder(tmp_path_factory.mktemp("network"))
+    nodes = [{"name": "honeydue-1"}, {"name": "honeydue-2", "role": "agent"}]
+    operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": nodes})
+    change(operator, {"api": {"replicas": 2}, "admin": {"replicas": 1}})
+    try:
+        answer = operator.rehearsal("--images")
+        assert answer.code == 0, answer.text
+        yield operator
+    finally:
+        operator.rehearsal("reset")
+
+
+@contextmanager
+def workers_logs(operator: Operator) -> Iterator[dict[str, list[str]]]:
+    """Yield the log of each worker, as its node has it. It goes there with the pod."""
+    logs: dict[str, list[str]] = {}
+    over = threading.Event()
+
+    def read() -> None:
+        processes = Path("/proc").glob("[0-9]*")
+        nodes = [process for process in processes if _is_a_kubelet(process, operator.home)]
+        while not over.wait(0.1):
+            for node in nodes:
+                with suppress(OSError):
+                    for file in node.glob("root/var/log/pods/honeydue_*/*/*.log"):
+                        if file.parent.name in ("worker", "jobs"):
+                            logs[str(file)] = file.read_text().splitlines()
+
+    reader = threading.Thread(target=read)
+    reader.start()
+    try:
+        yield logs
+    finally:
+        over.set()
+        reader.join()
+
+
+def _is_a_kubelet(process: Path, home: Path) -> bool:
+    with suppress(OSError):
+        is_ours = (process / "cwd").readlink().is_relative_to(home)
+        return is_ours and (process / "comm").read_text() == "kubelet\n"
+    return False
+
+
+def renamed(operator: Operator, **names: str) -> None:
+    operator.edit(SERVICES, lambda table: {names.get(name, name): table[name] for name in table})
+
+
+def test_the_first_connection_of_a_pod_is_open_or_closed_as_the_table_says(
+    operator: Operator,
+) -> None:
+    run = (*OPS, "run", "api", "--")
+    assert "cleanup is done" in said(operator, *run, "cleanup")
+    for address in ("admin:80", "db.honeydue.test:6432"):
+        assert "connection refused" in said(operator, *run, "connect", address, code=1)
+
+
+def test_ports_and_names_change_and_no_request_fails_and_each_task_runs_once(
+    operator: Operator,
+) -> None:
+    user = User(operator)
+    with workers_logs(operator) as logs:
+        with user.asking_all_the_time("/api/database") as answers:
+            change(operator, {"api": {"port": 8080, "preDeploy": ["migrate", "up"]}})
+            operator.must(*SET, "honeydue:environment.DB_PORT", "6432")
+            renamed(operator, worker="jobs", admin="panel")
+            said(operator, *UP)
+        assert [answer for answer in answers if answer[1] != 200] == []
+
+        def sent() -> list[str]:
+            return re.findall(r"sent ([\w-]+)", str(logs.copy()))
+
+        user.soon(lambda: {*user.reminders} <= {*sent()})
+    print(len(answers), "requests,", len(user.reminders), "tasks")
+    assert sorted(sent()) == sorted(user.reminders)
+    old, new = ([datetime.fromisoformat(line.split()[0]) for line in log] for log in logs.values())
+    assert max(old) < min(new), "two workers ran at once"
+    assert "'port': 5432" not in str(objects(operator, "networkpolicies"))
+    assert operator.changes() == {}
+
+
+def test_a_failed_change_leaves_the_old_pods_their_ports(operator: Operator) -> None:
+    with User(operator).asking_all_the_time("/api/database") as answers:
+        change(operator, {"api": {"port": 9000}})
+        operator.must(*SET, "honeydue:environment.DB_PORT", "7432")  # Nobody listens there.
+        assert "7432: connect: connection refused" in said(operator, *UP, code=1)
+        said(operator, *ROLLBACK)
+    assert [answer for answer in answers if answer[1] != 200] == []
+
+
+def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
+    operator: Operator,
+) -> None:
+    def redis_status() -> Any:
+        (pod,) = (pod for name, pod in objects(operator, "pods").items() if "redis" in name)
+        return pod["status"]["containerStatuses"][0]
+
+    operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
+    # This is in its file alone, and does not fit into its pod when it is loaded.
+    words = ("SETRANGE", "large", str(400 * 2**20), "x")
+    command = "*4\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
+    operator.must(*REDIS, "redis-cli", "CLIENT", "PAUSE", "60000", "WRITE")
+    script = 'printf %s "$0" >> "$(ls /data/appendonlydir/*.incr.aof)"; redis-cli SHUTDOWN NOW'
+    operator.run(*REDIS, "sh", "-c", script, command)
+    User(operator).soon(lambda: redis_status()["restartCount"] > 1)
+    operator.edit("honeydue:redis", lambda _: {"memory": "1Gi"})
+    said(operator, *UP)
+    assert re.search("the files of .* are copied", operator.must(*KUBECTL, "logs", "deploy/redis"))
+    assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
+    operator.must(*REDIS, "redis-cli", "DEL", "large")
+
+
+def test_a_deleted_redis_hands_over_and_status_reports_an_empty_start(operator: Operator) -> None:
+    operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis")
+    assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
+    assert "started empty" not in operator.run(*OPS, "status").out
+    operator.must(*KUBECTL, "delete", "pod", "--selector=app.kubernetes.io/name=redis", "--force")
+    User(operator).soon(lambda: "Redis: started empty" in operator.run(*OPS, "status").out)
