@@ -43,4 +43,4 @@ def _put_back(operator: Operator, request: pytest.FixtureRequest) -> Iterator[No
     if request.session.testsfailed > failed:
         file.write_text(before)
         operator.run("pulumi", "cancel", "--yes")
-        operator.run(*OPS, "rebuild", "--yes")
+        operator.run(*OPS, "rebuild", "--yes", "--allow-danger")

@@ -167,6 +167,7 @@ def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Pat
     """In another folder than the repository, where the page allows that."""
     (tmp_path / "fix.sql").write_text("SELECT 'fixed';")
     ops = f'ops() {{ PYTHONPATH={operator.checkout} {shlex.join(OPS)} "$@"; }}'
+    operator.rehearsal("behave", "admin", "ok", "11")  # something to release, and to go back from
     kubeconfig = tmp_path / ".kube/honeydue-rehearsal.yaml"
     for line in (line for line in LINES if line not in ROWS):
         folder = tmp_path if line.startswith("ops") else operator.checkout
