@@ -29,6 +29,7 @@ from ops.terminal import note, paint
 TRAEFIK: Final = "traefik"
 TAIL: Final = 100  # lines
 _EVERY: Final = 0.5  # seconds, for which new lines wait to be sorted
+_UNREAD: Final = "Kubernetes serves only each container's newest file, and none of a deleted pod."
 _UNITS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 app = Commands()
@@ -106,8 +107,11 @@ def logs(
         note(f"Nothing to show: {what}.")
     elif is_cut:
         note(f"These are the last {TAIL} lines. --since 1h shows more.")
-    elif not shown and reader.is_complete:
-        note("The pods of today have no such line. Those of earlier releases are gone.")
+    elif entries and (since or grep):
+        begins = f"{entries[0][1].at.astimezone():%d %b %H:%M}"
+        note(f"{shown} of {len(entries)} lines, from {begins} on. {_UNREAD}")
+    elif not shown:
+        note(f"There is no line in what was read. {_UNREAD}")
     return reader.is_complete
 
 

@@ -354,6 +354,7 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "jobs": lambda snapshot, cluster: schedules.check(snapshot.table, snapshot.objects, cluster),
     "requests": _requests,
     "disks and memory": _usage,
+    "evicted pods": lambda snapshot, _: usage.evictions(snapshot.objects["Pod"]),
     "Redis' file": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects["Pod"]),
     "certificates": lambda _, cluster: certificates.check(cluster),
     "images": _missing_images,

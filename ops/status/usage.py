@@ -16,7 +16,9 @@ from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.diagnosis import Finding, is_ours, moment
 from honeydue.clients.durations import ago
-from honeydue.clients.kubernetes import NAME, Object, dig, name_of
+from honeydue.clients.jobs import label_of
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, dig, name_of
+from honeydue.clients.log_lines import sanitize
 
 # Where a node evicts pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85
@@ -97,3 +99,14 @@ def _warning(
     """Warns when the share `early` of the limit is used."""
     if used >= early * limit > 0:
         yield Finding(about, f"{used / limit:.0%} full", "", cause, fix, critical=False)
+
+
+def evictions(pods: Iterable[Object]) -> Iterator[Finding]:
+    """Report the pods that their node has killed. A new pod hides that from every other check."""
+    for pod in filter(is_ours, pods):
+        if dig(pod, "status", "reason") == "Evicted":
+            cause = sanitize(dig(pod, "status", "message") or "its node has killed it")
+            fix = (
+                f"raise its disk or memory, then: kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
+            )
+            yield Finding(label_of(pod), "a pod was evicted", "", cause, fix, critical=False)

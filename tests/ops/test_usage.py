@@ -6,6 +6,7 @@ import json
 from types import SimpleNamespace
 from typing import Any
 
+from honeydue.kubernetes.manifests import labels
 from ops.status import usage
 from tests.program.boots import boot
 from tests.program.test_cloud_init import k3s
@@ -61,3 +62,10 @@ def test_usage_warning_matches_the_kubelets_eviction_thresholds() -> None:
     ]
     assert f"imagefs.available<{1 - usage.DISK:.0%}" in evictions
     assert f"memory.available<{usage.FREE_MEMORY // MIB}Mi" in evictions
+
+
+def test_an_evicted_pod_is_reported_with_the_kubelets_words() -> None:
+    status = {"reason": "Evicted", "message": 'Usage of EmptyDir volume "tmp" exceeds the limit'}
+    about = {"name": "api-1", "namespace": "honeydue", "labels": labels("api")}
+    (finding,) = usage.evictions([{"metadata": about, "status": status}, {"metadata": about}])
+    assert (finding.about, finding.cause) == ("api", status["message"])
