@@ -2,6 +2,8 @@
 # every setting that is missing or wrong, with the command that sets it, and changes nothing before
 # all are right. The other settings are in docs/book/07-configuration-and-secrets.md.
 config:
+  honeydue:preset: honeydue # its defaults and checks. Another product: docs/your-application.md
+
   # What the application is made of. docs/book/06-services.md has every field.
   honeydue:services:
     api:
@@ -65,7 +67,7 @@ config:
   honeydue:app:
     path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
 
-  # The application's variables. honeydue/config/variables.py has them, with their usual values.
+  # The application's variables. honeydue/config/preset.py has them, with their usual values.
   honeydue:environment:
     DB_HOST: CHANGE_ME
     POSTGRES_USER: CHANGE_ME

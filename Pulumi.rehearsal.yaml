@@ -3,6 +3,8 @@
 # passphrase "rehearsal" (PULUMI_CONFIG_PASSPHRASE).
 encryptionsalt: v1:43gxdXNKHLs=:v1:2mmmfrxGxFd7sh/R:tt6y/MbWYRL2sZUmNK2KZyHTjGwKpg==
 config:
+  honeydue:preset: honeydue # its defaults and checks. Another product: docs/your-application.md
+
   # What the application is made of. docs/book/06-services.md has every field.
   honeydue:services:
     api:

@@ -7,10 +7,8 @@ the command is killed, and the same command then waits for it.
 
 from __future__ import annotations
 
-import re
 import shlex
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Annotated
 
 import typer
@@ -19,14 +17,13 @@ from pydantic.alias_generators import to_camel
 from honeydue.application import database_runs
 from honeydue.application.database_jobs import USER, libpq_variables
 from honeydue.clients.durations import ago
-from honeydue.config.changes import ENVIRONMENT
-from honeydue.config.settings import Settings
-from honeydue.config.table import filled
+from honeydue.config.database import PARTS
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption, Yes
+from ops.pulumi.changes import database_setting
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, confirmed, table
 from ops.vendors.backups import BACKUP, snapshots
@@ -54,8 +51,11 @@ def psql(
     options: Annotated[list[str] | None, typer.Argument(metavar="[-- OPTIONS OF PSQL]")] = None,
 ) -> int:
     """Open psql as the application's user, in a pod of its own."""
-    variables = _psql_variables(stack.settings())
-    script = 'cd && printf %s "$CA" > ca.pem && exec psql --dbname="${URL:-$PGDATABASE}" "$@"'
+    settings = stack.settings()
+    if missing := [part for part in PARTS if part not in settings.connection]:
+        what = f"the database is not declared: {database_setting(settings.config, missing[0])}"
+        raise OpsError(f"{what} is missing", "docs/book/06-services.md#the-database")
+    script = 'cd && printf %s "$CA" > ca.pem && exec psql "$@"'
     container = {
         "name": "psql",
         "image": DATABASE_IMAGES["postgres"],
@@ -72,23 +72,7 @@ def psql(
         "containers": [container],
         "volumes": [{"name": "tmp", "emptyDir": {"sizeLimit": "1Gi"}}],
     }
-    return run_once(stack.connect(), DATABASE, spec, variables)
-
-
-def _psql_variables(settings: Settings) -> dict[str, str]:
-    """The credentials from honeyDue's variables, or else the first URL of a PostgreSQL in a row."""
-    with suppress(KeyError):
-        return libpq_variables(settings)
-    for row in settings.services.values():
-        values = settings.values_of(row)
-        for text in values.values():
-            if url := re.fullmatch(r"postgres(?:ql)?[\w+]*(://.+)", filled(text, values)):
-                authority = {"PGSSLROOTCERT": "ca.pem", "CA": settings.database.ca or ""}
-                return {"URL": f"postgresql{url[1]}", **(authority if authority["CA"] else {})}
-    raise OpsError(
-        "the settings name no database: no DB_HOST with its user, and no postgres:// URL",
-        "pulumi config set --secret --path honeydue:secrets.DATABASE_URL, and give it to a row",
-    )
+    return run_once(stack.connect(), DATABASE, spec, libpq_variables(settings))
 
 
 def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
@@ -137,9 +121,10 @@ def restore(
     print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE="yes" * force))
     print("Nothing uses it yet. To move the application over:")
     host, _, port = server.partition(":")
-    for variable, new in (("DB_HOST", host), ("DB_PORT", port), ("POSTGRES_DB", name)):
+    for part, new in (("host", host), ("port", port), ("name", name)):
         if new:
-            line = f"  pulumi config set --path {ENVIRONMENT}.{variable} {shlex.quote(new)}"
+            setting = database_setting(stack.config(), part)
+            line = f"  pulumi config set --path {setting} {shlex.quote(new)}"
             print(stack.addressed(line))
     print(stack.addressed("  pulumi up"))
     return True

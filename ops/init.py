@@ -27,17 +27,11 @@ from pydantic import TypeAdapter, ValidationError
 from honeydue.clients import registry, tools
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
-from honeydue.config import services, settings, stacks, validators
-from honeydue.config.changes import RELEASE, SERVICES, value
+from honeydue.config import messages, services, settings, stacks, validators
+from honeydue.config.changes import PRESET, RELEASE, SERVICES, value
+from honeydue.config.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
 from honeydue.config.validators import Check, filled_in
-from honeydue.config.variables import (
-    ENVIRONMENT,
-    OF_REDIS,
-    SECRETS,
-    Variable,
-    fingerprint,
-    is_honeydue,
-)
+from honeydue.config.variables import OF_REDIS, fingerprint
 from honeydue.errors import RefusedError
 from honeydue.images.checkout import Checkout
 from ops import staging
@@ -52,6 +46,7 @@ from ops.terminal import ask, choose, paint
 from ops.vendors import k3s
 
 MISSING: Final = "CHANGE_ME"
+_AUTH: Final = "docker:registryAuth"
 MOVING_IN: Final = "docs/moving-in.md"
 # Each permission that Cloudflare's token needs, and a request that needs it. The writing requests
 # send an empty body, which Cloudflare refuses: nothing changes.
@@ -92,11 +87,16 @@ def init(
     _open(stack)
     _fill(stack, [Question(path, partial(str, shared[path]), secret=True) for path in shared])
     print("Each answer is kept at once: you can stop, and run this again.")
+    if stack.name == stacks.PRODUCTION and not running:
+        _ask_about_the_product(stack)
     _fill(stack, _about_the_vendors(stack))
     if running and not stack.outputs():
         _keep_encryption(stack, PartialSettings(stack).zone_id)
         moving.take_over(stack, running)
     _fill(stack, _about_the_rest(stack))
+    _fill(stack, _about_the_database(stack))
+    _fill(stack, _about_placeholders(stack))
+    stack.settings()
 
     print("\nNothing is missing. This is what `pulumi up` would do:\n", flush=True)
     stack.preview()
@@ -127,6 +127,78 @@ def _fill(stack: Stack, questions: Iterable[Question]) -> None:
             answer = question.answer()
             stack.set(question.path, answer, secret=question.secret)
             print(f"  {question.path}  {'set' if question.secret else answer}")
+
+
+def _ask_about_the_product(stack: Stack) -> None:
+    """The shipped settings name honeyDue and its registry. No token may go there unasked."""
+    if "honeydue:hcloudToken" in stack.config():
+        return
+    question = "The name of your product, after which servers and images are named"
+    name = ask(question, _rule(settings.ClusterName), stack.cluster)
+    if name != stack.cluster:
+        stack.set("honeydue:cluster.name", name)
+        for index, _ in enumerate(value(stack.config(), "honeydue:cluster.nodes") or ()):
+            stack.set(f"honeydue:cluster.nodes[{index}].name", f"{name}-{index + 1}")
+    question = "Is it honeyDue's code, which gets the preset's defaults and checks? yes or no"
+    is_doubtful = PRESET in stack.config() and name != stacks.APPLICATION
+    if is_doubtful and ask(question, validators.one_of("yes", "no"), "no") == "no":
+        stack.unset(PRESET)
+    if not is_honeydue(table_of(stack.config())):
+        for path in (f"honeydue:environment.{variable.name}" for variable in ENVIRONMENT):
+            if value(stack.config(), path) == MISSING:
+                stack.unset(path)
+    if services.built(table_of(stack.config())) or stack.config().get(_AUTH):
+        _ask_for_the_registry(stack)
+
+
+def _ask_for_the_registry(stack: Stack) -> None:
+    def check(answer: str) -> str:
+        address, _, namespace = answer.partition("/")
+        if answer != "none" or services.built(table_of(stack.config())):
+            validators.registry(address)
+            if not namespace:
+                raise ValueError("lacks the account after the host")
+            _rule(settings.Namespace)(namespace)
+        return answer
+
+    auth = value(stack.config(), f"{_AUTH}[0]") or {}
+    written = f"{auth.get('address')}/{PartialSettings(stack).registry_namespace}" if auth else ""
+    question = "Your registry and the account there, such as ghcr.io/acme; or none, without a build"
+    answer = ask(question, check, written)
+    if answer == "none":
+        stack.unset(_AUTH)
+    elif answer != written:
+        address, _, namespace = answer.partition("/")
+        user = ask(f"Your user name at {address}", _rule(settings.UserName), namespace)
+        stack.set(_AUTH, [{"address": address, "username": user}])
+        stack.set("honeydue:registry.namespace", namespace)
+
+
+def _about_the_database(stack: Stack) -> Iterator[Question]:
+    table = table_of(stack.config())
+    has_backups = value(stack.config(), "honeydue:database.backups") is not None
+    if not is_honeydue(table) and (has_backups or any(row.database for row in table.values())):
+        for part in ("host", "name", "user", "password"):
+            yield _about_a_field("database", part)
+    if has_backups:
+        for part in ("endpoint", "region", "bucket", "accessKey", "secretKey"):
+            yield _about_a_field("database", "backups", part)
+        random = partial(secrets.token_urlsafe, 48)
+        yield Question("honeydue:database.backups.password", random, secret=True)
+
+
+def _about_a_field(*place: str) -> Question:
+    field = messages.fields(settings.Settings)[place]
+    path = f"honeydue:{'.'.join(place)}"
+    is_secret = messages.is_secret(field)
+    answer = partial(ask, path, _rule(field.rebuild_annotation()), hidden=is_secret)
+    return Question(path, answer, is_secret)
+
+
+def _about_placeholders(stack: Stack) -> Iterator[Question]:
+    for path, text in staging.variables_in(stack.config()):
+        if text == MISSING:
+            yield Question(path, partial(ask, path, filled_in))
 
 
 def _about_the_vendors(stack: Stack) -> Iterator[Question]:
@@ -299,20 +371,29 @@ def registry_token(config: Mapping[str, Any], right: Literal["read", "write"]) -
     """Asks for a token, and checks its rights if the registry answers."""
     place = config["docker:registryAuth"][0]
     namespace = value(config, "honeydue:registry.namespace") or place["username"]
+    name = value(config, "honeydue:cluster.name") or stacks.APPLICATION
+    row = next((row.name for row in services.built(table_of(config))), "")
+    image = f"{namespace}/{name}-{row}".rstrip("-")
+    verb = "push" if right == "write" else "pull"
+    doubted = set()
 
     def check(token: str) -> str:
         validators.secret(token)
         credentials = registry.Credentials(place["address"], place["username"], token)
-        if registry.may(credentials, namespace, right) is False:
-            raise ValueError(f"lacks {right}:package, or {place['address']} does not know it")
-        if right == "read" and registry.may(credentials, namespace, "write"):
-            raise ValueError("may also write: create one that has only read:package")
+        has_the_right = registry.may(credentials, image, right)
+        if has_the_right is None:
+            print(f"  {place['address']} does not answer, so this token is not checked.")
+        elif not has_the_right:
+            raise ValueError(f"may not {verb} {image}, or {place['address']} does not know it")
+        elif right == "read" and token not in doubted and registry.may(credentials, image, "write"):
+            doubted.add(token)
+            raise ValueError("may also write. If the registry has no other kind, give it again")
         return token
 
-    who = "builds" if right == "write" else "nodes and pods, with nothing else"
+    who = "builds" if right == "write" else "the nodes"
     question = (
-        f"The registry's token of {place['username']} with {right}:package, for {who}\n"
-        f"https://{place['address']}/user/settings/applications"
+        f"A token of {place['username']} at {place['address']} that may {verb}, for {who}\n"
+        f"Gitea and GitHub call that {right}:package"
     )
     return ask(question, check, hidden=True)
 
@@ -389,7 +470,7 @@ def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
 
     def check(path: str) -> str:
         for build in builds:
-            file = folder / path / build.dockerfile
+            file = folder / path / build.context / build.dockerfile
             if not (folder / path / ".git").exists() or not file.is_file():
                 raise ValueError(f"is no git checkout with a {build.dockerfile}")
             stages = re.findall(r"(?i)\sAS\s+(\S+)", file.read_text())

@@ -3,35 +3,34 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.config import go_yaml, services, stacks
+from honeydue.config import go_yaml, preset, services, stacks
 from honeydue.config.base import INHERITED
-from honeydue.config.changes import ENVIRONMENT, RELEASE, SECRETS, SERVICES, Config, value
-from honeydue.config.variables import SECRETS as KNOWN_SECRETS
+from honeydue.config.changes import ENVIRONMENT, PRESET, RELEASE, SECRETS, SERVICES, Config, value
+from honeydue.config.validators import filled_in, matching
 from honeydue.errors import OpsError
 from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN, table_of
 from ops.pulumi.stack import Stack
+from ops.terminal import aligned, ask
 
 _COPIED: Final = (
     *(SERVICES, "honeydue:operator", "honeydue:dns", RELEASE, "honeydue:app"),
-    *(ENVIRONMENT, "honeydue:registry", "docker:registryAuth", K3S),
+    *(ENVIRONMENT, "honeydue:registry", "docker:registryAuth", K3S, PRESET),
 )
-# Variables that lead to production's data. A second stack has its own.
-_NOT_COPIED: Final = (
-    *("POSTGRES_DB", "POSTGRES_PASSWORD", "SECRET_KEY"),
-    *("B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"),
-    *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
+_GIVEN_TO_PODS: Final = (
+    r"honeydue:(environment|services\..*\b(environment|args|text|command|value))\b"
 )
-_DATA: Final = frozenset({"POSTGRES_DB", "B2_BUCKET_NAME"})  # also in a row
 
 
 def begin(stack: Stack) -> Mapping[str, str]:
     """Writes its settings. Returns the secrets that it shares with production, by their paths."""
     production = Stack(stacks.PRODUCTION, stack.folder)
     if not stack.file.exists():
-        text = go_yaml.dump({"config": _settings(stack.name, production.config())})
+        copied = _settings(stack.name, production.config())
+        _review(stack.name, copied)
+        text = go_yaml.dump({"config": copied})
         stack.file.write_text(
             f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
         )
@@ -41,12 +40,44 @@ def begin(stack: Stack) -> Mapping[str, str]:
     except OpsError:  # it has another passphrase
         return {}
     # An unknown secret, such as DATABASE_URL, may lead to production's data.
-    known = {secret.name for secret in KNOWN_SECRETS}
+    known = {secret.name for secret in preset.SECRETS if preset.is_honeydue(table_of(config))}
     if unknown := sorted((config.get(SECRETS) or {}).keys() - known):
         print(f"Not copied from {SECRETS} of production: {', '.join(unknown)}")
     paths = ["honeydue:cloudflareToken", "honeydue:inherited", WRITING_TOKEN, READING_TOKEN]
-    paths += [f"{SECRETS}.{name}" for name in sorted(known) if name not in _NOT_COPIED]
+    paths += [f"{SECRETS}.{name}" for name in sorted(known) if name not in preset.OF_ONE_STACK]
     return {path: str(shared) for path in paths if (shared := value(config, path))}
+
+
+def variables_in(config: Config) -> list[tuple[str, object]]:
+    """Return the path and the value of each variable, argument and file that a pod is given."""
+    return [(path, holder[key]) for path, holder, key in _given_to_pods(config, "")]
+
+
+def _given_to_pods(section: Any, prefix: str) -> Iterator[tuple[str, Any, Any]]:
+    for key in section if isinstance(section, dict) else range(len(section)):
+        path = f"{prefix}[{key}]" if isinstance(key, int) else f"{prefix}.{key}".lstrip(".")
+        if isinstance(section[key], dict | list):
+            yield from _given_to_pods(section[key], path)
+        elif re.match(_GIVEN_TO_PODS, path):
+            yield path, section, key
+
+
+def _review(stack: str, copied: dict[str, Any]) -> None:
+    """Show each copied value, and ask for others. No name says whether a value leads to data."""
+    entries = {str(n): entry for n, entry in enumerate(_given_to_pods(copied, ""), start=1)}
+    if entries:
+        print(f"{stack} would share these with production:")
+        lines = [(f"  {n}", path, repr(holder[key])) for n, (path, holder, key) in entries.items()]
+        print("\n".join(aligned(lines)))
+    known = preset.ENVIRONMENT if preset.is_honeydue(table_of(copied)) else ()
+    harmless = {f"{ENVIRONMENT}.{variable.name}" for variable in known}
+    if all(path in harmless for path, _, _ in entries.values()):
+        return
+    number = f"({'|'.join(entries)})"
+    check = matching(f"none|{number}([ ,]+{number})*", "numbers of the list, or none")
+    answer = ask("Which of them lead to production's data or users? Their numbers, or none", check)
+    for path, holder, key in (entries[n] for n in re.findall(r"\d+", answer)):
+        holder[key] = ask(f"{path} of {stack}", filled_in)
 
 
 def _settings(stack: str, production: Config) -> dict[str, Any]:
@@ -54,7 +85,7 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     copied = _without_secrets({name: production[name] for name in _COPIED if production.get(name)})
     for setting, names in (
         ("honeydue:operator", ("sshPublicKey",)),
-        (ENVIRONMENT, _NOT_COPIED),
+        (ENVIRONMENT, preset.OF_ONE_STACK if preset.is_honeydue(table_of(production)) else ()),
         ("honeydue:dns", ("suffix", "clientLimit")),  # a zone has one limit
     ):
         for name in names:
@@ -64,11 +95,6 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     dns = copied["honeydue:dns"]
     zone, table = dns["zone"], table_of(production)
     for name, row in copied.get(SERVICES, {}).items():
-        pre_deploy_job = row.get("preDeploy")
-        for own in (row, pre_deploy_job if isinstance(pre_deploy_job, dict) else {}):
-            for variable in _DATA & (own.get("environment") or {}).keys():
-                print(f"{variable} of {name} leads to production's data, and is not copied.")
-                del own["environment"][variable]
         if row.get("replicas"):
             del row["replicas"]
         if row.get("hosts"):
@@ -85,9 +111,11 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     }
     for setting in copied.keys() & {SERVICES, ENVIRONMENT}:
         copied[setting] = _with_own_hosts(copied[setting], hosts)
+    product = value(production, "honeydue:cluster.name") or stacks.APPLICATION
+    cluster = f"{product}-{stacks.suffix(stack)}"
     return {
         "honeydue:protect": "false",  # so that one command ends it
-        "honeydue:cluster": {"nodes": [{"name": f"{stacks.cluster(stack)}-1"}]},
+        "honeydue:cluster": {"name": cluster, "nodes": [{"name": f"{cluster}-1"}]},
         **copied,
     }
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass
 
 import pulumi
@@ -79,11 +79,12 @@ class Configuration(pulumi.ComponentResource):
         texts = {key: text for key, (_, text) in text_files(service).items()}
         names = settings.secrets_of(service)
         is_shared = service.secrets == ALL and {*names} >= self._args.generated.keys()
+        title = "secrets" if is_shared and not service.database else f"secrets-{service.row}"
         return PodConfiguration(
             variables=self._config_map(f"config-{service.name}", settings.variables_of(service)),
             texts=self._config_map(f"files-{service.name}", texts),
-            secrets=self._secret("secrets" if is_shared else f"secrets-{service.row}", names),
-            database_ca=self._ca if service.secrets == ALL else None,
+            secrets=self._secret(title, service),
+            database_ca=self._ca if service.gets_the_database_ca else None,
             secret_names=names,
             secret_variables=settings.secret_variables_of(service),
         )
@@ -102,10 +103,11 @@ class Configuration(pulumi.ComponentResource):
         )
         return name_of(config_map)
 
-    def _secret(self, title: str, names: Sequence[str]) -> pulumi.Output[str] | None:
+    def _secret(self, title: str, service: Service) -> pulumi.Output[str] | None:
         """Returns its name, which is unknown in the very first preview: the key does not exist."""
+        names = self._args.settings.secrets_of(service)
         if names and title not in self._secrets:
-            values: dict[str, pulumi.Input[str]] = {**self._args.settings.secret_values}
+            values: dict[str, pulumi.Input[str]] = {**self._args.settings.secret_values_of(service)}
             values |= self._args.generated
             chosen: pulumi.Output[dict[str, str]] = pulumi.Output.secret(
                 pulumi.Output.all(**{name: values[name] for name in names})

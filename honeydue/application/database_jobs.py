@@ -107,19 +107,19 @@ def job_credentials(settings: Settings) -> Credentials:
 
 
 def libpq_variables(settings: Settings) -> dict[str, str]:
-    """They lead to the database's direct host. Raises KeyError when it has other variables."""
-    database = {"DB_PORT": "5432", "DB_SSLMODE": "verify-full", **settings.environment}
+    """They lead to the database's direct host. Raises KeyError when it is not declared."""
+    database = settings.connection
     backups = settings.database.backups
-    host, _, port = ((backups and backups.host) or database["DB_HOST"]).partition(":")
+    host, _, port = ((backups and backups.host) or database["host"]).partition(":")
     # PostgreSQL's image has the public authorities. With `require`, libpq would check them too.
-    public = "/etc/ssl/certs/ca-certificates.crt" if database["DB_SSLMODE"] != "require" else ""
+    public = "/etc/ssl/certs/ca-certificates.crt" if database["sslMode"] != "require" else ""
     return {
         "PGHOST": host,
-        "PGPORT": port or database["DB_PORT"],
-        "PGDATABASE": database["POSTGRES_DB"],
-        "PGUSER": database["POSTGRES_USER"],
-        "PGPASSWORD": settings.secrets["POSTGRES_PASSWORD"].get_secret_value(),
-        "PGSSLMODE": database["DB_SSLMODE"],
+        "PGPORT": port or database["port"],
+        "PGDATABASE": database["name"],
+        "PGUSER": database["user"],
+        "PGPASSWORD": database["password"],
+        "PGSSLMODE": database["sslMode"],
         "PGSSLROOTCERT": "ca.pem" if settings.database.ca else public,
         "PGCONNECT_TIMEOUT": "10",
         "CA": settings.database.ca or "",

@@ -17,7 +17,7 @@ from honeydue.errors import OpsError
 
 BOOK: Final = "docs/book/14-the-data.md"
 FIXES: Final = (
-    ("password authentication failed", "correct POSTGRES_PASSWORD in honeydue:secrets"),
+    ("password authentication failed", "correct the database's password in the settings"),
     ("is a pooler", f"name the database itself: {BOOK}#set-it-up"),
     ("hides rows", "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS"),
     (

@@ -12,7 +12,6 @@ and deletes after the old ones. A call needs two of them: the callee's says who 
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final
 
@@ -23,28 +22,15 @@ from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes import NAME
 from honeydue.config import networks, services
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import ALL, RUN, Service, Table
+from honeydue.config.services import RUN, Table
 from honeydue.config.settings import Settings
-from honeydue.config.table import filled
 from honeydue.kubernetes.manifests import DATABASE
 
 Policy = networking.NetworkPolicySpecArgsDict
 Peer = networking.NetworkPolicyPeerArgsDict
 Rule = networking.NetworkPolicyEgressRuleArgsDict
 
-HTTPS: Final = 443
-APNS: Final = 2197  # Apple's second port for push messages
 API_SERVER: Final = 6443
-_SCHEMES: Final = {
-    **{"postgres": 5432, "postgresql": 5432, "mysql": 3306, "mongodb": 27017, "http": 80},
-    **{"redis": 6379, "rediss": 6379, "amqp": 5672, "amqps": 5671, "smtp": 587, "smtps": 465},
-}
-"""The port of a URL that names none."""
-# A host outside has a dot in its name. A scheme may have a suffix: postgresql+psycopg.
-_HOST: Final = r"(?<![\w.-])(?!0\.0\.0\.0|127\.)[\w-]+(?:\.[\w-]+)+"
-_WITH_PORT: Final = re.compile(rf"{_HOST}:(\d{{1,5}})\b(?!\S*@)|(?i:(?<![\w-])port=)(\d{{1,5}})\b")
-_WITHOUT_PORT: Final = re.compile(rf"\b([a-z]+)[\w+]*://(?:\S*@)?{_HOST}(?![\w.:-]|\S*@)")
-
 LINK_LOCAL: Final = "169.254.0.0/16"  # holds 169.254.169.254: user_data, and so the cluster's CAs
 # Outside means outside: neither nodes nor their API server, etcd and kubelet, neither pods nor
 # services, nor the metadata service.
@@ -71,23 +57,6 @@ def flannel_addresses() -> list[str]:
     return [f"{share.network_address}/32" for share in networks.PODS.subnets(new_prefix=24)]
 
 
-def external_ports(settings: Settings, service: Service) -> set[int]:
-    """The TCP ports outside of the cluster that a row may reach: HTTPS, the value of each of its
-    variables and secrets whose name ends with `_PORT`, and the port of each address in them."""
-    values = settings.values_of(service)
-    ports = [HTTPS, *([APNS] if service.secrets == ALL else ())]
-    for name, value in values.items():
-        if re.search("(_|^PG)PORT$", name) and filled(value, values).isdecimal():
-            ports.append(int(filled(value, values)))
-    texts = [*values.values(), *service.command, *(f.text or "" for f in service.files.values())]
-    for text in (filled(text, values) for text in texts):
-        ports += [int(after_host or other) for after_host, other in _WITH_PORT.findall(text)]
-        ports += [_SCHEMES.get(scheme, HTTPS) for scheme in _WITHOUT_PORT.findall(text)]
-        if re.search(r"\bhost=", text) and "port=" not in text:  # libpq's other form
-            ports.append(_SCHEMES["postgres"])
-    return {port for port in ports if 0 < port < 65536}
-
-
 def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
     """Name of each policy → the workload that needs it, and its spec."""
     deny: Policy = {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]}
@@ -101,18 +70,18 @@ def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
 def _outgoing(settings: Settings) -> Iterator[tuple[str, str, Policy]]:
     table = settings.services
     for pod in services.with_pre_deploy_jobs(table):
-        rules: list[Rule] = [{"to": [_OUTSIDE], "ports": _ports(*external_ports(settings, pod))}]
+        rules: list[Rule] = [{"to": [_OUTSIDE], "ports": _ports(*settings.egress_of(pod))}]
         if pod.reads_pods:  # Policies see the address behind the Service `kubernetes`.
             rules.append({"to": [_NODES], "ports": _ports(API_SERVER)})
         yield f"from-{pod.name}", pod.name, _egress(pod.name, rules)
     # A database to restore into, and a bucket, may have any port.
     yield f"from-{DATABASE}", DATABASE, _egress(DATABASE, [{"to": [_OUTSIDE]}])
-    ports = {name: row.port for name, row in sorted(table.items()) if row.port}
+    ports = {name: {row.port, *row.expose} for name, row in sorted(table.items()) if row.port}
     if services.has_redis(table):
-        ports[REDIS.name] = REDIS.port
+        ports[REDIS.name] = {REDIS.port}
         files = _to(REDIS.name, REDIS.files_port)
         yield f"from-{REDIS.name}", REDIS.name, _egress(REDIS.name, [files])
-    if rules := [_to(name, port) for name, port in ports.items()]:
+    if rules := [_to(name, *own) for name, own in ports.items()]:
         yield "ports", _EVERYBODY, {"pod_selector": {}, "policy_types": ["Egress"], "egress": rules}
 
 
@@ -131,9 +100,9 @@ def _incoming(table: Table) -> Iterator[tuple[str, str, Policy]]:
         yield f"calls-of-{caller}", caller, _ingress(callees, [{"pod_selector": _pods_of(caller)}])
 
 
-def _to(name: str, port: int) -> Rule:
+def _to(name: str, *ports: int) -> Rule:
     """The port is the pod's, and not that of its Service."""
-    return {"to": [{"pod_selector": _any_of([name])}], "ports": _ports(port)}
+    return {"to": [{"pod_selector": _any_of([name])}], "ports": _ports(*ports)}
 
 
 def _egress(name: str, rules: Sequence[Rule]) -> Policy:

@@ -16,13 +16,14 @@ from pydantic.alias_generators import to_snake
 
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes import NAME, PULL_SECRET
+from honeydue.config.database import CA_PATH
 from honeydue.config.services import Service
 from honeydue.config.table import in_order
 from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, SERVING, TOLERATIONS
 
-CA_FILE: Final = "ca.pem"  # in its ConfigMap, and in the pods
+CA_FILE: Final = posixpath.basename(CA_PATH)  # in its ConfigMap, and in the pods
 PROBE_SECONDS: Final = 5  # the period of the startup and readiness probes
 PRE_STOP_SECONDS: Final = 10
 """Between "terminating" and SIGTERM: Traefik needs that long to see the endpoint removed."""
@@ -64,8 +65,10 @@ def pod_spec(
         "security_context": manifests.container_security(read_only="/" not in service.writable),
         "volume_mounts": [place for _, places in mounts for place in places],
     }
+    if service.entrypoint:
+        container["command"] = list(service.entrypoint)
     if service.command:
-        container["args"] = list(service.command)  # the image's ENTRYPOINT stays
+        container["args"] = list(service.command)
     _add_variables(container, service, configuration)
     if service.port:
         _add_port(container, service, service.port)
@@ -163,7 +166,7 @@ def _add_variables(
             ]
     own = {"PORT": str(service.port)} if service.port else {}
     if configuration.database_ca is not None:  # Go's drivers read this variable, as libpq does.
-        own["PGSSLROOTCERT"] = f"/etc/postgresql/{CA_FILE}"
+        own["PGSSLROOTCERT"] = CA_PATH
     values = own | environment
     names = [*(name for name in own if name not in environment)]
     single += [{"name": n, "value": values[n]} for n in (*names, *in_order(environment))]
@@ -176,7 +179,9 @@ def _add_variables(
 def _add_port(container: core.ContainerArgsDict, service: Service, port: int) -> None:
     request: core.HTTPGetActionArgsDict = {"path": service.healthcheck, "port": "http"}
     if service.hosts:  # Else it is the pod's address, which is in no ALLOWED_HOSTS.
-        request["http_headers"] = [{"name": "Host", "value": service.routes[0].host}]
+        host: core.HTTPHeaderArgsDict = {"name": "Host", "value": service.routes[0].host}
+        # Else the application may redirect to https, and a redirect passes for healthy.
+        request["http_headers"] = [host, {"name": "X-Forwarded-Proto", "value": "https"}]
 
     def probe(failures: int) -> core.ProbeArgsDict:
         return {
@@ -228,7 +233,7 @@ def _files(service: Service, configuration: PodConfiguration) -> list[Mount]:
 
     mounts: list[Mount] = []
     if (ca := configuration.database_ca) is not None:
-        place = at("database-ca", "/etc/postgresql")
+        place = at("database-ca", posixpath.dirname(CA_PATH))
         mounts.append(({"name": "database-ca", "config_map": {"name": ca}}, [place]))
     if (texts := configuration.texts) is not None:
         places = [at("texts", path, key) for key, (path, _) in text_files(service).items()]

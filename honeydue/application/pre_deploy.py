@@ -52,7 +52,7 @@ def run(cluster: Cluster, service: Service, report: Report) -> None:
 def _follow(cluster: Cluster, name: str, title: str, report: Report) -> None:
     began = time.monotonic()
     mask = masking(cluster)
-    hint = f"It gets its image's ENTRYPOINT. To end it: kubectl -n {NAMESPACE} delete job {name}"
+    hint = f"Does it need an entrypoint? To end it: kubectl -n {NAMESPACE} delete job {name}"
     while not is_true(job := cluster.find("Job", name), "Complete"):
         if not job:
             raise OpsError(f"the Job of {title} was deleted, and the rollout was stopped", _AGAIN)

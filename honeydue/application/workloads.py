@@ -136,6 +136,8 @@ class Workloads(pulumi.ComponentResource):
         about = metadata(service.name, self._args.namespace.namespace, service.name)
         about["annotations"] = SKIP_AWAIT
         ports = service_ports(own_port, _declared_ports(service.name))
+        ports |= {port: f"port-{port}" for port in service.expose}
+        targets: dict[int, int | str] = {port: port for port in service.expose}
         return core.Service(
             f"{self._name}-{service.name}-service",
             metadata=about,
@@ -143,7 +145,12 @@ class Workloads(pulumi.ComponentResource):
                 "type": "ClusterIP",
                 "selector": {NAME: service.name},
                 "ports": [
-                    {"name": name, "port": port, "target_port": "http", "protocol": "TCP"}
+                    {
+                        "name": name,
+                        "port": port,
+                        "target_port": targets.get(port, "http"),
+                        "protocol": "TCP",
+                    }
                     for port, name in ports.items()
                 ],
             },
@@ -210,4 +217,4 @@ def _declared_ports(name: str) -> dict[int, str]:
     """Return the ports that the last run gave this Service, in its order."""
     manifests = [entry["inputs"] for entry in state.objects() if entry["type"].endswith(":Service")]
     ports = [port for item in manifests if name_of(item) == name for port in item["spec"]["ports"]]
-    return {port["port"]: port["name"] for port in ports}
+    return {port["port"]: port["name"] for port in ports if port["targetPort"] == "http"}

@@ -1,4 +1,4 @@
-"""Asks the registry over plain HTTP. Nothing here needs Docker.
+"""Asks a registry by the OCI distribution API. Nothing here needs Docker.
 
 HONEYDUE_REGISTRY="http://127.0.0.1:5443" sends every request there, whatever the registry's name.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -19,6 +20,14 @@ if TYPE_CHECKING:  # A build needs neither the settings nor Pulumi, which take a
     from honeydue.config.settings import Settings
 
 TIMEOUT_SECONDS: Final = 10
+_DOCKER_HUB: Final = "https://index.docker.io/v1/"  # as Docker's configuration names it
+_MANIFESTS: Final = (
+    "application/vnd.oci.image.manifest.v1+json",
+    "application/vnd.oci.image.index.v1+json",
+    "application/vnd.docker.distribution.manifest.v2+json",
+    "application/vnd.docker.distribution.manifest.list.v2+json",
+)
+"""A registry denies that it has a manifest of a type that the client does not accept."""
 
 
 class RegistryError(Exception):
@@ -27,6 +36,10 @@ class RegistryError(Exception):
 
 class CredentialsError(RegistryError):
     """The registry refuses the token."""
+
+
+class UnsupportedError(RegistryError):
+    """The registry does not offer this request."""
 
 
 @dataclass(frozen=True)
@@ -43,14 +56,15 @@ class Credentials:
         """Reads the text that `docker_config` makes."""
         ((server, entry),) = json.loads(docker_config)["auths"].items()
         username, _, token = base64.b64decode(entry["auth"]).decode().partition(":")
-        return Credentials(server, username, token)
+        return Credentials("docker.io" if server == _DOCKER_HUB else server, username, token)
 
     @property
     def docker_config(self) -> str:
         """The text of ~/.docker/config.json after `docker login`. Kubelet reads it, too.
 
         In DOCKER_AUTH_CONFIG, Docker ignores an entry that has any field beside `auth`."""
-        return json.dumps({"auths": {self.server: {"auth": self._basic}}})
+        key = _DOCKER_HUB if self.server == "docker.io" else self.server
+        return json.dumps({"auths": {key: {"auth": self._basic}}})
 
     def has(self, image: str) -> bool:
         """`image`: gitea.treytartt.com/admin/honeydue-api@sha256:…"""
@@ -63,24 +77,37 @@ class Credentials:
 
     def ask(self, method: str, path: str) -> httpx.Response:
         """Raises RegistryError for every error but 404."""
-        url = os.environ.get("HONEYDUE_REGISTRY", f"https://{self.server}") + path
-        credentials = (self.username, self.token)
+        host = "registry-1.docker.io" if self.server == "docker.io" else self.server
+        url = os.environ.get("HONEYDUE_REGISTRY", f"https://{host}") + path
+        headers = {**HEADERS, "Accept": ", ".join((*_MANIFESTS, "application/json"))}
+        client = httpx.Client(headers=headers, timeout=self.timeout, verify=trusted_authorities())
         try:
-            answer = httpx.request(
-                method,
-                url,
-                auth=credentials,
-                headers=HEADERS,
-                timeout=self.timeout,
-                verify=trusted_authorities(),
-            )
-        except httpx.HTTPError as error:
+            with client:
+                answer = client.request(method, url)
+                if answer.status_code == 401:
+                    login = self._log_in(answer.headers.get("WWW-Authenticate", ""))
+                    answer = client.request(method, url, headers={"Authorization": login})
+        except (httpx.HTTPError, OSError) as error:
             raise RegistryError(str(error)) from None
-        if answer.status_code == 401:  # Gitea's answer also to a token that lacks a right
+        if answer.is_success or answer.status_code == 404:
+            return answer
+        if stopped := stopped_by_cloudflare(answer):
+            raise RegistryError(stopped)
+        if answer.status_code in (401, 403):
             raise CredentialsError("it refuses the credentials")
-        if not answer.is_success and answer.status_code != 404:
-            raise RegistryError(stopped_by_cloudflare(answer) or f"HTTP {answer.status_code}")
-        return answer
+        kind = UnsupportedError if answer.status_code in (400, 405) else RegistryError
+        raise kind(f"HTTP {answer.status_code}")
+
+    def _log_in(self, challenge: str) -> str:
+        """Return the Authorization header that answers the registry's challenge."""
+        if not challenge.lower().startswith("bearer"):
+            return f"Basic {self._basic}"
+        from honeydue.clients.registry_token import fetch_token  # noqa: PLC0415 - slow to import
+
+        token = fetch_token(challenge, self.username, self.token, self.timeout)
+        if not token:
+            raise CredentialsError("it refuses the credentials")
+        return f"Bearer {token}"
 
     @property
     def _basic(self) -> str:
@@ -95,12 +122,19 @@ def read_only_credentials(settings: Settings) -> Credentials | None:
     return Credentials(auth.server, auth.username, auth.password.get_secret_value())
 
 
-def may(credentials: Credentials, namespace: str, right: Literal["read", "write"]) -> bool | None:
-    """True when the token has this right; None without an answer. This changes nothing: Gitea
-    knows no such upload, and says so only to those who may write."""
-    path = {"read": "token", "write": f"{namespace}/honeydue-api/blobs/uploads/0"}[right]
+def may(credentials: Credentials, image: str, right: Literal["read", "write"]) -> bool | None:
+    """True when the token has this right; None without an answer. `image`: admin/honeydue-api.
+
+    To read, it logs in as `docker login` does. To write, it begins an upload and cancels it.
+    """
     try:
-        return credentials.answers("GET", f"/v2/{path}") or right == "write"
+        if right == "read":
+            return credentials.answers("GET", "/v2/")
+        upload = credentials.ask("POST", f"/v2/{image}/blobs/uploads/")
+        if location := upload.headers.get("Location"):
+            with suppress(RegistryError):  # It expires by itself, too.
+                credentials.ask("DELETE", httpx.URL(location).raw_path.decode())
+        return upload.is_success
     except CredentialsError:
         return False
     except RegistryError:

@@ -11,13 +11,15 @@ from pydantic import (
     BeforeValidator,
     ConfigDict,
     Field,
+    SecretStr,
     ValidationError,
     model_validator,
 )
 from pydantic.alias_generators import to_camel
 from pydantic_core import InitErrorDetails, PydanticCustomError
 
-from honeydue.config.validators import matching
+from honeydue.config import validators
+from honeydue.config.validators import Check, matching
 
 Place = tuple[str | int, ...]  # in the settings: ("operator", "apiCidrs", 0)
 Error = tuple[Place, str, str]  # the place, the cause, and the right value, an Advice or ""
@@ -47,6 +49,8 @@ def errors_of(failure: ValidationError) -> Iterator[Error]:
     """Pydantic's errors, without the values that caused them."""
     for error in failure.errors(include_url=False, include_input=False):
         cause = error["msg"].removeprefix("Value error, ")
+        if error["type"] == "model_type":  # Pydantic names a class of Python.
+            cause = "must have fields of its own, such as { name: value }"
         yield error["loc"], cause, error.get("ctx", {}).get("value") or ""
 
 
@@ -102,3 +106,14 @@ class Section(BaseModel):
         if not isinstance(given, dict):
             return given
         return {key: value for key, value in given.items() if value is not None}
+
+
+def secret(check: Check) -> AfterValidator:
+    def checked(value: SecretStr) -> SecretStr:
+        check(value.get_secret_value())
+        return value
+
+    return AfterValidator(checked)
+
+
+Secret = Annotated[SecretStr, secret(validators.secret)]

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.config.base import as_text
+from honeydue.config.database import PARTS
 
 RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"
@@ -17,7 +18,11 @@ SECRETS: Final = "honeydue:secrets"
 INHERITED_VALUES: Final = "honeydue:inherited"
 ADMIN_HOSTS: Final = "honeydue:dns.adminHosts"
 ADMIN_EMAILS: Final = "honeydue:dns.adminEmails"
+PRESET: Final = "honeydue:preset"
+ENCRYPTED: Final = (SECRETS, "honeydue:database.password")
+"""The secrets of a release."""
 OF_A_RELEASE: Final = (
+    PRESET,
     RELEASE,
     SERVICES,
     ENVIRONMENT,
@@ -26,6 +31,7 @@ OF_A_RELEASE: Final = (
     ADMIN_HOSTS,
     "honeydue:dns.suffix",
     "honeydue:redis",
+    *(f"honeydue:database.{part}" for part in PARTS),
     "honeydue:database.ca",
     "honeydue:database.maxConnections",
 )

@@ -15,8 +15,8 @@ from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
 from honeydue.config.base import REMOVE, Advice, Error, Place, as_text
+from honeydue.config.preset import ENVIRONMENT, SECRETS
 from honeydue.config.services import MountedFile, Row
-from honeydue.config.variables import ENVIRONMENT, SECRETS
 
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
@@ -140,7 +140,7 @@ def _keys_in(section: Place, known: Fields) -> list[str]:
 
 
 def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack: str) -> str:
-    if close := difflib.get_close_matches(names[-1], _keys_in(names[:-1], known), n=1):
+    if close := difflib.get_close_matches(names[-1], _keys_in(names[:-1], known), 1, 0.75):
         return f"write {close[0]} instead of {names[-1]} in Pulumi.{stack}.yaml"
     if place[0] == "services":  # It was meant as something.
         return (

@@ -19,7 +19,7 @@ from pydantic import (
     model_validator,
 )
 
-from honeydue.config import validators
+from honeydue.config import database, validators
 from honeydue.config.base import Commit, Folder, Section, WholeNumber, YesOrNo, as_text, text
 from honeydue.config.hashing import content_hash
 
@@ -69,6 +69,10 @@ def _pattern(pattern: str, wanted: str) -> AfterValidator:
 _LIST: Final = BeforeValidator(_list)
 Text = Annotated[str, BeforeValidator(_exact_text)]
 Words = Annotated[tuple[Text, ...], _LIST]
+Ports = Annotated[tuple[Annotated[WholeNumber, Field(ge=1, le=65535)], ...], _LIST]
+DatabaseForm = Annotated[
+    str, _pattern(database.FORM, f"{', '.join(database.PARTS)}, url, or a scheme such as ecto://")
+]
 RowName = Annotated[str, _pattern(ROW_NAME, "the name of a row")]
 VariableName = Annotated[str, _pattern(validators.VARIABLE, "the name of a variable")]
 Variables = dict[Annotated[str, _pattern(r"[A-Za-z_][\w.-]*", "the name of a variable")], Text]
@@ -97,7 +101,8 @@ class Build(Section):
     """How an image is built. Without `path`, from the application's repository and release."""
 
     target: Annotated[str, _pattern(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
-    dockerfile: Annotated[str, _pattern(r"[^/~].*", "a path in the repository")] = "Dockerfile"
+    context: Annotated[str, _pattern(r"(?!.*\.\.)[^/~].*", "a folder of the repository")] = "."
+    dockerfile: Annotated[str, _pattern(r"[^/~].*", "a path from the context")] = "Dockerfile"
     args: Variables = {}
     secrets: Annotated[tuple[VariableName, ...], _LIST] = ()
     path: Folder | None = Field(default=None, examples=["../web"])
@@ -109,13 +114,15 @@ class Build(Section):
         stage = {} if self.target == row else {"--target": self.target or ""}
         file = {} if self.dockerfile == "Dockerfile" else {"--file": self.dockerfile}
         secrets = {f"--secret {name}": "" for name in self.secrets}
-        return content_hash(self.args | stage | file | secrets)
+        context = {} if self.context == "." else {"--context": self.context}
+        return content_hash(self.args | stage | context | file | secrets)
 
 
 class PreDeploy(Section):
     """A command that must succeed before the rollout. A list is the command alone."""
 
     command: Annotated[Words, Field(min_length=1)]
+    entrypoint: Words = ()
     environment: Variables = {}
     calls: Annotated[tuple[RowName, ...], _LIST] | None = None  # None: all that its row calls
 
@@ -186,6 +193,7 @@ class Row(Section):
     image: Image | None = None
     extends: RowName | None = None
     # What it runs, and when.
+    entrypoint: Words = ()
     command: Words = ()
     pre_deploy: PreDeploy | None = None
     schedule: Annotated[str, AfterValidator(validators.cron_line)] | None = Field(
@@ -196,14 +204,17 @@ class Row(Section):
     primary: YesOrNo = False
     # Who reaches it, and whom it reaches.
     port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
+    expose: Ports = ()  # more ports, for its callers
     healthcheck: Annotated[str, _pattern(r"/\S*", "a path that begins with /")] = "/"
     hosts: Annotated[tuple[HostAndPath, ...], _LIST] = ()
     middlewares: Annotated[tuple[Middleware, ...], _LIST] = ()
     calls: Annotated[tuple[RowName, ...], _LIST] = ()
+    egress: Ports = ()  # outside of the cluster, besides 443 and the database
     reads_pods: YesOrNo = False
     # What it gets.
     environment: Variables = {}
     secrets: Literal["all"] | tuple[str, ...] = ()
+    database: dict[VariableName, DatabaseForm] = {}
     files: dict[AbsolutePath, MountedFile] = {}
     # Its container.
     user: WholeNumber = Field(default=1000, ge=1, lt=2**31)
@@ -250,6 +261,8 @@ class Service(Row):
     """The row that declares it. Only the Job of a `preDeploy` has another name."""
     image_row: str
     """The row that declares its image."""
+    stage: str = ""
+    """Which of the preset's stages it is built from, if any."""
 
     @property
     def routes(self) -> list[Route]:
@@ -280,7 +293,12 @@ class Service(Row):
     def pod_secrets(self) -> set[str]:
         """Those that it names in `secrets` or in `files`."""
         listed = () if self.secrets == ALL else self.secrets
-        return {*listed, *(file.secret for file in self.files.values() if file.secret)}
+        in_files = (file.secret for file in self.files.values() if file.secret)
+        return {*listed, *in_files} - self.database.keys()
+
+    @property
+    def gets_the_database_ca(self) -> bool:
+        return self.secrets == ALL or bool(self.database)
 
     @property
     def most_pods(self) -> int:
@@ -298,6 +316,7 @@ class Service(Row):
             update={
                 **{field: Row.model_fields[field].default for field in defaults},
                 "name": self.name + PRE_DEPLOY,
+                "entrypoint": self.pre_deploy.entrypoint or self.entrypoint,
                 "command": self.pre_deploy.command,
                 "environment": self.environment | self.pre_deploy.environment,
                 "calls": self.calls if self.pre_deploy.calls is None else self.pre_deploy.calls,

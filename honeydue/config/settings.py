@@ -31,6 +31,7 @@ from pydantic import (
 
 from honeydue.config import (
     networks,
+    preset,
     services,
     stacks,
     table,
@@ -45,16 +46,19 @@ from honeydue.config.base import (
     Error,
     Folder,
     Place,
+    Secret,
     Section,
     WholeNumber,
     YesOrNo,
     errors_of,
     refuse,
+    secret,
     text,
 )
+from honeydue.config.database import PARTS, Connection, DatabaseSettings
 from honeydue.config.messages import SettingsError, explain, fields, is_secret
 from honeydue.config.services import ALL, REDIS, Build, HostAndPath, Service, Table
-from honeydue.config.validators import Check, matching, one_of
+from honeydue.config.validators import matching, one_of
 
 # Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).
 ZONES: Final = {
@@ -69,22 +73,14 @@ EVICTION_POLICIES: Final = (
     *("noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random"),
     *("volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"),
 )
+HTTPS: Final = 443
 _NO_ZONE: Final = "zone.invalid"
 # For the shell: the address of this machine, as Cloudflare sees it.
 _OWN_ADDRESS: Final = "\"$(curl -4s https://cloudflare.com/cdn-cgi/trace | sed -n 's/^ip=//p')/32\""
 
 
-def _secret(check: Check) -> AfterValidator:
-    def checked(value: SecretStr) -> SecretStr:
-        check(value.get_secret_value())
-        return value
-
-    return AfterValidator(checked)
-
-
 OperatorNetwork = Annotated[IPv4Network | IPv6Network, BeforeValidator(validators.operator_network)]
 Host = Annotated[str, AfterValidator(validators.host)]
-HostAndPort = Annotated[str, AfterValidator(validators.host_and_port)]
 Email = Annotated[str, text(r"[^@\s,]+@[^@\s,]+\.[a-z]+", "an e-mail address in lower case")]
 Location = Annotated[str, AfterValidator(one_of(*ZONES))]
 SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
@@ -101,18 +97,14 @@ K3sRelease = Annotated[
     str, text(versions.K3S_PATTERN + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")
 ]
 ZoneId = Annotated[str, text(r"[0-9a-f]{32}", "32 hexadecimal digits")]
-Namespace = Annotated[str, text(r"[a-z0-9]+([._-][a-z0-9]+)*", "in lower case, without /")]
-UserName = Annotated[str, text(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,38}", "a Gitea user name")]
+Namespace = Annotated[str, text(r"[a-z0-9]+([._/-][a-z0-9]+)*", "in lower case")]
+UserName = Annotated[str, text(r"[^\s:]+", "a user name of the registry")]
 Person = Annotated[str, text(r"[a-z][a-z0-9-]{0,30}", "a short name in lower case")]
-Authorities = Annotated[str, AfterValidator(validators.authorities)]
-S3Region = Annotated[str, text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
 
-HcloudToken = Annotated[SecretStr, _secret(matching(r"[A-Za-z0-9]{64}", "64 letters and digits"))]
+HcloudToken = Annotated[SecretStr, secret(matching(r"[A-Za-z0-9]{64}", "64 letters and digits"))]
 CloudflareToken = Annotated[
-    SecretStr, _secret(matching(r"[A-Za-z0-9_-]{40,80}", "40 to 80 letters, digits, - and _"))
+    SecretStr, secret(matching(r"[A-Za-z0-9_-]{40,80}", "40 to 80 letters, digits, - and _"))
 ]
-Secret = Annotated[SecretStr, _secret(validators.secret)]
-BackupPassword = Annotated[SecretStr, _secret(validators.random_secret)]
 
 
 class Operator(Section):
@@ -128,6 +120,9 @@ class Operator(Section):
     def _at_least_one(cls, cidrs: tuple[OperatorNetwork, ...]) -> tuple[OperatorNetwork, ...]:
         if not cidrs:
             raise ValueError("is empty, and `pulumi up` itself must reach the API server")
+        if all(cidr.version == 6 for cidr in cidrs):
+            cause = "is missing: the API servers are reached by IPv4, and all others are IPv6"
+            refuse(((len(cidrs),), cause, ""))
         return cidrs
 
 
@@ -235,67 +230,6 @@ class DnsSettings(Section):
         return hosts
 
 
-class DatabaseBackups(Section):
-    """The bucket where restic keeps the backups of the database."""
-
-    endpoint: HostAndPort  # s3.us-west-004.backblazeb2.com
-    region: S3Region
-    access_key: Secret = Field(description="the id of a new key, at the bucket's vendor")
-    secret_key: Secret = Field(description="that key")
-    bucket: Annotated[str, AfterValidator(validators.bucket)]
-    password: BackupPassword = Field(
-        examples=["openssl rand -base64 48 |"],
-        description="a random one. Take a new bucket with it: the old backups keep the old one",
-    )
-    # The database itself (host or host:port), when DB_HOST is a pooler.
-    host: HostAndPort | None = None
-    session_pooler: YesOrNo = False  # you know that this host gives each client its own session
-    # How long a statement that needs a table for itself waits for a dump. Then the dump gives way.
-    lock_seconds: WholeNumber = Field(default=5, ge=0)
-
-    def restic(self, folder: str) -> dict[str, str]:
-        """The variables that restic needs. `folder`: of this stack, in the bucket."""
-        return {
-            "RESTIC_REPOSITORY": f"s3:https://{self.endpoint}/{self.bucket}/{folder}",
-            "RESTIC_PASSWORD": self.password.get_secret_value(),
-            "AWS_DEFAULT_REGION": self.region,
-            "AWS_ACCESS_KEY_ID": self.access_key.get_secret_value(),
-            "AWS_SECRET_ACCESS_KEY": self.secret_key.get_secret_value(),
-        }
-
-
-class DatabaseSettings(Section):
-    """The external PostgreSQL."""
-
-    # None: a CA that everybody trusts has signed its certificate.
-    ca: Authorities | None = Field(default=None, examples=["< ca.pem"])
-    max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)  # SHOW max_connections
-    backups: DatabaseBackups | None = None  # None: somebody else makes them
-
-    def is_pooled(self, environment: Mapping[str, str]) -> bool:
-        """True when DB_HOST is a pooler, which takes more connections than the database has."""
-        named = "pooler" in environment.get("DB_HOST", "")
-        has_its_port = environment.get("DB_PORT") in ("6432", "6543")  # PgBouncer's, Supavisor's
-        return named or has_its_port or bool(self.backups and self.backups.host)
-
-    def share_of_a_pod(self, rows: Table) -> int:
-        """In connections. PostgreSQL keeps three for its superuser."""
-        return max((self.max_connections - 3) // max(_database_pods(rows), 1), 1)
-
-    def too_many_connections(self, rows: Table, environment: Mapping[str, str]) -> Iterator[Error]:
-        """The new pods of a release could not connect."""
-        if int(environment.get(variables.CONNECTIONS, 0)) > (share := self.share_of_a_pod(rows)):
-            cause = (
-                f"is too much: {_database_pods(rows)} pods run during a rollout, and "
-                f"database.maxConnections is {self.max_connections}. Raise that, or lower this"
-            )
-            yield (variables.CONNECTIONS,), cause, str(share)
-
-
-def _database_pods(rows: Table) -> int:
-    return sum(pod.most_pods for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL)
-
-
 class RedisSettings(Section):
     """Redis' `maxmemory` and `maxmemory-policy`. Its pod gets half as much again."""
 
@@ -315,7 +249,7 @@ class RegistryAuth(Section):
 
     address: Annotated[str, AfterValidator(validators.registry)]  # gitea.treytartt.com
     username: UserName
-    password: Secret = Field(description="Gitea: a token with read:package")
+    password: Secret = Field(description="the registry: a token that may only pull")
 
     @property
     def server(self) -> str:
@@ -327,7 +261,7 @@ class Registry(Section):
     """honeydue:registry: where builds push their images."""
 
     namespace: Namespace  # admin
-    token: Secret = Field(description="Gitea: a token with write:package")
+    token: Secret = Field(description="the registry: a token that may push")
 
 
 class App(Section):
@@ -356,6 +290,7 @@ class Settings(Section):
     hcloud_token: HcloudToken = Field(description="Hetzner: your project, Security, API tokens")
     cloudflare_token: CloudflareToken = Field(description="Cloudflare: your profile, API tokens")
     protect: YesOrNo = True  # False, then `up`, is the documented first half of `destroy`
+    preset: Literal["honeydue"] | None = None  # its defaults and checks (preset.py)
     move: Move | None = None
     # Fingerprints of the variables that ran in the old cluster. No rule refuses these values.
     inherited: SecretStr = SecretStr("")
@@ -408,7 +343,7 @@ class Settings(Section):
         """A misspelt host would leave the panel open."""
         rows = earlier.data["services"]
         if dns.admin_emails and not dns.admin_hosts:
-            panel = next(iter(variables.hosts_of("admin", rows)), "")
+            panel = next(iter(services.hosts(filter(preset.has_pages, rows.values()))), "")
             refuse((("adminHosts",), "is missing: which hosts do adminEmails protect?", panel))
         known = services.hosts(rows.values())
         for index, host in enumerate(dns.admin_hosts):
@@ -424,20 +359,18 @@ class Settings(Section):
         rows, dns, database = (earlier.data.get(key) for key in ("services", "dns", "database"))
         assert rows is not None  # `parse` has read it
         names = {"database": stacks.database(earlier.data["stack"])}
-        environment = variables.complete(
-            given, rows, **names, **({"zone": dns.zone} if dns else {})
-        )
+        environment = preset.complete(given, rows, **names, **({"zone": dns.zone} if dns else {}))
         inherited = earlier.data.get("inherited")
-        wrong = _new(variables.environment_errors(environment, rows), environment, inherited)
+        wrong = _new(_variable_errors("environment", environment, rows), environment, inherited)
         right = {name: str(value) for name, value in environment.items()}
         for (name, *_), _, _ in wrong:
             right.pop(str(name), None)
-        if database and variables.is_honeydue(rows) and variables.CONNECTIONS in right:
-            if given.get(variables.CONNECTIONS) is None:
-                usual = int(right[variables.CONNECTIONS])
-                right[variables.CONNECTIONS] = str(min(usual, database.share_of_a_pod(rows)))
-            elif not database.is_pooled(right):
-                wrong += _new(database.too_many_connections(rows, right), right, inherited)
+        if database and preset.is_honeydue(rows) and preset.CONNECTIONS in right:
+            if given.get(preset.CONNECTIONS) is None:
+                usual = int(right[preset.CONNECTIONS])
+                right[preset.CONNECTIONS] = str(min(usual, preset.share_of_a_pod(database, rows)))
+            elif not preset.is_pooled(database, right):
+                wrong += _new(preset.too_many_connections(database, rows, right), right, inherited)
         refuse(*wrong)
         return right
 
@@ -447,34 +380,47 @@ class Settings(Section):
         if not isinstance(given, dict):
             raise ValueError("must be an object of KEY: value")
         given = {name: value for name, value in given.items() if value is not None}
-        errors = variables.secret_errors(given, earlier.data["services"])
+        rows = earlier.data["services"]
+        errors = [
+            *_variable_errors("secrets", given, rows),
+            *variables.missing_secrets(given, rows),
+        ]
         refuse(*_new(errors, given, earlier.data.get("inherited")))
         return given
 
     @model_validator(mode="after")
     def _variables_fit_together(self) -> Settings:
         values = self.environment | self.secret_values
-        if variables.is_honeydue(self.services):
-            refuse(*_new(variables.mismatches(values), values, self.inherited))
-        needed = [("environment", name) for name in ("DB_HOST", "POSTGRES_DB", "POSTGRES_USER")]
-        refuse(
-            *(
-                (place, "is missing: database.backups needs it", "")
-                for place in (*needed, ("secrets", "POSTGRES_PASSWORD"))
-                if self.database.backups and place[1] not in getattr(self, place[0])
-            )
-        )
+        if preset.is_honeydue(self.services):
+            refuse(*_new(preset.mismatches(values), values, self.inherited))
+        refuse(*self._database_errors())
         return self
+
+    def _database_errors(self) -> Iterator[Error]:
+        users = [f"the row {row.name}" for row in self.services.values() if row.database]
+        users += ["database.backups"] if self.database.backups else []
+        written = self.database.model_dump(by_alias=True, exclude_unset=True)
+        for part in PARTS:
+            place = preset.database_place(part, self.services)
+            if part in written and place[0] != "database":
+                cause = f"is said already: with the preset, it is honeydue:{'.'.join(place)}"
+                yield ("database", part), cause, REMOVE
+            elif users and part not in self.connection:
+                yield place, f"is missing: {users[0]} needs it", ""
+        for pod in services.with_pre_deploy_jobs(self.services):
+            for name in pod.database.keys() & {*self.secrets, *self.environment}:
+                place = ("secrets" if name in self.secrets else "environment", name)
+                yield place, f"is said already: {pod.row} gets it from honeydue:database", REMOVE
 
     def doubts(self) -> Iterator[Error]:
         """Settings that are allowed, and usually wrong."""
-        if variables.is_honeydue(self.services):
-            yield from variables.doubts(self.environment, self.secrets)
-            excess = self.database.too_many_connections(self.services, self.environment)
+        if preset.is_honeydue(self.services):
+            yield from preset.doubts(self.environment, self.secrets)
+            excess = preset.too_many_connections(self.database, self.services, self.environment)
             for place, cause, right in excess:
                 yield ("environment", *place), cause, right
         if backups := self.database.backups:
-            host = backups.host or self.environment["DB_HOST"]
+            host = backups.host or self.connection["host"]
             if "-pooler." in host:
                 cause = "must name the direct host: no backup goes through a pooler"
                 yield ("database", "backups", "host"), cause, host.replace("-pooler.", ".")
@@ -500,18 +446,41 @@ class Settings(Section):
     def secret_values(self) -> dict[str, str]:
         return {name: value.get_secret_value() for name, value in self.secrets.items()}
 
+    @property
+    def connection(self) -> Connection:
+        if not preset.is_honeydue(self.services):
+            return self.database.connection
+        values = self.environment | self.secret_values
+        return {part: values[name] for part, (_, name) in preset.DATABASE.items() if name in values}
+
+    def secret_values_of(self, service: Service) -> dict[str, str]:
+        """A row's secrets in clear, with its variables of the database. Not those of Redis."""
+        values = self.secret_values
+        for name, form in service.database.items():
+            values[name] = self.database.in_form(form, self.connection)
+        return {name: values[name] for name in self.secrets_of(service) if name in values}
+
+    def egress_of(self, service: Service) -> list[int]:
+        """The TCP ports that a row may reach outside of the cluster, sorted."""
+        ports = {HTTPS, *service.egress}
+        if service.database:
+            ports.add(int(self.connection["port"]))
+        if preset.is_honeydue(self.services):
+            ports |= preset.egress(service, self.values_of(service))
+        return sorted(ports)
+
     def variables_of(self, service: Service) -> dict[str, str]:
         """The shared variables of a row. Its own `environment` comes on top."""
-        shared = variables.shared_with(service, self.services, self.environment)
+        shared = preset.shared_with(service, self.environment)
         if service.name != service.row and self.derives_connections:
-            shared.pop(variables.CONNECTIONS, None)  # or other replicas would run `preDeploy`
+            shared.pop(preset.CONNECTIONS, None)  # or other replicas would run `preDeploy`
         return shared
 
     def secrets_of(self, service: Service) -> list[str]:
         """The names of a row's secrets, sorted."""
         names = {*self.secrets} if service.secrets == ALL else set()
         of_redis = variables.OF_REDIS if REDIS in service.calls else ()
-        return sorted(names.union(service.pod_secrets, of_redis))
+        return sorted(names.union(service.pod_secrets, service.database, of_redis))
 
     def secret_variables_of(self, service: Service) -> list[str]:
         """Those of its secrets that are no files, and those that its `environment` names. A folder
@@ -524,9 +493,7 @@ class Settings(Section):
 
     def values_of(self, service: Service) -> dict[str, str]:
         """All variables and secrets that the operator gives a row, secrets in clear."""
-        names = self.secrets_of(service)
-        secrets = {name: value for name, value in self.secret_values.items() if name in names}
-        return self.variables_of(service) | secrets | service.environment
+        return self.variables_of(service) | self.secret_values_of(service) | service.environment
 
     @property
     def builds(self) -> dict[str, Build]:
@@ -567,6 +534,12 @@ class Settings(Section):
 
 def _builds_the_application(rows: Table) -> bool:
     return any(service.repository == "" for service in rows.values())
+
+
+def _variable_errors(setting: str, values: Mapping[str, object], rows: Table) -> Iterator[Error]:
+    yield from variables.errors(values, rows)
+    if preset.is_honeydue(rows):
+        yield from preset.errors(setting, values)
 
 
 def _new(
@@ -652,6 +625,8 @@ def read_table(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service
     rows, errors = table.read(
         given.get("services"), zone, str(suffix) if right_suffix else stacks.suffix(stack)
     )
+    if given.get("preset"):
+        rows = preset.with_stages(rows)
     return rows, [error for error in errors if f"zone {_NO_ZONE}" not in error[1]]
 
 
@@ -680,7 +655,7 @@ def _with_defaults(stack: str, config: Mapping[str, Any], rows: Table) -> dict[s
     if isinstance(dns, dict) and dns.get("suffix") is None:
         given["dns"] = {**dns, "suffix": stacks.suffix(stack)}
     if isinstance(environment, dict):
-        given["pulumi:derivesConnections"] = environment.get(variables.CONNECTIONS) is None
+        given["pulumi:derivesConnections"] = environment.get(preset.CONNECTIONS) is None
     return given
 
 

@@ -30,7 +30,7 @@ RESERVED: Final = (
 )
 _SOURCES: Final = ("build", "image", "extends")
 _INHERITED: Final = (
-    *("build", "image", "secrets", "calls"),
+    *("build", "image", "entrypoint", "secrets", "database", "calls", "egress"),
     *("user", "writable", "cpu", "memory", "disk"),
 )
 _NO_VOLUMES: Final = (
@@ -39,7 +39,7 @@ _NO_VOLUMES: Final = (
 )
 _NO_PORTS: Final = (
     "opens a port. Only HTTP comes from outside, through Cloudflare",
-    Advice("remove it, and give the row a port and hosts"),
+    Advice("remove it, and give the row a port and hosts; for callers, also expose"),
 )
 _NO_ROOT: Final = (
     "gives the pod rights of root, which Pod Security refuses",
@@ -48,6 +48,10 @@ _NO_ROOT: Final = (
 _NOT_OFFERED: Final[Mapping[str, tuple[str, str]]] = {
     **dict.fromkeys(("volume", "volumes"), _NO_VOLUMES),
     "ports": _NO_PORTS,
+    **dict.fromkeys(
+        ("release_command", "releaseCommand", "preDeployCommand"),
+        ("is called preDeploy here", Advice("write preDeploy: [PROGRAM, ARGUMENT]")),
+    ),
     **dict.fromkeys(
         ("autoscale", "autoscaling"),
         ("is not offered: the servers do not grow", Advice("remove it, and set replicas")),
@@ -128,6 +132,8 @@ def _explained(place: Place, cause: str, right: str) -> Error:
         return place, *_NOT_OFFERED[str(place[0])]
     if place[0] == "middlewares":
         right = middlewares.CORRECT_IT
+    if place == ("build",):
+        right = Advice("write build: {} for the Dockerfile at the top, or build: { context: web }")
     if place == ("image",):
         right = Advice("add the digest that this prints: docker buildx imagetools inspect IMAGE")
     return tuple(part for part in place if part != "[key]"), cause, right
@@ -176,11 +182,13 @@ def _source(
 
 def _contradictions(row: Row, written: Mapping[str, Any]) -> Iterator[Error]:
     if row.schedule:
-        for field in ("port", "hosts", "healthcheck", "primary", "replicas", "singleton"):
+        for field in ("port", "expose", "hosts", "healthcheck", "primary", "replicas", "singleton"):
             if field in written:
                 yield (field,), "has no meaning beside schedule: a job runs once, and ends", REMOVE
-    elif "port" not in written and (row.hosts or "healthcheck" in written):
-        yield ("port",), "is missing: hosts and healthcheck need it", ""
+    elif "port" not in written and (row.hosts or row.expose or "healthcheck" in written):
+        yield ("port",), "is missing: hosts, expose and healthcheck need it", ""
+    if {80, row.port} & {*row.expose}:
+        yield ("expose",), "has 80 or the row's port, which both lead to that port", REMOVE
     if row.singleton and row.replicas > 1:
         yield ("singleton",), f"allows one pod, and replicas asks for {row.replicas}", REMOVE
 
@@ -231,7 +239,7 @@ def _files(service: Service) -> Iterator[Error]:
         elif around and not (file.secret and service.files[around[0]].secrets):
             cause = f"is inside of {around[0]}, where only a secret can be"
             yield ("files", path), cause, Advice("take another path")
-        elif file.secrets and not (service.secrets or REDIS in service.calls):
+        elif file.secrets and not (service.secrets or service.database or REDIS in service.calls):
             yield ("secrets",), f"is missing, so the folder {path} would be empty", "all"
 
 
@@ -256,7 +264,7 @@ def doubtful_addresses(
             if row.name not in callees:
                 fix = Advice(f"add {row.name} to the calls of {service.name}")
                 yield place, f"has the address {url[0]}, and may not reach it", fix
-            elif int(url["port"] or 80) not in (80, row.port):
+            elif int(url["port"] or 80) not in (80, row.port, *row.expose):
                 fix = Advice(f"write http://{row.name}, which leads to its port {row.port}")
                 yield place, f"has the address {url[0]}, which is no port of that row", fix
 

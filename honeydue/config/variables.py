@@ -1,175 +1,20 @@
-"""honeyDue's own variables: who reads each, what it may be, and its usual value.
-
-`ENVIRONMENT` is checked against the setting `honeydue:environment`, and `SECRETS` against
-`honeydue:secrets`. Both apply only to a table that builds the target `api` of the application's
-repository. Every other variable is passed on as it is.
-"""
-
-# ruff: noqa: E501 - one line a variable
+"""The rules for `honeydue:environment` and `honeydue:secrets` that hold for every application."""
 
 from __future__ import annotations
 
-import difflib
 import re
-from collections.abc import Collection, Iterator, Mapping
-from dataclasses import dataclass
-from typing import Final, Literal
+from collections.abc import Iterator, Mapping
+from typing import Final
 
 from honeydue.config import middlewares, services, validators
-from honeydue.config.base import REMOVE, Advice, Error, as_text
+from honeydue.config.base import REMOVE, Error
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import ALL, Service, Table
-from honeydue.config.validators import Check, matching, number, one_of
+from honeydue.config.services import Table
 
-Target = Literal["api", "worker", "admin"]
-TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")
-"""The stages of honeyDue's Dockerfile."""
-_BOTH: Final[tuple[Target, ...]] = ("api", "worker")
-CONNECTIONS: Final = "DB_MAX_OPEN_CONNS"
-
-
-@dataclass(frozen=True)
-class Variable:
-    """A variable or a secret that honeyDue reads. `targets`: the images that read it."""
-
-    name: str
-    check: Check
-    default: str = ""
-    """Its value when the settings do not have it; `complete` fills in {api} and the like."""
-    example: str = ""
-    meaning: str = ""
-    targets: tuple[Target, ...] = _BOTH
-    required: bool = True
-    source: str = ""
-    """The shell's words that supply a secret's value."""
-
-
-_switch = one_of("true", "false")
-_hour = number(0, 23)
-_port = number(1, 65535)
-_name = matching(r"[A-Za-z_][A-Za-z0-9_-]{0,62}", "letters, digits, - and _")
-_apple_id = matching(r"[A-Z0-9]{10}", "ten capital letters and digits")
-
-
-def _optional(
-    name: str, check: Check, example: str = "", targets: tuple[Target, ...] = _BOTH
-) -> Variable:
-    """A variable for which the application has its own default."""
-    return Variable(name, check, example=example, targets=targets, required=False)
-
-
-# fmt: off
-ENVIRONMENT: Final = (
-    # Web
-    Variable("DEBUG", _switch, "false"),
-    Variable("ALLOWED_HOSTS", validators.plain, "{hosts}", meaning="the hosts that the API answers for", targets=("api",)),
-    Variable("CORS_ALLOWED_ORIGINS", validators.plain, "{origins}", meaning="the origins whose scripts may call the API", targets=("api",)),
-    Variable("BASE_URL", validators.https_url, "https://{api}", meaning="the beginning of links in mails"),
-    Variable("NEXT_PUBLIC_API_URL", validators.https_url, "https://{api}", meaning="where the admin panel finds the API", targets=("admin",)),
-    # PostgreSQL, which runs outside of the cluster
-    Variable("DB_HOST", validators.host_or_public_address, example="pg1.provider.net", meaning="the database server"),
-    Variable("DB_PORT", _port, "5432"),
-    Variable("POSTGRES_DB", _name, "{database}"),
-    Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's own user"),
-    Variable("DB_SSLMODE", one_of("disable", "allow", "prefer", "require", "verify-ca", "verify-full"), "verify-full"),
-    Variable(CONNECTIONS, number(1, 100_000), "13", meaning="of each pod; fewer by default when all pods would not fit into database.maxConnections"),
-    _optional("DB_MAX_IDLE_CONNS", number(0, 100_000), "10"),
-    _optional("DB_MAX_LIFETIME", validators.plain, "600s"),
-    # Mail
-    Variable("EMAIL_HOST", validators.host, example="smtp.provider.net", meaning="the mail server"),
-    Variable("EMAIL_PORT", _port, "587"),
-    Variable("EMAIL_USE_TLS", _switch, "true"),
-    Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the user at the mail server"),
-    Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>"),
-    # Push messages of Apple; the key itself is the secret APNS_AUTH_KEY
-    Variable("APNS_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the ten characters in the name of Apple's .p8 file"),
-    Variable("APNS_TEAM_ID", _apple_id, example="AB12CD34EF", meaning="your team at developer.apple.com, under Membership"),
-    Variable("APNS_TOPIC", matching(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", "a bundle identifier, such as com.example.app"), example="com.myhoneydue.app", meaning="the app's bundle identifier"),
-    Variable("APNS_USE_SANDBOX", _switch, "false"),
-    # Push messages of Google, with the secret FCM_SERVER_KEY
-    _optional("FCM_PROJECT_ID", validators.plain),
-    # Uploads to Backblaze B2, with the secrets B2_KEY_ID and B2_APP_KEY
-    _optional("B2_BUCKET_NAME", validators.bucket),
-    _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com"),
-    _optional("B2_REGION", validators.plain, "us-west-004"),
-    # When the worker sends, as an hour of the day in UTC
-    *(_optional(f"{task}_HOUR", _hour, hour, ("worker",)) for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
-    *(_optional(f"FEATURE_{name}_ENABLED", _switch, "true") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
-)
-
-SECRETS: Final = (
-    Variable("SECRET_KEY", validators.random_secret, meaning="signs sessions and tokens", source="openssl rand -base64 48 |"),
-    Variable("POSTGRES_PASSWORD", validators.password, meaning="the password of POSTGRES_USER"),
-    Variable("EMAIL_HOST_PASSWORD", validators.secret, meaning="the password of EMAIL_HOST_USER"),
-    Variable("APNS_AUTH_KEY", validators.pem("PRIVATE KEY"), meaning="the .p8 file from Apple", source="< AuthKey_….p8"),
-    *(_optional(name, validators.secret) for name in ("FCM_SERVER_KEY", "B2_KEY_ID", "B2_APP_KEY")),
-)
-# fmt: on
-
-_B2: Final = {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"}  # all or none
 OF_REDIS: Final = ("REDIS_URL", "REDIS_PASSWORD")
 """The secrets that a row gets with `calls: [redis]`."""
 PUBLIC: Final = "NEXT_PUBLIC_"
 """Next.js compiles variables that begin with this into the panel, where everybody can read them."""
-_DOUBTFUL: Final = (
-    ("DEBUG", ("true",), "shows the application's settings to visitors", "false"),
-    ("DB_SSLMODE", ("disable", "allow", "prefer", "require"), "lets others in between read all data, because nothing checks the server's certificate", "verify-full"),
-    ("EMAIL_USE_TLS", ("false",), "sends the mail server's password in clear", "true"),
-    ("EMAIL_PORT", ("25", "465"), "is blocked by Hetzner until you ask for it, so no mail leaves", "587"),
-)  # fmt: skip
-
-
-# Whose variables they are
-
-
-def target_of(service: Service) -> str:
-    """One of TARGETS for a row of honeyDue, and "" for every other row."""
-    target = service.build.target if service.build and service.repository == "" else None
-    return target if target in TARGETS else ""
-
-
-def is_honeydue(table: Table) -> bool:
-    """True when a row builds the stage `api` of the application's repository."""
-    return any(target_of(service) == "api" for service in table.values())
-
-
-def hosts_of(target: Target, table: Table) -> list[str]:
-    return services.hosts(row for row in table.values() if target_of(row) == target)
-
-
-def complete(given: Mapping[str, object], table: Table, **names: str) -> dict[str, object]:
-    """`given`, and for honeyDue the default of each variable that it lacks. `names`: the `zone`
-    and the `database`. A default whose names are not all known is left out."""
-    values = {name: as_text(value) for name, value in given.items() if value is not None}
-    if not is_honeydue(table):
-        return values
-    if api := hosts_of("api", table):
-        origins = dict.fromkeys([*hosts_of("admin", table), *api[1:]] or api)
-        names |= {"api": api[0], "hosts": ",".join(api)}
-        names["origins"] = ",".join(f"https://{host}" for host in origins)
-    usual: dict[str, object] = {
-        variable.name: variable.default.format_map(names)
-        for variable in ENVIRONMENT
-        if variable.default and names.keys() >= {*re.findall(r"\{(\w+)\}", variable.default)}
-    }
-    return usual | values
-
-
-def shared_with(service: Service, table: Table, environment: Mapping[str, str]) -> dict[str, str]:
-    """The part of `honeydue:environment` that a row gets: the content of its ConfigMap. A row of
-    honeyDue gets what it reads, so that no other variable restarts it."""
-    target = target_of(service) if is_honeydue(table) else ""
-    if not target:
-        return dict(environment) if service.secrets == ALL else {}
-    readers = {variable.name: variable.targets for variable in ENVIRONMENT}
-    readers |= dict.fromkeys(build_arguments(environment), ("admin",))
-    others = (target,) if service.secrets == ALL else ()
-    return {
-        name: value
-        for name, value in environment.items()
-        if target in readers.get(name, ())
-        or (others and (name not in readers or target == "admin"))
-    }
 
 
 def build_arguments(environment: Mapping[str, object]) -> dict[str, str]:
@@ -182,34 +27,8 @@ def fingerprint(name: object, value: object) -> str:
     return content_hash({"variable": ascii((name, value))})
 
 
-# Their checks
-
-
-def environment_errors(values: Mapping[str, object], table: Table) -> Iterator[Error]:
-    """The errors of single variables in `honeydue:environment`."""
-    for name in values.keys() & {secret.name for secret in SECRETS}:
-        yield (name,), "belongs into honeydue:secrets", REMOVE
-    yield from _errors(ENVIRONMENT if is_honeydue(table) else (), values, table)
-
-
-def secret_errors(values: Mapping[str, object], table: Table) -> Iterator[Error]:
-    """The errors of single variables in `honeydue:secrets`."""
-    if is_honeydue(table):
-        for name in values.keys() & {variable.name for variable in ENVIRONMENT}:
-            yield (name,), "belongs into honeydue:environment", REMOVE
-    yield from _errors(SECRETS if is_honeydue(table) else (), values, table)
-    for service in sorted(table.values(), key=lambda row: bool(row.extends)):
-        generated = OF_REDIS if services.REDIS in service.calls else ()
-        needed = service.build_secrets | service.middleware_secrets
-        for name in (needed | service.pod_secrets.difference(generated)) - {*values}:
-            yield (name,), f"is missing: the row {service.name} names it", ""
-        yield from middlewares.user_errors(service, values)
-
-
-def _errors(
-    known: Collection[Variable], values: Mapping[str, object], table: Table
-) -> Iterator[Error]:
-    checks = {variable.name: variable.check for variable in known}
+def errors(values: Mapping[str, object], table: Table) -> Iterator[Error]:
+    """Check the names and the types. Places begin with the variable."""
     for name, value in ((str(name), value) for name, value in values.items()):
         if not re.fullmatch(validators.VARIABLE, name):
             yield (name,), "is no name of a variable: letters, digits and _", REMOVE
@@ -219,33 +38,21 @@ def _errors(
         elif not isinstance(value, str):
             yield (name,), "must be text, in quotes", ""
         else:
-            try:
-                checks.get(name, validators.filled_in)(value)
-            except ValueError as error:
-                yield (name,), str(error), ""
-    for variable in known:
-        if variable.required and not variable.default and variable.name not in values:
-            yield (variable.name,), f"is missing: {variable.meaning}", ""
+            yield from checked(name, value, validators.filled_in)
 
 
-def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
-    """The variables and secrets that honeyDue's others need. Places begin with the setting."""
-    given = _B2 & {name for name, value in values.items() if value}
-    for name in _B2 - given if given else ():
-        setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
-        yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
+def checked(name: str, value: str, check: validators.Check) -> Iterator[Error]:
+    try:
+        check(value)
+    except ValueError as error:
+        yield (name,), str(error), ""
 
 
-def doubts(environment: Mapping[str, str], secrets: Collection[str]) -> Iterator[Error]:
-    """Warnings about honeyDue's variables: values that are usually wrong, and misspelt names."""
-    for name, values, cause, right in _DOUBTFUL:
-        if environment.get(name) in values:
-            yield ("environment", name), cause, right
-    for setting, names, known in (
-        ("environment", environment, {variable.name for variable in ENVIRONMENT}),
-        ("secrets", secrets, {secret.name for secret in SECRETS}),
-    ):
-        for name in sorted({*names} - known):
-            for meant in difflib.get_close_matches(name, known, n=1, cutoff=0.9):
-                fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
-                yield (setting, name), f"is passed on as it is, and looks like {meant}", fix
+def missing_secrets(values: Mapping[str, object], table: Table) -> Iterator[Error]:
+    """Check that the rows get the secrets that they name."""
+    for service in sorted(table.values(), key=lambda row: bool(row.extends)):
+        generated = OF_REDIS if services.REDIS in service.calls else ()
+        needed = service.build_secrets | service.middleware_secrets
+        for name in (needed | service.pod_secrets.difference(generated)) - {*values}:
+            yield (name,), f"is missing: the row {service.name} names it", ""
+        yield from middlewares.user_errors(service, values)

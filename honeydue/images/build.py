@@ -87,7 +87,7 @@ CAUSES: Final = (
         # The error of a pull has the image's name after "failed to solve".
         "(failed to push|failed to solve: failed to (fetch|authorize)).*(unauthorized|denied)",
         "the registry refuses honeydue:registry.token",
-        "make a token with write:package, then: pulumi config set --secret --path "
+        "make a token that may push, then: pulumi config set --secret --path "
         "honeydue:registry.token; `docker buildx version` must be 0.26 or newer to use it",
     ),
 )
@@ -99,7 +99,9 @@ class Image:
 
     row: str
     target: str | None = None
+    context: str = "."
     dockerfile: str = "Dockerfile"
+    """Both are paths from the top of the repository."""
     arguments: Mapping[str, str] = field(default_factory=dict)
     shared: Sequence[str] = ()
     """The arguments that come from honeydue:environment. Every image gets them, needed or not."""
@@ -267,7 +269,7 @@ def in_registry(images: Sequence[str], *, must_answer: bool) -> Sequence[str]:
     except RegistryError as error:
         if isinstance(error, CredentialsError) and not is_rollback():
             raise BuildError(
-                f"{registry.server} refuses the token with read:package",
+                f"{registry.server} refuses the token that pulls",
                 "pulumi config set --secret --path 'docker:registryAuth[0].password'",
             ) from None
         if must_answer:
@@ -425,7 +427,8 @@ def export_image(image: Image, context: Path, output: str) -> str:
     """Its digest. What is built already comes from the builder's cache."""
     metadata = context.parent / f"{image.row}.json"
     buildx(
-        "build", str(context), *(("--target", image.target) if image.target else ()),
+        "build", str(context / image.context),
+        *(("--target", image.target) if image.target else ()),
         "--file", str(context / image.dockerfile), "--platform", "linux/amd64",
         *(f"--build-arg={name}={value}" for name, value in image.arguments.items()),
         *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 
 from honeydue.clients.log_lines import sanitize
@@ -31,9 +32,9 @@ class Checkout:
             return name
         if (self.folder / ".git").exists():
             raise OpsError(f"{self.folder} has no commit {commit}", f"git -C {self.folder} fetch")
-        if commit == "HEAD":
+        if not re.fullmatch("[0-9a-f]{7,40}", commit):
             raise OpsError(
-                f"{self.folder} is no git checkout",
+                f"{self.folder} is no git checkout, so the commit {commit} is unknown",
                 f"clone it there, or: pulumi config set --path {self._setting} FOLDER",
             )
         return commit[:7]  # without a checkout: the registry may have its images

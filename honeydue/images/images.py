@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import os
+import posixpath
 import shlex
 import sys
 import time
@@ -23,7 +24,7 @@ import pulumi
 import pulumi_command as command
 
 from honeydue.clients.registry import read_only_credentials
-from honeydue.config import digests, variables
+from honeydue.config import digests, preset
 from honeydue.config.digests import Digests
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Build
@@ -127,7 +128,8 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
             build.Image(
                 row=row,
                 target=source.target,
-                dockerfile=source.dockerfile,
+                context=source.context,
+                dockerfile=posixpath.normpath(f"{source.context}/{source.dockerfile}"),
                 arguments=source.args,
                 shared=sorted(source.args.keys() - _own_arguments(settings, row)),
                 secrets=source.secrets,
@@ -146,10 +148,8 @@ def _own_arguments(settings: Settings, row: str) -> set[str]:
 
 
 def _has_pages(settings: Settings, row: str, *, serves_browsers: bool) -> bool:
-    """honeyDue's api has hosts, too, but its pages are in admin."""
-    target = variables.target_of(settings.services[row])
-    is_known = target and variables.is_honeydue(settings.services)
-    return target == "admin" if is_known else serves_browsers
+    service = settings.services[row]
+    return preset.has_pages(service) if service.stage else serves_browsers
 
 
 def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, str]:
@@ -172,7 +172,7 @@ def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
     fingerprints = {row: source.fingerprint(row) for row, source in builds.items()}
     everything, shared = content_hash(fingerprints), {*fingerprints.values()}
     # Existing states have this trigger for honeyDue's rows. Another one would run the build.
-    if builds.keys() == {*variables.TARGETS} and len(shared) == 1:
+    if builds.keys() == {*preset.TARGETS} and len(shared) == 1:
         (everything,) = shared
     return [str(next(iter(builds.values())).commit), settings.image_prefix, everything]
 

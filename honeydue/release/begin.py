@@ -12,7 +12,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.config import mode, services, settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.images.checkout import Checkout
-from honeydue.release import drift, rollback, store
+from honeydue.release import drift, rollback, store, upgrade
 from honeydue.release.plan import Plan
 from honeydue.release.summary import summarize
 
@@ -24,8 +24,10 @@ def read_plan() -> Plan:
         record = rollback.choose_record(history, str(number))
         code_only = mode.is_set(mode.CODE_ONLY)
         return rollback.plan_rollback(pulumi.get_stack(), history, record, code_only=code_only)
+    wanted = settings.load()
+    upgrade.require_declared_egress(wanted, state.of_type(":NetworkPolicy"))
     return Plan(
-        settings=settings.load(),
+        settings=wanted,
         history=store.read_history(state.resources()),
         no_backup=mode.is_set(mode.NO_BACKUP),
         no_migration=mode.is_set(mode.NO_MIGRATION),

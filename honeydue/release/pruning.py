@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Set
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
@@ -13,7 +13,13 @@ from honeydue.application import pre_deploy
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import is_true, name_of
-from honeydue.clients.registry import Credentials, RegistryError, read_only_credentials
+from honeydue.clients.registry import (
+    Credentials,
+    CredentialsError,
+    RegistryError,
+    UnsupportedError,
+    read_only_credentials,
+)
 from honeydue.clients.state import Entry
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
@@ -22,6 +28,7 @@ from honeydue.release.record import KEPT, History
 _HASHED: Final = re.compile(
     r"honeydue-(config|files|secrets|redis-config)(-[a-z0-9-]+)?-[0-9a-f]{10}"
 )
+_DIGEST: Final = "Docker-Content-Digest"
 _USERS: Final = ("ReplicaSet", "CronJob", "Job", "Pod")
 
 
@@ -75,17 +82,26 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
     try:
         for row in settings.builds:
             name = f"{settings.image_prefix.partition('/')[2]}-{row}"
-            for tag in _commit_tags(registry, name) - commits:
-                manifest = f"/v2/{name}/manifests/{tag}"
-                digest = registry.ask("HEAD", manifest).headers.get("Docker-Content-Digest")
-                if digest and digest not in needed:
-                    registry.ask("DELETE", manifest)
+            prune_repository(registry, name, commits, needed)
+    except (UnsupportedError, CredentialsError) as error:
+        what = f"{registry.server} does not let this token delete images ({error})"
+        raise OpsError(f"{what}. Delete old ones there, and keep the newest {KEPT}") from None
     except RegistryError as error:
         raise OpsError(f"old images stay in {registry.server}: {error}") from None
 
 
-def _commit_tags(registry: Credentials, name: str) -> set[str]:
-    """Tags that somebody made by hand are not among them, and stay."""
+def prune_repository(registry: Credentials, name: str, commits: Set[str], needed: str) -> None:
+    """Delete the images of other commits, unless `needed` has their digest. Raises RegistryError.
+
+    An image that somebody has tagged by hand stays.
+    """
     answer = registry.ask("GET", f"/v2/{name}/tags/list")
-    tags = answer.json()["tags"] if answer.is_success else []
-    return {tag for tag in tags or () if re.fullmatch("[0-9a-f]{7,40}", tag)}
+    tags = {*(answer.json()["tags"] or ())} if answer.is_success else set()
+    digests = {
+        tag: registry.ask("HEAD", f"/v2/{name}/manifests/{tag}").headers.get(_DIGEST, "")
+        for tag in tags - commits
+    }
+    by_hand = {digests[tag] for tag in digests if not re.fullmatch("[0-9a-f]{7,40}", tag)}
+    for digest in {*digests.values()} - by_hand:
+        if digest not in needed:
+            registry.ask("DELETE", f"/v2/{name}/manifests/{digest}")

@@ -3,24 +3,23 @@
 from __future__ import annotations
 
 import json
-import re
 from typing import Any, Final
 
 from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
 from honeydue.config import changes, digests, middlewares, services
+from honeydue.config.database import Connection
 from honeydue.config.digests import Digests
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import ALL, REDIS, Service
+from honeydue.config.services import REDIS, Service
 from honeydue.config.settings import Settings
-from honeydue.config.table import filled
 
 KEPT: Final = 30
 """So many records are kept, and their images."""
 _NOT_IN_A_POD: Final = {
     *("build", "image", "image_row", "extends", "pre_deploy", "schedule"),
-    *("replicas", "singleton", "hosts", "middlewares", "calls"),
+    *("replicas", "singleton", "hosts", "middlewares", "calls", "egress", "expose", "stage"),
 }
 _PROTECTIONS: Final = {
     **dict.fromkeys((*middlewares.PASSWORDS, "forwardAuth"), "its password"),
@@ -60,8 +59,10 @@ class Release(Stored):
     """Workload → a fingerprint of everything in its pods but the image."""
     routes: dict[str, Exposure]
     """By host and path: `api.myhoneydue.com/`."""
-    databases: list[str] = Field(repr=False)
-    """The address of each PostgreSQL that a row gets."""
+    database: str
+    """Its host, port and name. Empty when the settings declare none."""
+    egress: dict[str, list[int]]
+    """Row → the ports that it may reach outside of the cluster."""
     admin_emails: list[str] = []
     """Whom Access let in. A rollback takes them only when the infrastructure has nobody."""
 
@@ -85,7 +86,8 @@ class Release(Stored):
             pods=pods,
             routes=_routes(settings),
             admin_emails=[*settings.dns.admin_emails],
-            databases=sorted({a for row in table.values() for a in _databases(settings, row)}),
+            database=_database(settings.connection),
+            egress={name: settings.egress_of(row) for name, row in table.items()},
         )
 
     @property
@@ -219,13 +221,14 @@ class History(Stored):
 
 def _fingerprint(settings: Settings, pod: Service) -> str:
     unused = set() if pod.port else {"healthcheck", "start_seconds"}
+    secrets = settings.secret_values_of(pod)
     parts = {
         "fields": pod.model_dump(
             mode="json", exclude=_NOT_IN_A_POD | unused, exclude_defaults=True
         ),
         "variables": settings.variables_of(pod),
-        "secrets": {name: settings.secret_values.get(name) for name in settings.secrets_of(pod)},
-        "authority": settings.database.ca if pod.secrets == ALL else None,
+        "secrets": {name: secrets.get(name) for name in settings.secrets_of(pod)},
+        "authority": settings.database.ca if pod.gets_the_database_ca else None,
         "probed host": services.hosts([pod])[:1],
         "registry": settings.image_prefix if pod.build else None,
         "waits for": sorted({*pod.calls} - {pod.name}) if pod.name == pod.row else None,
@@ -256,10 +259,6 @@ def longest_prefix(address: str, routes: dict[str, Any]) -> str:
     return max(filter(address.startswith, routes), key=len, default="")
 
 
-def _databases(settings: Settings, row: Service) -> list[str]:
-    values = settings.values_of(row)
-    texts = " ".join(filled(text, values) for text in values.values())
-    addresses = re.findall(r"\bpostgres[\w+]*://(?:\S*@)?([^?\s]+)", texts)
-    if host := values.get("DB_HOST"):
-        addresses.append(f"{host}:{values.get('DB_PORT', 5432)}/{values.get('POSTGRES_DB', '')}")
-    return addresses
+def _database(connection: Connection) -> str:
+    is_declared = connection.keys() >= {"host", "name"}
+    return "{host}:{port}/{name}".format_map(connection) if is_declared else ""

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from honeydue.config import changes, messages, order
-from honeydue.config.changes import RELEASE, SECRETS
+from honeydue.config.changes import RELEASE
 from honeydue.config.settings import Settings
 from honeydue.release.plan import Plan
 from honeydue.release.record import Release, longest_prefix
@@ -87,6 +87,10 @@ def _steps(plan: Plan) -> Iterator[tuple[str, str]]:
         (target,) = (record for record in plan.history.records if record.number == plan.rollback_to)
         for row in sorted(plan.release.commits.keys() - target.release.images.keys()):
             yield "image", f"{row} keeps its newer image, because {target} has none of it"
+    before = plan.history.current.egress if plan.history.current else {}
+    for row, ports in plan.release.egress.items():
+        if ports != before.get(row):
+            yield "egress", f"{row} reaches only these ports outside: {', '.join(map(str, ports))}"
     if plan.takes_a_backup:
         yield "backup", "is taken first"
     table = plan.settings.services
@@ -107,10 +111,10 @@ def _dangers(plan: Plan, current: Release) -> Iterator[str]:
     wanted = plan.release
     earlier = [record.release.settings for record in plan.history.past]
     for path, new in changes.difference(current.settings, wanted.settings).items():
-        is_a_secret = path.startswith(SECRETS) and new is not None
+        is_a_secret = path.startswith(changes.ENCRYPTED) and new is not None
         if is_a_secret and any(changes.value(settings, path) == new for settings in earlier):
             yield f"{path.removeprefix('honeydue:')} gets a value that it had before"
-    if {*current.databases} - {*wanted.databases}:
+    if current.database not in ("", wanted.database):
         yield "the application gets another database"
     yield from _lost_protections(current, wanted)
     for host in sorted(current.hosts - wanted.hosts):

@@ -12,7 +12,6 @@ from typing import Any, Final
 
 from pydantic.alias_generators import to_snake
 
-from honeydue.application.network_rules import external_ports
 from honeydue.application.pods import PodConfiguration, pod_spec
 from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.clients.log_lines import sanitize
@@ -448,9 +447,9 @@ class Subtraction:
             and not spec.get("egress")
         ):
             yield "its ban on connections: every row may reach port 443 outside"
-        is_open = {53, 6443}.union(*(external_ports(self._settings, row) for row in rows))
+        is_open = {53, 6443}.union(*(self._settings.egress_of(row) for row in rows))
         if rows and (closed := sorted(map(str, ports - is_open - {None}))):
-            yield f"the port {', '.join(closed)} outside: a variable NAME_PORT opens one"
+            yield f"the port {', '.join(closed)} outside: a row's egress opens one"
 
     def _budget(self, budget: Object) -> Iterator[str]:
         moved = [*self._rows, *filter(None, [self._old.redis_workload])]

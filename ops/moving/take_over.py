@@ -14,12 +14,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from honeydue.clients.kubernetes import Object, dig, name_of
-from honeydue.config import digests, stacks, variables
+from honeydue.config import digests, preset, stacks, variables
 from honeydue.config.changes import SERVICES, Config
+from honeydue.config.preset import SECRETS
 from honeydue.config.services import ALL, REDIS, Build, Row
 from honeydue.config.validators import VARIABLE
-from honeydue.config.variables import OF_REDIS, PUBLIC, SECRETS
+from honeydue.config.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes
+from ops.moving.egress import named_ports
 from ops.moving.images import ImageSources
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
@@ -46,7 +48,7 @@ _OF_THE_TEMPLATE: Final = (
 )
 """What the table knows about honeyDue's images. It counts where the old cluster is silent."""
 _DEFAULTS: Final = {field.alias: field.default for field in Row.model_fields.values()}
-_INHERITED: Final = ("secrets", "calls", "user", "writable", "cpu", "memory", "disk")
+_INHERITED: Final = ("secrets", "calls", "egress", "user", "writable", "cpu", "memory", "disk")
 # The old cluster has another network, and its panel did not read this URL when it ran.
 _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 
@@ -225,6 +227,7 @@ class TakeOver:
                 needs = self._values[row].variables
                 environment = {n: text for n, text in needs.items() if has.get(n) != text}
                 extra = {"command": command, "environment": environment}
+                owner["egress"] = sorted({*owner["egress"], *job["egress"]})
                 owner["preDeploy"] = extra if environment else command
                 return
         if not arguments and len(entrypoint) > 1:
@@ -252,13 +255,19 @@ class TakeOver:
         }
         for row in (row for row in table if table[row].repository == ""):
             shared = variables.build_arguments(self._values[row].plain) | shared
-        usual = variables.complete({}, table, database=stacks.database(stack), zone=self._zone)
+        usual = preset.complete({}, table, database=stacks.database(stack), zone=self._zone)
         complete = {name: str(value) for name, value in (usual | shared).items()}
         self._build_arguments = variables.build_arguments(complete)
         for row, fields in self.table.items():
-            given = variables.shared_with(table[row], table, complete) | {
-                "PORT": str(fields["port"])
+            given = preset.shared_with(table[row], complete) | {"PORT": str(fields["port"])}
+            values = {
+                n: self._old.translated(v.text) for n, v in self._workloads[row].variables.items()
             }
+            files = [file.text for file in self._workloads[row].files.values()]
+            ports = named_ports(given | values, [*fields["command"], *files])
+            if preset.is_honeydue(table):
+                ports -= preset.egress(table[row], given | values)
+            fields["egress"] = sorted(ports)
             base = self.table.get(fields.get("extends", ""), {})
             fields["environment"] = self._values[row].environment(
                 given | base.get("environment", {})
@@ -268,7 +277,7 @@ class TakeOver:
         return {
             name: text
             for name, text in sorted(shared.items())
-            if text != usual.get(name) or name == variables.CONNECTIONS
+            if text != usual.get(name) or name == preset.CONNECTIONS
         }
 
     # Calls

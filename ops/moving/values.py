@@ -9,7 +9,8 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.config import validators
-from honeydue.config.variables import ENVIRONMENT, PUBLIC
+from honeydue.config.preset import ENVIRONMENT
+from honeydue.config.variables import PUBLIC
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
 from ops.moving.workloads import Value, Workload, expand
 

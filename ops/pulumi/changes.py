@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from honeydue.config import stacks
-from honeydue.config.changes import INHERITED_VALUES, SECRETS, Change, Config, value
+from honeydue.config import preset, stacks
+from honeydue.config.changes import ENCRYPTED, INHERITED_VALUES, Change, Config, value
 from honeydue.config.services import Table
 from honeydue.config.settings import read_table
 from ops.pulumi.stack import Stack
@@ -13,12 +13,17 @@ from ops.pulumi.stack import Stack
 K3S: Final = "honeydue:k3s"
 WRITING_TOKEN: Final = "honeydue:registry.token"
 READING_TOKEN: Final = "docker:registryAuth[0].password"
-_ENCRYPTED: Final = (SECRETS, INHERITED_VALUES)
+_ENCRYPTED: Final = (*ENCRYPTED, INHERITED_VALUES)
 
 
 def table_of(config: Config, stack: str = stacks.PRODUCTION) -> Table:
     """The rows, as far as they are right. Only their hosts depend on the `stack`."""
     return read_table(stack, config)[0]
+
+
+def database_setting(config: Config, part: str) -> str:
+    """Return the path of the one setting that says this part of the database."""
+    return f"honeydue:{'.'.join(preset.database_place(part, table_of(config)))}"
 
 
 def write(stack: Stack, change: Change) -> None:

@@ -12,9 +12,10 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
 from honeydue.config import versions
 from honeydue.config.changes import value
-from honeydue.config.settings import ClusterSettings, DatabaseBackups, Move, RedisSettings
+from honeydue.config.database import DatabaseBackups
+from honeydue.config.settings import ClusterSettings, Move, RedisSettings
 from honeydue.k3s.releases import K3s
-from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN
+from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN, database_setting
 from ops.pulumi.stack import Stack
 
 
@@ -95,7 +96,7 @@ class PartialSettings:
 
     @property
     def database_host(self) -> str:
-        return self._plain("honeydue:environment.DB_HOST") or ""
+        return self._plain(database_setting(self._stack.config(), "host")) or ""
 
     @property
     def has_backups(self) -> bool:

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import httpx
 
+from honeydue.application.database_runs import BOOK
 from honeydue.clients.diagnosis import Finding
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import Object, dig
@@ -23,7 +24,6 @@ from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
-BOOK: Final = "docs/book/14-the-data.md"
 TIMEOUT_SECONDS: Final = 20  # seconds until the bucket answers
 BACKUP, TEST = "/database", "/rows"  # what restic calls them (database.sh)
 _PURPOSE: Final = "purpose="

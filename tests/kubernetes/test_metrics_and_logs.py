@@ -28,7 +28,7 @@ from rehearsal.tools.system import dying_with_parent
 from tests.kubernetes.test_policies import Object, create, until
 from tests.program.cluster_program import declared, pod, workloads
 from tests.program.conftest import _vendors, cloudflare, hetzner
-from tests.program.test_kubernetes_network import APPLE, NODE, allowed
+from tests.program.test_kubernetes_network import APPLE, NODE, reaches
 from tests.settings import sample
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
@@ -82,11 +82,10 @@ def pod_of(row: str, name: str) -> Object:
 
 @pytest.mark.parametrize("row", ["metrics", "logs"])
 def test_the_row_reaches_the_api_server_and_its_vendor(row: str) -> None:
-    assert allowed("egress", row, NODE, 6443, BOOK)
-    assert allowed("egress", row, "kube-dns", 53, BOOK)
-    assert allowed("egress", row, APPLE, 443, BOOK)
-    assert allowed("egress", row, "api", 8000, BOOK) == (row == "metrics")
-    assert allowed("ingress", "api", row, 8000, BOOK) == (row == "metrics")
+    assert reaches(row, NODE, 6443, BOOK)
+    assert reaches(row, "kube-dns", 53, BOOK)
+    assert reaches(row, APPLE, 443, BOOK)
+    assert reaches(row, "api", 8000, BOOK) == (row == "metrics")
 
 
 @pytest.mark.parametrize("row", ["metrics", "logs"])

@@ -14,7 +14,7 @@ from unittest import mock
 
 import pytest
 
-from honeydue.config.settings import DatabaseBackups
+from honeydue.config.database import DatabaseBackups
 from honeydue.errors import OpsError
 from ops import database
 from ops.vendors import backups

@@ -108,7 +108,7 @@ def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
     clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     answer(
-        *(HCLOUD, CLOUDFLARE, "rehearsal/app"),
+        *("", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
         *("db.honeydue.test", "honeydue_app", "smtp.honeydue.test", "noreply@honeydue.test"),
         *("AB12CD34EF", "TEAM123456", "com.honeydue.app"),
         *("builds-token", "nodes-token", "correct-horse-battery", "mail-password", "~/AuthKey.p8"),
@@ -174,3 +174,28 @@ def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
     assert init.registry_token(config, "read") == "nodes-token"
     assert "may also write" in capsys.readouterr().out
     assert init.registry_token(config, "write") == "builds-token"
+
+
+@pytest.mark.usefixtures("hetzner", "cloudflare")
+def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
+    clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
+) -> None:
+    stack = Stack("prod", clone)
+    stack.set("honeydue:services.api.database", {"DB_NAME": "name"})
+    stack.set("honeydue:services.api.environment", {"S3_BUCKET": "media", "LANGUAGE": "de"})
+    answer(
+        *("notes", "no", "registry.acme.dev/acme", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
+        *("builds-token", "nodes-token", "pg.vendor.net", "notes", "notes", "a-password"),
+    )
+    init.init(stack)
+    assert stack.settings().image_prefix == "registry.acme.dev/acme/notes"
+    assert not stack.settings().environment
+
+    staging = Stack("staging", clone)
+    answer("", "1", "trial-media", HCLOUD, "pg.vendor.net", "trial", "trial", "b-password")
+    init.init(staging)
+    assert "LANGUAGE" in capsys.readouterr().out
+    settings = staging.settings()
+    values = settings.values_of(settings.services["api"])
+    assert values == {"DB_NAME": "trial", "S3_BUCKET": "trial-media", "LANGUAGE": "de"}
+    assert settings.cluster.name == "notes-staging"

@@ -17,6 +17,7 @@ from honeydue.moving import records
 from ops import init
 from ops.moving import behaviour, command, routes
 from ops.moving.behaviour import Reply
+from ops.moving.egress import named_ports
 from ops.moving.redis import RedisCopy, RedisServer
 from ops.moving.values import is_harmless
 from rehearsal.clouds.cloudflare import CloudflareStandIn
@@ -243,3 +244,24 @@ def test_move_renames_records_of_any_type_in_both_directions(
     ours = [record for record in zone.records() if record["content"] == NEW]
     with pytest.raises(OpsError, match="users stay"):  # the old records were deleted
         records.renames(ours, DNS.zone, HOSTS, "old")
+
+
+@pytest.mark.parametrize(
+    ("value", "ports"),
+    [
+        ("postgres://app:p%40ss@db.vendor.net:25060/app?sslmode=require", {25060}),
+        ("postgresql+psycopg://app@db.vendor.net/app", {5432}),
+        ("postgres://app@$(HOST):6543/app", {6543}),
+        ("host=db.vendor.net port=6432", {6432}),
+        ("smtp.vendor.net:2525", {2525}),
+        ("a.vendor.net:9092,192.0.2.5:9093", {9092, 9093}),
+        ("app:pass@tcp(db.vendor.net:3306)/app", {3306}),
+        ("Server=db.vendor.net;Port=5433", {5433}),
+        ("postgres://app.name:1234@db.vendor.net/app", {5432}),
+        ("0.0.0.0:8080", set()),
+        ("http://api", set()),
+    ],
+)
+def test_the_port_of_an_address_in_a_variable_is_proposed(value: str, ports: set[int]) -> None:
+    environment = {"HOST": "db.vendor.net", "ADDRESS": value}
+    assert named_ports(environment) == ports

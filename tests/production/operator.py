@@ -96,9 +96,9 @@ class Operator:
         own = {"HONEYDUE_REHEARSAL_HOME": str(self.home), "PYTHONWARNINGS": ""}
         return kept | own
 
-    def rehearsal(self, *words: str) -> Answer:
+    def rehearsal(self, *words: str, **shell: str) -> Answer:
         """`python -m rehearsal …`"""
-        return self._run((sys.executable, "-m", "rehearsal", *words), self.environment)
+        return self._run((sys.executable, "-m", "rehearsal", *words), self.environment | shell)
 
     def run(self, *command: str, typed: str = "", **environment: str) -> Answer:
         """Any command, with what `python -m rehearsal env` says, but without running that: it takes

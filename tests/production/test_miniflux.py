@@ -29,7 +29,6 @@ MINIFLUX: Final = GoProgram("miniflux", WRAPPERS / "miniflux", "miniflux.app/v2"
 # As its makers' image: the program is the CMD, and there is no ENTRYPOINT.
 DOCKERFILE: Final = 'FROM scratch\nCOPY miniflux /usr/bin/miniflux\nCMD ["/usr/bin/miniflux"]\n'
 REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
-URL: Final = "postgres://honeydue:canary-password@db.honeydue.test/{}?sslmode=disable"
 
 
 def table_of_the_book(image: str) -> dict[str, Any]:
@@ -52,8 +51,10 @@ def push(operator: Operator, folder: Path) -> str:
 
 
 def set_database(operator: Operator, name: str) -> None:
-    setting = ("--secret", "--path", "honeydue:secrets.DATABASE_URL")
-    operator.must("pulumi", "config", "set", *setting, typed=URL.format(name))
+    server = {"host": "db.honeydue.test", "user": "honeydue", "sslMode": "disable"}
+    operator.edit("honeydue:database", lambda _: {**server, "name": name})
+    setting = ("--secret", "--path", "honeydue:database.password")
+    operator.must("pulumi", "config", "set", *setting, typed="canary-password/@")
 
 
 @pytest.fixture(autouse=True)

@@ -8,7 +8,7 @@ from typing import Final
 
 import pytest
 
-from tests.production.operator import OPS, ROOT, Operator
+from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
 from tests.production.test_outages import away
 from tests.production.test_table import DEPLOY, ROLLBACK, change, migrations, said, templates
 from tests.production.user import User
@@ -29,6 +29,8 @@ def take_version_2(checkout: Path) -> None:
     subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
     archive = subprocess.check_output(["git", "archive", BEFORE, *PROGRAM], cwd=ROOT)
     subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
+    file = checkout / STACK_FILE
+    file.write_text(file.read_text().replace("honeydue:preset:", "# honeydue:preset:"))
 
 
 def pull(checkout: Path) -> None:
@@ -44,8 +46,11 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
     def lasting() -> object:
         records = operator.stand_in("cloudflare")["records"]
         keys = operator.output("adminKubeconfig")
-        containers = [templates(operator)[row]["spec"]["containers"] for row in ("api", "worker")]
-        return operator.servers(), records, keys, containers, migrations(operator)
+        pods = [templates(operator)[row]["spec"] for row in ("api", "worker", "admin")]
+        given = [
+            pod["containers"][0].get(key) for pod in pods for key in ("image", "env", "envFrom")
+        ]
+        return operator.servers(), records, keys, given, migrations(operator)
 
     take_version_2(operator.checkout)
     change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
@@ -54,6 +59,7 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
         assert answer.code == 0, answer.text
         before = lasting()
         pull(operator.checkout)
+        operator.edit("honeydue:preset", lambda _: "honeydue")
         said(operator, *OPS, "status")
         assert "record what runs: pulumi up" in said(operator, *DEPLOY, code=1)
         with away(operator, "Docker") as shell, User(operator).asking_all_the_time() as answers:

@@ -9,7 +9,6 @@ from typing import Any
 
 import pytest
 
-from honeydue.application.network_rules import external_ports
 from tests.settings import sample
 from tests.settings.sample import GROWN
 
@@ -124,28 +123,6 @@ def test_exactly_the_calls_of_the_table_are_open() -> None:
     assert reaches(NODE, "web", 3000, GROWN)
     assert not reaches(NODE, "pdf", 3000, GROWN), "it has no host"
     assert [pod for pod in pods if reaches(pod, NODE, 6443, GROWN)] == ["agent"]
-
-
-@pytest.mark.parametrize(
-    ("value", "ports"),
-    [
-        ("postgres://app:p%40ss@db.vendor.net:25060/app?sslmode=require", {25060}),
-        ("postgresql+psycopg://app@db.vendor.net/app", {5432}),
-        ("postgres://app@$(HOST):6543/app", {6543}),
-        ("host=db.vendor.net port=6432", {6432}),
-        ("smtp.vendor.net:2525", {2525}),
-        ("a.vendor.net:9092,192.0.2.5:9093", {9092, 9093}),
-        ("app:pass@tcp(db.vendor.net:3306)/app", {3306}),
-        ("Server=db.vendor.net;Port=5433", {5433}),
-        ("postgres://app.name:1234@db.vendor.net/app", {5432}),
-        ("0.0.0.0:8080", set()),
-        ("http://api", set()),
-    ],
-)
-def test_the_port_of_an_address_in_a_variable_is_open(value: str, ports: set[int]) -> None:
-    environment = {"HOST": "db.vendor.net", "ADDRESS": value}
-    settings = sample.settings(sample.row("admin", environment=environment))
-    assert external_ports(settings, settings.services["admin"]) == {443, *ports}
 
 
 @pytest.mark.parametrize("row", ["api", "web", "agent", "cleanup", "database"])

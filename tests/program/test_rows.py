@@ -16,6 +16,7 @@ from tests.settings.sample import GROWN, config, env, row
 
 from .cluster_program import declared, pod, workloads
 from .recording import record
+from .test_kubernetes_network import reaches
 
 
 def container(name: str, *changes: sample.Change) -> dict[str, Any]:
@@ -140,3 +141,21 @@ def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
     )
     (own,) = job.inputs["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"]
     assert (own["args"], own["stdin"], "startupProbe" in own) == (["migrate"], True, False)
+
+
+def test_a_row_has_an_entrypoint_a_context_and_a_second_port_for_its_callers() -> None:
+    job = {"entrypoint": ["/tool"], "command": ["up"]}
+    change = sample.both(
+        row("api", entrypoint=["/server"], preDeploy=job, expose=[4434]),
+        row("admin", calls=["api"], build={"context": "web"}),
+    )
+    recording = declared(change)
+    assert container("api", change)["command"] == ["/server"]
+    assert "'command': ['/tool']" in str(recording.named("workloads-api-pre-deploy").inputs)
+    assert (
+        recording.named("workloads-api-service").inputs["spec"]["ports"][-1]["targetPort"] == 4434
+    )
+    assert reaches("admin", "api", 4434, change)
+    assert not reaches("worker", "api", 4434, change)
+    build = recording.named("release").inputs["create"]
+    assert '"context": "web", "dockerfile": "web/Dockerfile"' in build

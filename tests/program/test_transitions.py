@@ -57,13 +57,13 @@ VALID: Final = tables().filter(lambda rows: not table.read(rows, "zone.test", ""
 
 def reached(rows: Rows, name: str) -> set[str]:
     """Return the rows that this one calls, directly or through others."""
-    names = rows.keys() & rows[name].get("calls", ())
+    names: set[str] = rows.keys() & rows[name].get("calls", ())
     for _ in rows:
         names |= {callee for n in names for callee in rows.keys() & rows[n].get("calls", ())}
     return names
 
 
-@settings(max_examples=300, deadline=None, derandomize=True, suppress_health_check=HealthCheck)
+@settings(max_examples=300, deadline=None, derandomize=True, suppress_health_check=[*HealthCheck])
 @given(tables())
 def test_a_table_has_an_order_in_which_callees_come_first_or_is_refused(rows: Rows) -> None:
     read, errors = table.read(rows, "zone.test", "")
@@ -120,7 +120,7 @@ def policies(recording: Recording) -> dict[str, Any]:
     max_examples=8,
     deadline=None,
     derandomize=True,
-    suppress_health_check=HealthCheck,
+    suppress_health_check=[*HealthCheck],
     phases=[Phase.explicit, Phase.generate],
 )
 @given(VALID, VALID)

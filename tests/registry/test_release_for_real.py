@@ -129,7 +129,8 @@ def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
 def test_gitea_says_what_a_token_may_do(forge: Forge) -> None:
     def rights(token: str) -> list[Any]:
         credentials = Credentials(forge.server, USER, token)
-        return [registry.may(credentials, USER, "read"), registry.may(credentials, USER, "write")]
+        image = f"{USER}/honeydue-api"
+        return [registry.may(credentials, image, "read"), registry.may(credentials, image, "write")]
 
     assert rights(PASSWORD) == [True, True]
     assert rights(PULL_TOKEN) == [True, False]

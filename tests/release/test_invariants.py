@@ -22,8 +22,8 @@ from honeydue.release.plan import Plan
 from honeydue.release.summary import summarize
 from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited
 
-SECRET: Final = "secrets.POSTGRES_PASSWORD"
-DATABASE: Final = "environment.POSTGRES_DB"
+SECRET: Final = "database.password"
+DATABASE: Final = "database.name"
 GUARD: Final = "services.api.middlewares"
 HOSTS: Final = "services.api.hosts"
 BACKUPS: Final = "database.backups"
@@ -34,8 +34,12 @@ SMALL: Final = edited(
     FIRST,
     {
         "services": {"api": API},
-        "environment": {"DB_HOST": "db.vendor.net", "POSTGRES_DB": "first", "POSTGRES_USER": "app"},
-        "secrets": {"POSTGRES_PASSWORD": "hunter-first", "USERS": USERS},
+        "environment": {},
+        "secrets": {"USERS": USERS},
+        "database.host": "db.vendor.net",
+        "database.user": "app",
+        DATABASE: "first",
+        SECRET: "hunter-first",
     },
 )
 

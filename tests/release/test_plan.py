@@ -103,7 +103,6 @@ def test_old_code_with_a_newer_build_argument_and_a_newer_row_needs_no_build() -
 
 GUARD: Final = "services.admin.middlewares"
 ALLOW: Final = [{"ipAllowList": {"sourceRange": ["198.51.100.0/24"]}}]
-URL: Final = "secrets.DATABASE_URL"
 
 
 @pytest.mark.parametrize(
@@ -116,12 +115,8 @@ URL: Final = "secrets.DATABASE_URL"
             ["admin.myhoneydue.com/x loses its password"],
         ),
         ({GUARD: [{**PASSWORD[0], "path": "/x"}]}, {GUARD: PASSWORD}, []),
-        ({URL: "postgres://a:one@db/app"}, {URL: "postgres://a:two@db/app?x=1"}, []),
-        (
-            {URL: "postgres://a:one@db/app"},
-            {URL: "postgres://a:one@db/b"},
-            ["the application gets another database"],
-        ),
+        ({}, {"environment.POSTGRES_USER": "another"}, []),
+        ({}, {"environment.POSTGRES_DB": "another"}, ["the application gets another database"]),
     ],
 )
 def test_dangers(old: dict[str, Any], new: dict[str, Any], dangers: list[str]) -> None:

@@ -37,6 +37,7 @@ DIGEST: Final = f"sha256:{'0a' * 32}"
 CONFIG: Final[dict[str, Any]] = {
     "hcloudToken": "SampleHcloudToken".ljust(64, "0"),
     "cloudflareToken": "sample-cloudflare-token".ljust(40, "0"),
+    "preset": "honeydue",
     "protect": "true",
     "services": yaml.safe_load(PRODUCTION.read_text())["config"]["honeydue:services"],
     "operator": {

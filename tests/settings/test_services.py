@@ -18,7 +18,7 @@ REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
     ("image", "digest", {"image": "nginx:1.29"}),
     ("replica", "write replicas instead", {"replica": 2}),
     ("port", "services.new.port 8080", {"port": "x", "hosts": ["new"]}),
-    ("port", "hosts and healthcheck need it", {"hosts": ["new"]}),
+    ("port", "and healthcheck need it", {"hosts": ["new"]}),
     ("hosts[0]", "admin has already", {"port": 80, "hosts": ["admin"]}),
     ("hosts[0]", "not in the zone", {"port": 80, "hosts": ["vendor.net"]}),
     ("calls[0]", "no such row", {"calls": ["nobody"]}),

@@ -101,7 +101,7 @@ def test_every_problem_is_reported_at_once_sorted_by_place() -> None:
         "honeydue:secrets.SECRET_KEY",
     ]
     with pytest.raises(SettingsError) as caught:
-        parse("prod", {"services": CONFIG["services"]})
+        parse("prod", {"preset": "honeydue", "services": CONFIG["services"]})
     missing = {problem.setting for problem in caught.value.problems}
     assert missing > {
         *("honeydue:operator.sshPublicKey", "honeydue:secrets.SECRET_KEY"),

@@ -1,0 +1,26 @@
+"""A registry's token login, by oras. Its own client has no timeout, and retries for minutes."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import requests
+from oras.auth import get_auth_backend
+from oras.auth.utils import parse_auth_header
+
+
+def fetch_token(challenge: str, username: str, password: str, timeout: float) -> str:
+    """Return the token, or "" when the credentials are refused. Raises OSError."""
+
+    class Session(requests.Session):
+        def send(self, request: requests.PreparedRequest, **options: Any) -> requests.Response:
+            response = super().send(request, **options | {"timeout": timeout})
+            if response.status_code not in (401, 403):
+                response.raise_for_status()
+            return response
+
+    with Session() as session:
+        session.auth = (username, password)  # Else an entry of ~/.netrc would win.
+        login = get_auth_backend("token", session)
+        login.set_basic_auth(username, password)
+        return str(login.request_token(parse_auth_header(challenge)) or "")

@@ -1,0 +1,87 @@
+"""honeydue:database: the external PostgreSQL, its backups, and the forms in which a row gets it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated, Final, Literal
+from urllib.parse import quote
+
+from pydantic import AfterValidator, Field, SecretStr
+
+from honeydue.config import validators
+from honeydue.config.base import Secret, Section, WholeNumber, YesOrNo, secret, text
+
+PARTS: Final = ("host", "port", "name", "user", "password", "sslMode")
+FORM: Final = rf"{'|'.join(PARTS)}|url|[a-z][a-z0-9+]*://(\?\S*)?"
+"""What a row may ask for. `ecto://?pool_size=5` is the URL with another scheme and query."""
+CA_PATH: Final = "/etc/postgresql/ca.pem"  # in the pods
+
+Connection = Mapping[str, str]
+"""Each of PARTS → its value, the password in clear. One that is not set is missing."""
+HostAndPort = Annotated[str, AfterValidator(validators.host_and_port)]
+Authorities = Annotated[str, AfterValidator(validators.authorities)]
+S3Region = Annotated[str, text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
+BackupPassword = Annotated[SecretStr, secret(validators.random_secret)]
+Name = Annotated[str, AfterValidator(validators.filled_in)]
+
+
+class DatabaseBackups(Section):
+    """The bucket where restic keeps the backups of the database."""
+
+    endpoint: HostAndPort  # s3.us-west-004.backblazeb2.com
+    region: S3Region
+    access_key: Secret = Field(description="the id of a new key, at the bucket's vendor")
+    secret_key: Secret = Field(description="that key")
+    bucket: Annotated[str, AfterValidator(validators.bucket)]
+    password: BackupPassword = Field(
+        examples=["openssl rand -base64 48 |"],
+        description="a random one. Take a new bucket with it: the old backups keep the old one",
+    )
+    # The database itself (host or host:port), when its usual host is a pooler.
+    host: HostAndPort | None = None
+    session_pooler: YesOrNo = False  # you know that this host gives each client its own session
+    # How long a statement that needs a table for itself waits for a dump. Then the dump gives way.
+    lock_seconds: WholeNumber = Field(default=5, ge=0)
+
+    def restic(self, folder: str) -> dict[str, str]:
+        """The variables that restic needs. `folder`: of this stack, in the bucket."""
+        return {
+            "RESTIC_REPOSITORY": f"s3:https://{self.endpoint}/{self.bucket}/{folder}",
+            "RESTIC_PASSWORD": self.password.get_secret_value(),
+            "AWS_DEFAULT_REGION": self.region,
+            "AWS_ACCESS_KEY_ID": self.access_key.get_secret_value(),
+            "AWS_SECRET_ACCESS_KEY": self.secret_key.get_secret_value(),
+        }
+
+
+class DatabaseSettings(Section):
+    """With the preset, honeyDue's own variables say the first six."""
+
+    host: Annotated[str, AfterValidator(validators.host_or_public_address)] | None = None
+    port: WholeNumber = Field(default=5432, ge=1, le=65535)
+    name: Name | None = None
+    user: Name | None = None
+    password: Secret | None = Field(default=None, description="a new one, at the database's vendor")
+    ssl_mode: Literal["disable", "require", "verify-ca", "verify-full"] = "verify-full"
+    # None: a CA that everybody trusts has signed its certificate.
+    ca: Authorities | None = Field(default=None, examples=["< ca.pem"])
+    max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)  # SHOW max_connections
+    backups: DatabaseBackups | None = None  # None: somebody else makes them
+
+    @property
+    def connection(self) -> Connection:
+        password = self.password.get_secret_value() if self.password else None
+        values = (self.host, self.port, self.name, self.user, password, self.ssl_mode)
+        return {part: str(value) for part, value in zip(PARTS, values, strict=True) if value}
+
+    def in_form(self, form: str, connection: Connection) -> str:
+        """Return the value of a row's variable. `form` matches FORM."""
+        if form in PARTS:
+            return connection[form]
+        scheme, _, query = ("postgresql://" if form == "url" else form).partition("://")
+        if not query:
+            query = f"?sslmode={connection['sslMode']}"
+            query += f"&sslrootcert={CA_PATH}" if self.ca else ""
+        escaped = {part: quote(value, safe="") for part, value in connection.items()}
+        address = "{user}:{password}@{host}:{port}/{name}".format_map(escaped)
+        return f"{scheme}://{address}{query.removesuffix('?')}"

@@ -1,0 +1,271 @@
+"""`honeydue:preset: honeydue`: honeyDue's variables, who reads each, and its usual value.
+
+`ENVIRONMENT` is checked against the setting `honeydue:environment`, and `SECRETS` against
+`honeydue:secrets`. Every other variable is passed on as it is. No other file knows the application.
+"""
+
+# ruff: noqa: E501 - one line a variable
+
+from __future__ import annotations
+
+import difflib
+import re
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, Literal
+
+from honeydue.config import services, validators
+from honeydue.config.base import REMOVE, Advice, Error, as_text
+from honeydue.config.database import DatabaseSettings
+from honeydue.config.services import ALL, Service, Table
+from honeydue.config.validators import Check, matching, number, one_of
+from honeydue.config.variables import build_arguments, checked
+
+Target = Literal["api", "worker", "admin"]
+TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")
+"""The stages of honeyDue's Dockerfile."""
+_BOTH: Final[tuple[Target, ...]] = ("api", "worker")
+CONNECTIONS: Final = "DB_MAX_OPEN_CONNS"
+APNS_PORT: Final = 2197  # Apple's second port for push messages
+DATABASE: Final = {
+    "host": ("environment", "DB_HOST"),
+    "port": ("environment", "DB_PORT"),
+    "name": ("environment", "POSTGRES_DB"),
+    "user": ("environment", "POSTGRES_USER"),
+    "password": ("secrets", "POSTGRES_PASSWORD"),
+    "sslMode": ("environment", "DB_SSLMODE"),
+}
+"""Where honeyDue says each part of its database."""
+OF_ONE_STACK: Final = (
+    *("POSTGRES_DB", "POSTGRES_PASSWORD", "SECRET_KEY"),
+    *("B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"),
+    *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
+)
+"""They lead to production's data or hosts, so a staging has its own."""
+
+
+@dataclass(frozen=True)
+class Variable:
+    """A variable or a secret that honeyDue reads. `targets`: the images that read it."""
+
+    name: str
+    check: Check
+    default: str = ""
+    """Its value when the settings do not have it; `complete` fills in {api} and the like."""
+    example: str = ""
+    meaning: str = ""
+    targets: tuple[Target, ...] = _BOTH
+    required: bool = True
+    source: str = ""
+    """The shell's words that supply a secret's value."""
+
+
+_switch = one_of("true", "false")
+_hour = number(0, 23)
+_port = number(1, 65535)
+_name = matching(r"[A-Za-z_][A-Za-z0-9_-]{0,62}", "letters, digits, - and _")
+_apple_id = matching(r"[A-Z0-9]{10}", "ten capital letters and digits")
+
+
+def _optional(
+    name: str, check: Check, example: str = "", targets: tuple[Target, ...] = _BOTH
+) -> Variable:
+    """A variable for which the application has its own default."""
+    return Variable(name, check, example=example, targets=targets, required=False)
+
+
+# fmt: off
+ENVIRONMENT: Final = (
+    # Web
+    Variable("DEBUG", _switch, "false"),
+    Variable("ALLOWED_HOSTS", validators.plain, "{hosts}", meaning="the hosts that the API answers for", targets=("api",)),
+    Variable("CORS_ALLOWED_ORIGINS", validators.plain, "{origins}", meaning="the origins whose scripts may call the API", targets=("api",)),
+    Variable("BASE_URL", validators.https_url, "https://{api}", meaning="the beginning of links in mails"),
+    Variable("NEXT_PUBLIC_API_URL", validators.https_url, "https://{api}", meaning="where the admin panel finds the API", targets=("admin",)),
+    # PostgreSQL, which runs outside of the cluster
+    Variable("DB_HOST", validators.host_or_public_address, example="pg1.provider.net", meaning="the database server"),
+    Variable("DB_PORT", _port, "5432"),
+    Variable("POSTGRES_DB", _name, "{database}"),
+    Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's own user"),
+    Variable("DB_SSLMODE", one_of("disable", "allow", "prefer", "require", "verify-ca", "verify-full"), "verify-full"),
+    Variable(CONNECTIONS, number(1, 100_000), "13", meaning="of each pod; fewer by default when all pods would not fit into database.maxConnections"),
+    _optional("DB_MAX_IDLE_CONNS", number(0, 100_000), "10"),
+    _optional("DB_MAX_LIFETIME", validators.plain, "600s"),
+    # Mail
+    Variable("EMAIL_HOST", validators.host, example="smtp.provider.net", meaning="the mail server"),
+    Variable("EMAIL_PORT", _port, "587"),
+    Variable("EMAIL_USE_TLS", _switch, "true"),
+    Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the user at the mail server"),
+    Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>"),
+    # Push messages of Apple; the key itself is the secret APNS_AUTH_KEY
+    Variable("APNS_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the ten characters in the name of Apple's .p8 file"),
+    Variable("APNS_TEAM_ID", _apple_id, example="AB12CD34EF", meaning="your team at developer.apple.com, under Membership"),
+    Variable("APNS_TOPIC", matching(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", "a bundle identifier, such as com.example.app"), example="com.myhoneydue.app", meaning="the app's bundle identifier"),
+    Variable("APNS_USE_SANDBOX", _switch, "false"),
+    # Push messages of Google, with the secret FCM_SERVER_KEY
+    _optional("FCM_PROJECT_ID", validators.plain),
+    # Uploads to Backblaze B2, with the secrets B2_KEY_ID and B2_APP_KEY
+    _optional("B2_BUCKET_NAME", validators.bucket),
+    _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com"),
+    _optional("B2_REGION", validators.plain, "us-west-004"),
+    # When the worker sends, as an hour of the day in UTC
+    *(_optional(f"{task}_HOUR", _hour, hour, ("worker",)) for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
+    *(_optional(f"FEATURE_{name}_ENABLED", _switch, "true") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
+)
+
+SECRETS: Final = (
+    Variable("SECRET_KEY", validators.random_secret, meaning="signs sessions and tokens", source="openssl rand -base64 48 |"),
+    Variable("POSTGRES_PASSWORD", validators.password, meaning="the password of POSTGRES_USER"),
+    Variable("EMAIL_HOST_PASSWORD", validators.secret, meaning="the password of EMAIL_HOST_USER"),
+    Variable("APNS_AUTH_KEY", validators.pem("PRIVATE KEY"), meaning="the .p8 file from Apple", source="< AuthKey_….p8"),
+    *(_optional(name, validators.secret) for name in ("FCM_SERVER_KEY", "B2_KEY_ID", "B2_APP_KEY")),
+)
+# fmt: on
+
+_B2: Final = {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"}  # all or none
+_DOUBTFUL: Final = (
+    ("DEBUG", ("true",), "shows the application's settings to visitors", "false"),
+    ("DB_SSLMODE", ("disable", "allow", "prefer", "require"), "lets others in between read all data, because nothing checks the server's certificate", "verify-full"),
+    ("EMAIL_USE_TLS", ("false",), "sends the mail server's password in clear", "true"),
+    ("EMAIL_PORT", ("25", "465"), "is blocked by Hetzner until you ask for it, so no mail leaves", "587"),
+)  # fmt: skip
+
+
+# Whose variables they are
+
+
+def with_stages(table: Table) -> dict[str, Service]:
+    """Mark the rows that are built from honeyDue's stages. Without its API, none is."""
+    stages = {n: row.build.target for n, row in table.items() if row.build and not row.repository}
+    known = TARGETS if "api" in stages.values() else ()
+    return {
+        name: row.model_copy(update={"stage": stages[name]}) if stages.get(name) in known else row
+        for name, row in table.items()
+    }
+
+
+def has_pages(service: Service) -> bool:
+    """The API has hosts, too, but the pages are in the panel."""
+    return service.stage == "admin"
+
+
+def database_place(part: str, table: Table) -> tuple[str, str]:
+    """Return the one setting that says this part of the database."""
+    return DATABASE[part] if is_honeydue(table) else ("database", part)
+
+
+def egress(service: Service, values: Mapping[str, str]) -> set[int]:
+    """Return the ports of the database, the mail server and Apple, for a row that gets them."""
+    ports = [values.get(name, "") for name in ("DB_PORT", "EMAIL_PORT")]
+    apple = {APNS_PORT} if service.secrets == ALL else set()
+    return apple | {int(port) for port in ports if port.isdecimal()}
+
+
+def is_honeydue(table: Table) -> bool:
+    return any(service.stage for service in table.values())
+
+
+def hosts_of(target: Target, table: Table) -> list[str]:
+    return services.hosts(row for row in table.values() if row.stage == target)
+
+
+def complete(given: Mapping[str, object], table: Table, **names: str) -> dict[str, object]:
+    """`given`, and for honeyDue the default of each variable that it lacks. `names`: the `zone`
+    and the `database`. A default whose names are not all known is left out."""
+    values = {name: as_text(value) for name, value in given.items() if value is not None}
+    if not is_honeydue(table):
+        return values
+    if api := hosts_of("api", table):
+        origins = dict.fromkeys([*hosts_of("admin", table), *api[1:]] or api)
+        names |= {"api": api[0], "hosts": ",".join(api)}
+        names["origins"] = ",".join(f"https://{host}" for host in origins)
+    usual: dict[str, object] = {
+        variable.name: variable.default.format_map(names)
+        for variable in ENVIRONMENT
+        if variable.default and names.keys() >= {*re.findall(r"\{(\w+)\}", variable.default)}
+    }
+    return usual | values
+
+
+def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, str]:
+    """The part of `honeydue:environment` that a row gets: the content of its ConfigMap. A row of
+    honeyDue gets what it reads, so that no other variable restarts it."""
+    target = service.stage
+    if not target:
+        return dict(environment) if service.secrets == ALL else {}
+    readers = {variable.name: variable.targets for variable in ENVIRONMENT}
+    readers |= dict.fromkeys(build_arguments(environment), ("admin",))
+    others = (target,) if service.secrets == ALL else ()
+    return {
+        name: value
+        for name, value in environment.items()
+        if target in readers.get(name, ())
+        or (others and (name not in readers or target == "admin"))
+    }
+
+
+# Their checks
+
+
+def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
+    """Check the single values of `environment` or of `secrets`."""
+    for place, known in (("environment", ENVIRONMENT), ("secrets", SECRETS)):
+        for variable in known:
+            name = variable.name
+            if name in values and place != setting:
+                yield (name,), f"belongs into honeydue:{place}", REMOVE
+            elif name in values:
+                yield from checked(name, str(values[name]), variable.check)
+            elif place == setting and variable.required and not variable.default:
+                yield (name,), f"is missing: {variable.meaning}", ""
+
+
+def is_pooled(database: DatabaseSettings, environment: Mapping[str, str]) -> bool:
+    """True when DB_HOST is a pooler, which takes more connections than the database has."""
+    named = "pooler" in environment.get("DB_HOST", "")
+    has_its_port = environment.get("DB_PORT") in ("6432", "6543")  # PgBouncer's, Supavisor's
+    return named or has_its_port or bool(database.backups and database.backups.host)
+
+
+def share_of_a_pod(database: DatabaseSettings, rows: Table) -> int:
+    """In connections. PostgreSQL keeps three for its superuser."""
+    return max((database.max_connections - 3) // max(_database_pods(rows), 1), 1)
+
+
+def too_many_connections(
+    database: DatabaseSettings, rows: Table, environment: Mapping[str, str]
+) -> Iterator[Error]:
+    """The new pods of a release could not connect."""
+    if int(environment.get(CONNECTIONS, 0)) > (share := share_of_a_pod(database, rows)):
+        cause = (
+            f"is too much: {_database_pods(rows)} pods run during a rollout, and "
+            f"database.maxConnections is {database.max_connections}. Raise that, or lower this"
+        )
+        yield (CONNECTIONS,), cause, str(share)
+
+
+def _database_pods(rows: Table) -> int:
+    return sum(pod.most_pods for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL)
+
+
+def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
+    """The variables and secrets that honeyDue's others need. Places begin with the setting."""
+    given = _B2 & {name for name, value in values.items() if value}
+    for name in _B2 - given if given else ():
+        setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
+        yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
+
+
+def doubts(environment: Mapping[str, str], secrets: Collection[str]) -> Iterator[Error]:
+    """Warnings about honeyDue's variables: values that are usually wrong, and misspelt names."""
+    for name, values, cause, right in _DOUBTFUL:
+        if environment.get(name) in values:
+            yield ("environment", name), cause, right
+    for setting, names, known in (
+        ("environment", environment, {variable.name for variable in ENVIRONMENT}),
+        ("secrets", secrets, {secret.name for secret in SECRETS}),
+    ):
+        for name in sorted({*names} - known):
+            for meant in difflib.get_close_matches(name, known, n=1, cutoff=0.9):
+                fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
+                yield (setting, name), f"is passed on as it is, and looks like {meant}", fix

@@ -1,0 +1,85 @@
+"""The operator says what the database is, which ports are open, and whose defaults apply."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+from urllib.parse import unquote, urlsplit
+
+import pytest
+
+from honeydue.errors import OpsError
+from honeydue.release.upgrade import require_declared_egress
+from tests.settings import sample
+from tests.settings.sample import GONE, both, config, env, row
+
+PASSWORD: Final = "p@ss/word: #100%?"
+DATABASE: Final = {"host": "pg.vendor.net", "name": "a b", "user": "me@db", "password": PASSWORD}
+ANOTHER_PRODUCT: Final = both(*(config(key, GONE) for key in ("preset", "environment", "secrets")))
+
+
+def test_without_the_preset_a_stage_named_api_gets_and_needs_nothing() -> None:
+    settings = sample.settings(ANOTHER_PRODUCT, env("DB_PORT", "5432"))
+    assert settings.environment == {"DB_PORT": "5432"}
+    assert settings.egress_of(settings.services["api"]) == [443]
+
+
+def test_a_row_gets_the_database_under_its_own_names_and_its_port_is_open() -> None:
+    forms = {"URL": "url", "ECTO": "ecto://?ssl=true", "DB_NAME": "name", "DB_PASS": "password"}
+    settings = sample.settings(
+        ANOTHER_PRODUCT,
+        config("database", DATABASE),
+        row("api", database=forms, egress=[587]),
+        row("cleanup", extends="api"),
+    )
+    values = settings.values_of(settings.services["cleanup"])
+    url = urlsplit(values["URL"])
+    assert [unquote(str(part)) for part in (url.username, url.password)] == ["me@db", PASSWORD]
+    assert values["URL"].endswith("@pg.vendor.net:5432/a%20b?sslmode=verify-full")
+    assert values["ECTO"] == url._replace(scheme="ecto", query="ssl=true").geturl()
+    assert (values["DB_NAME"], values["DB_PASS"]) == ("a b", PASSWORD)
+    assert settings.egress_of(settings.services["cleanup"]) == [443, 587, 5432]
+    assert not settings.values_of(settings.services["worker"])
+
+
+@pytest.mark.parametrize(
+    ("change", "words"),
+    [
+        (both(ANOTHER_PRODUCT, row("api", database={"A": "url"})), "the row api needs it"),
+        (config("database.host", "pg.vendor.net"), "it is honeydue:environment.DB_HOST"),
+        (row("api", database={"SECRET_KEY": "url"}), "is said already"),
+        (row("api", release_command="migrate"), "write preDeploy"),
+        (row("api", build="."), "write build: {}"),
+        (row("api", build={"context": "../web"}), "a folder of the repository"),
+        (config("operator.apiCidrs", ["2001:db8::/64"]), "reached by IPv4"),
+    ],
+)
+def test_an_error_says_what_to_declare(change: sample.Change, words: str) -> None:
+    assert words in str(sample.problems(change)[0])
+
+
+@pytest.mark.parametrize(
+    ("url", "calls", "words"),
+    [
+        ("http://api:8000/v1", [], ["may not reach it"]),
+        ("http://api:9000", ["api"], ["is no port of that row"]),
+        ("http://api:8000", ["api"], []),
+        ("https://api.vendor.net", [], []),
+    ],
+)
+def test_an_address_of_a_row_that_leads_nowhere_is_doubted(
+    url: str, calls: list[str], words: list[str]
+) -> None:
+    doubts = sample.settings(row("admin", environment={"API": url}, calls=calls)).doubts()
+    assert all(end in cause for end, (_, cause, _) in zip(words, doubts, strict=True))
+
+
+def test_the_upgrade_closes_no_port_without_the_operators_word() -> None:
+    def of_version_2(*ports: int) -> list[Any]:
+        selector = {"matchExpressions": [{"values": ["api", "api.run", "gone"]}]}
+        spec = {"podSelector": selector, "egress": [{"ports": [{"port": port} for port in ports]}]}
+        return [{"metadata": {"name": "allow-external"}, "spec": spec}]
+
+    require_declared_egress(sample.settings(), of_version_2(443, 587, 2197, 5432))
+    with pytest.raises(OpsError, match=r"api: egress: \[9200\]"):
+        require_declared_egress(sample.settings(), of_version_2(443, 9200))
+    require_declared_egress(sample.settings(row("api", egress=[])), of_version_2(443, 9200))
