@@ -50,11 +50,11 @@ IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse tes
 
 ifneq ($(IN_CONTAINER),)
 $(IN_CONTAINER): $(STAMP)
-	@$(BIN)/python -m rehearsal.container make $@ $(if $(IMAGES),IMAGES=1) $(if $(ALL),ALL=1)
+	@$(BIN)/python -m rehearsal.container make $@ $(if $(IMAGES),IMAGES=1) $(if $(ALL),ALL=1) $(STACK:%=STACK=%)
 else
-rehearse: $(STAMP) ## preview and deploy the whole production on this machine (IMAGES=1: with real images)
+rehearse: $(STAMP) ## preview and deploy the whole production on this machine (STACK=prod: yours; IMAGES=1: real images)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal $(IMAGES:%=images)
-	@$(BIN)/python -m rehearsal $(IMAGES:%=--images)
+	@$(BIN)/python -m rehearsal $(IMAGES:%=--images) $(ON)
 
 test: $(STAMP) ## the program, the commands, and one production's life (IMAGES=1: images too; ALL=1: every test)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests $(IMAGES:%=images)

@@ -11,8 +11,8 @@ import sys
 from collections.abc import Callable, Sequence
 from urllib.parse import urlencode
 
-from rehearsal import images, serve, tour
-from rehearsal.environment import environment
+from rehearsal import images, own_stack, serve, tour
+from rehearsal.environment import STACK, environment
 from rehearsal.home import Home, RehearsalError
 from rehearsal.kubelet.failures import KINDS
 from rehearsal.lose import lose
@@ -46,6 +46,7 @@ def parser() -> argparse.ArgumentParser:
         action="store_true",
         help="with a real registry and builder (this rehearsal keeps them until `reset`)",
     )
+    top.add_argument("--stack", help="rehearse a copy of your own settings, such as prod")
     commands = top.add_subparsers(title="commands", metavar="COMMAND")
 
     def add(name: str, command: Command, help_: str) -> argparse.ArgumentParser:
@@ -74,8 +75,21 @@ def parser() -> argparse.ArgumentParser:
 
 
 def rehearse(options: argparse.Namespace, home: Home) -> int:
+    stack = options.stack or serve.read(home).get("original")
+    if stack in (None, STACK):
+        os.environ.update(environment(home))
+        return tour.rehearse(home, with_images=options.images)
+    own_stack.choose(home, stack)
+    copy = own_stack.Copy(home, stack, with_images=options.images or images.is_on(home))
     os.environ.update(environment(home))
-    return tour.rehearse(home, with_images=options.images)
+    try:
+        copy.write()
+        return tour.rehearse(home, with_images=options.images)
+    except RehearsalError as error:  # The operator has to correct the original.
+        raise RehearsalError(str(error).replace(serve.stack(home), stack)) from None
+    finally:
+        tour.show("What was replaced", copy.replaced)
+        tour.show("What this rehearsal could not try", copy.untried)
 
 
 def env(_options: argparse.Namespace, home: Home) -> int:
@@ -121,6 +135,8 @@ def refuse_command(options: argparse.Namespace, home: Home) -> int:
 
 
 def behave_command(options: argparse.Namespace, home: Home) -> int:
+    if serve.stack(home) != STACK:
+        raise RehearsalError("this needs the sample application\n  fix: make reset rehearse")
     if images.is_on(home):
         raise RehearsalError(
             "this rehearsal's containers are real, and do what their images do\n"

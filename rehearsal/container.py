@@ -16,10 +16,11 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from rehearsal.home import REPOSITORY, replace_file
+from rehearsal.home import REPOSITORY, RehearsalError, replace_file
 
 NAME: Final = f"honeydue-rehearsal-{hashlib.sha256(str(REPOSITORY).encode()).hexdigest()[:8]}"
 IMAGE: Final = "debian:bookworm-slim"
@@ -80,9 +81,20 @@ def main(arguments: Sequence[str]) -> int:
 
 def run(command: Sequence[str]) -> int:
     """The command's exit code."""
-    start(images=bool({"IMAGES=1", "test-gate"} & {*command}))
+    images = bool({"IMAGES=1", "test-gate"} & {*command})
+    start(images, _checkouts(command) if images else ())
     terminal = ["--tty", "--env=TERM"] if sys.stdin.isatty() and sys.stdout.isatty() else []
     return docker("exec", "--interactive", *terminal, NAME, "sh", "-c", RUN, "sh", *command)
+
+
+def _checkouts(command: Sequence[str]) -> list[Path]:
+    """Those of `make rehearse STACK=prod`, which the container has to see."""
+    for stack in (word.removeprefix("STACK=") for word in command if word.startswith("STACK=")):
+        from rehearsal.own_stack import checkouts  # noqa: PLC0415 - it needs the virtualenv
+
+        with suppress(RehearsalError):  # The container reports it.
+            return sorted(checkouts(stack) - {REPOSITORY})
+    return []
 
 
 def env() -> int:
@@ -129,7 +141,7 @@ def reset() -> int:
     return 0
 
 
-def start(images: bool = False) -> None:
+def start(images: bool = False, checkouts: Sequence[Path] = ()) -> None:
     """Makes the container, or starts it again. Ends this program when Docker cannot."""
     status = state()
     if status and images and not privileged():
@@ -146,6 +158,7 @@ def start(images: bool = False) -> None:
         SCRIPTS.mkdir(parents=True, exist_ok=True)  # Docker would make it as root
         volumes = [f"{REPOSITORY}:{REPOSITORY}", f"{REPOSITORY}/.venv", f"{REPOSITORY}/.rehearsal"]
         volumes.append("honeydue-rehearsal-cache:/root")
+        volumes += [f"{folder}:{folder}:ro" for folder in checkouts]
         if cache := os.environ.get("HONEYDUE_REHEARSAL_CACHE"):
             volumes.append(f"{Path(cache).resolve()}:/root/.cache/honeydue-rehearsal")
         code = docker(

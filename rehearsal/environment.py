@@ -3,6 +3,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -28,10 +29,14 @@ def environment(home: Home) -> dict[str, str]:
     if not serve.serving(home):
         pulumi.install_plugins(home, variables(home))
     images.prepare(home)
-    if not (home.state / ".pulumi" / "stacks" / "honeydue" / f"{STACK}.json").exists():
-        _begin_with_the_first_release(home)
+    stack = serve.stack(home)
+    if not (home.state / ".pulumi" / "stacks" / "honeydue" / f"{stack}.json").exists():
+        if stack == STACK:
+            _begin_with_the_first_release(home)
+        elif not (copy := REPOSITORY / f"Pulumi.{stack}.yaml").exists():
+            shutil.copy(REPOSITORY / f"Pulumi.{STACK}.yaml", copy)  # for its salt
         subprocess.run(
-            ["pulumi", "stack", "init", STACK],
+            ["pulumi", "stack", "init", stack],
             cwd=REPOSITORY, env=os.environ | variables(home),
             stdout=subprocess.DEVNULL, check=True,
         )  # fmt: skip
@@ -59,9 +64,10 @@ def variables(home: Home) -> dict[str, str]:
         "PULUMI_HOME": str(home.pulumi),
         # Without the files beside the state, one of which a killed run can leave empty.
         "PULUMI_BACKEND_URL": f"file://{home.state}?metadata=skip",
-        "PULUMI_STACK": STACK,
+        "PULUMI_STACK": serve.stack(home),
         "PULUMI_CONFIG_PASSPHRASE": PASSPHRASE,
         "PULUMI_SKIP_UPDATE_CHECK": "true",
+        "DOCKER_CONFIG": str(home.registry / "docker"),  # without the operator's logins
         "KUBECONFIG": str(home.kubeconfig),
         **_without_proxy(home),
         **serve.GO_RUNTIME,

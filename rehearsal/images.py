@@ -130,7 +130,11 @@ def made_up(home: Home) -> Path:
 
 def release(home: Home) -> str:
     """The commit that is checked out."""
-    words = ("git", "-C", str(app_folder(home)), "rev-parse", "--short=7", "HEAD")
+    return head(app_folder(home))
+
+
+def head(folder: Path) -> str:
+    words = ("git", "-C", str(folder), "rev-parse", "--short=7", "HEAD")
     return subprocess.run(words, capture_output=True, text=True, check=True).stdout.strip()
 
 

@@ -114,6 +114,11 @@ def _listening() -> Iterator[tuple[int, int]]:
             yield address[1], int(port, 16)
 
 
+def stack(home: Home) -> str:
+    """The name of its stack: `rehearsal` for the sample, or `rehearsal-prod` (own_stack.py)."""
+    return "-".join(filter(None, ("rehearsal", read(home).get("original"))))
+
+
 def refuse_older(home: Home) -> None:
     """Raises RehearsalError when an older version of this repository left a rehearsal here."""
     if home.serve_file.exists() and read(home).get("format") != FORMAT:
@@ -261,9 +266,11 @@ def reset(home: Home) -> None:
         home.registry,
         home.logs,
     )
-    others = (home.root / name for name in ("app", "database", "old"))
+    others = (home.root / name for name in ("app", "database", "old", "placeholder"))
     for folder in (*named, home.edge_ca.parent, *others):
         shutil.rmtree(folder, ignore_errors=True)
+    if read(home).get("original"):
+        (REPOSITORY / f"Pulumi.{stack(home)}.yaml").unlink(missing_ok=True)
     files = (home.serve_file, home.lock_file, home.kubeconfig)
     for file in files:
         file.unlink(missing_ok=True)

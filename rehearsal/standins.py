@@ -27,7 +27,7 @@ from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
 from rehearsal.registry.made_up import RegistryStandIn
 from rehearsal.registry.service import Forge
-from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, serving, write
+from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, read, serving, write
 from rehearsal.tools.binaries import SERVERS
 from rehearsal.tools.pulumi import without_official_plugin
 from rehearsal.traffic.way import Way
@@ -62,12 +62,14 @@ def serve(home: Home) -> None:
         cluster = LocalDatacenter(home)
         running.callback(cluster.close)
         hetzner = HetznerStandIn(home.clouds / "hetzner.json", None, cluster, at.block)
-        cloudflare = CloudflareStandIn(home.clouds / "cloudflare.json", None, ZONES)
+        zones = {zone_id: read(home).get("zone", domain) for zone_id, domain in ZONES.items()}
+        cloudflare = CloudflareStandIn(home.clouds / "cloudflare.json", None, zones)
         _declare_registry(hetzner, forge)
         for app, port in ((hetzner.wsgi_app, at.hcloud), (cloudflare.wsgi_app, at.cloudflare)):
             running.callback(Listener(app, port=port).start().stop)
         host, _, port_of_images = at.images.partition(":")
-        registry = RegistryStandIn(images.made_up(home)).wsgi_app
+        is_gitea = "original" not in read(home)
+        registry = RegistryStandIn(images.made_up(home), takes_passwords=is_gitea).wsgi_app
         running.callback(Listener(registry, host, int(port_of_images)).start().stop)
         store = cloudflare.app.store
         way = Way(home, port=at.edge, block=at.block, store=store, cluster=cluster)

@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, Any, Final, Self
 
-from rehearsal import images
+from rehearsal import images, serve
 from rehearsal.container import readable
 from rehearsal.home import REPOSITORY, Home, RehearsalError
 from rehearsal.tools import binaries
@@ -86,8 +86,18 @@ def rehearse(home: Home, *, with_images: bool) -> int:
     print("\nWhat runs now (ops status)\n", flush=True)
     status = [sys.executable, "-m", "ops", "status"]
     code = subprocess.run(status, cwd=REPOSITORY, check=False).returncode
-    print(f"{WHERE_TO_LOOK}\nAll that Pulumi has said: {readable(log(home))}")
+    hints = WHERE_TO_LOOK
+    if (stack := serve.stack(home)) != "rehearsal":
+        hints = re.sub(r".*(behave|git restore).*\n", "", hints)
+        hints = hints.replace("Pulumi.rehearsal.", f"Pulumi.{stack}.")
+    print(f"{hints}\nAll that Pulumi has said: {readable(log(home))}")
     return code
+
+
+def show(title: str, lines: Mapping[str, str]) -> None:
+    print(f"\n{title}\n")
+    for subject, text in lines.items():
+        print(fill(text, f"  {subject:<21} "), flush=True)
 
 
 # The plan

@@ -4,6 +4,7 @@ As the official one, it does nothing without a Docker daemon that answers.
 """
 
 import json
+import re
 import socket
 from collections.abc import Callable, Mapping
 from typing import Any, Final
@@ -36,10 +37,15 @@ class DockerProvider(Provider):
         repository, _, tag = rest.partition(":")
         reference = tag.rpartition("@")[2] or "latest"
         credentials = self._credentials.get(server, {"username": "", "password": ""})
-        answer = httpx.head(
-            f"{self._registry}/v2/{repository}/manifests/{reference}",
-            auth=(credentials["username"], credentials["password"]),
-        )
+        url = f"{self._registry}/v2/{repository}/manifests/{reference}"
+        login = (credentials["username"], credentials["password"])
+        answer = httpx.head(url, auth=login)
+        challenge = dict(re.findall(r'(\w+)="(.*?)"', answer.headers.get("WWW-Authenticate", "")))
+        if "service" in challenge:
+            answer = httpx.get(challenge.pop("realm"), params=challenge, auth=login)
+            if answer.is_success:
+                bearer = {"Authorization": f"Bearer {answer.json()['token']}"}
+                answer = httpx.head(url, headers=bearer)
         if answer.is_error:
             raise ProviderError(f"got bad response from registry: {answer.status_code}")
         return {"name": args["name"], "sha256Digest": answer.headers["Docker-Content-Digest"]}

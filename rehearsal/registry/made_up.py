@@ -15,6 +15,8 @@ from typing import TYPE_CHECKING
 
 from werkzeug.wrappers import Request, Response
 
+from rehearsal.registry.gitea import PULL_TOKEN
+
 if TYPE_CHECKING:
     from _typeshed.wsgi import StartResponse, WSGIEnvironment
 
@@ -22,7 +24,9 @@ if TYPE_CHECKING:
 class RegistryStandIn:
     """As much of it as production asks for, by the paths of the distribution specification."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, *, takes_passwords: bool = False) -> None:
+        """`takes_passwords`: also without the token login, as Gitea does and most others do not."""
+        self._takes_passwords = takes_passwords
         self._folder = folder
 
     def wsgi_app(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
@@ -31,9 +35,22 @@ class RegistryStandIn:
     def _answer(self, request: Request) -> Response:
         if request.path == "/_ping":
             return Response("OK")
-        if request.authorization is None:
-            return Response(status=401)
+        login = request.authorization
+        if request.path == "/token" and login and login.type == "basic":
+            rights = "pull" if login.password == PULL_TOKEN else "push"
+            return Response(json.dumps({"token": rights}))
+        enough = ("pull", "push") if request.method in ("GET", "HEAD") else ("push",)
+        if not login or (login.token not in enough and not self._takes_passwords):
+            challenge = f'Bearer realm="{request.host_url}token",service="rehearsal"'
+            return Response(status=401, headers={"WWW-Authenticate": challenge})
+        return self._serve(request)
+
+    def _serve(self, request: Request) -> Response:
         match request.path.split("/")[1:]:
+            case ["v2", ""]:
+                return Response("{}")
+            case ["v2", _, _, "blobs", "uploads", ""]:
+                return Response(status=202)
             case ["v2", _, image, "tags", "list"]:
                 return Response(json.dumps({"tags": list(self._tags(image))}))
             case ["v2", _, image, "manifests", reference]:

@@ -1,0 +1,294 @@
+"""`make rehearse STACK=prod`: a copy of that stack's settings, which leads to nothing real.
+
+The original is only read, and none of its secrets is decrypted. The copy is the stack
+`rehearsal-prod`. It takes its accounts from Pulumi.rehearsal.yaml, and is made anew for each run.
+"""
+
+import base64
+import hashlib
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+from ruamel.yaml import YAML
+from ruamel.yaml.error import YAMLError
+from ruamel.yaml.scalarstring import DoubleQuotedScalarString
+
+from rehearsal import database, images, serve
+from rehearsal.home import REPOSITORY, Home, RehearsalError
+from rehearsal.kubelet.addresses import image_name
+
+Section = dict[str, Any]
+
+PLACEHOLDER: Final = "CHANGE_ME"
+_HOST: Final = "db.honeydue.test"
+_ACCOUNTS: Final = (
+    *("honeydue:hcloudToken", "honeydue:cloudflareToken", "honeydue:operator"),
+    *("docker:registryAuth", "honeydue:registry"),
+)
+_OF_THE_REAL_CLUSTER: Final = ("honeydue:images", "honeydue:move", "honeydue:inherited")
+_RUN_ON_THIS_MACHINE: Final = ("postgres", "restic", "redis", "traefik")
+"""For a pod of such an image, a program of this machine would run, with this machine's network."""
+_HARMLESS: Final = (
+    r"PATH|HOME|USER|LOGNAME|TERM|TZ|LANG|LC_\w+|TMPDIR|XDG_\w+|NO_COLOR|SSL_CERT_\w+|\w+_CA_BUNDLE|"
+    r"(?i:\w+_PROXY)|GO[A-Z]+|PYTHON\w+|HONEYDUE_REHEARSAL_\w+"
+)
+
+
+def read(stack: str) -> Section:
+    """Return a settings file, with each value spelled as it is there. Raises RehearsalError."""
+    file = REPOSITORY / f"Pulumi.{stack}.yaml"
+    try:
+        document: Section = _yaml().load(file)
+    except FileNotFoundError:
+        raise RehearsalError(f"there is no {file.name}\n  fix: make rehearse STACK=prod") from None
+    except YAMLError as error:
+        raise RehearsalError(f"{file.name} is not valid YAML\n  fix: {error}") from None
+    return document if isinstance(document, dict) else {}
+
+
+def _yaml() -> YAML:
+    editor = YAML()
+    editor.preserve_quotes = True
+    editor.width = 100_000
+    return editor
+
+
+def checkouts(stack: str) -> set[Path]:
+    """Return the folders from which that stack builds."""
+    config = _section(read(stack), "config")
+    paths = [source.get("path") for source in (*_builds(config), _section(config, "honeydue:app"))]
+    return {folder for p in paths if p and (folder := (REPOSITORY / str(p)).resolve()).is_dir()}
+
+
+def choose(home: Home, stack: str) -> None:
+    """Give the home to this stack, and drop the shell's credentials. Raises RehearsalError."""
+    zone = _section(_section(read(stack), "config"), "honeydue:dns").get("zone")
+    wanted = {"original": stack, "zone": str(zone)}
+    if home.serve_file.exists() and not wanted.items() <= serve.read(home).items():
+        raise RehearsalError(
+            "the rehearsal here is one of another stack or another domain\n"
+            f"  fix: make reset && make rehearse STACK={stack}"
+        )
+    serve.place(home)
+    serve.write(home, wanted)
+    for name in [name for name in os.environ if not re.fullmatch(_HARMLESS, name)]:
+        del os.environ[name]
+
+
+class Copy:
+    """The settings of `stack`, made fit for the rehearsal. Raises RehearsalError."""
+
+    def __init__(self, home: Home, stack: str, *, with_images: bool) -> None:
+        self.replaced: dict[str, str] = {}
+        self.untried: dict[str, str] = {}
+        """Both are for the operator: a subject → a sentence."""
+        self._home = home
+        self._document = read("rehearsal")
+        self._sample = self._document["config"]
+        self._config = _section(read(stack), "config")
+        self._secrets: dict[str, str] = {}
+        self._replace_accounts(stack)
+        self._replace_variables()
+        self._replace_database()
+        self._replace_secrets()
+        self._disconnect_rows()
+        if with_images:
+            self._use_checkouts()
+        else:
+            self._replace_checkouts()
+
+    def write(self) -> None:
+        """Write its file. Pulumi encrypts the secrets, so the environment must be the home's."""
+        file = REPOSITORY / f"Pulumi.{serve.stack(self._home)}.yaml"
+        _yaml().dump({**self._document, "config": self._config}, file)
+        secrets = [f"--secret={path}={value}" for path, value in self._secrets.items()]
+        command = ["pulumi", "config", "set-all", "--path", *secrets]
+        done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=False)
+        if done.returncode:
+            raise RehearsalError(f"Pulumi refuses these settings\n  fix: {done.stderr.strip()}")
+
+    def _replace_accounts(self, stack: str) -> None:
+        config = self._config
+        config.update({name: self._sample[name] for name in _ACCOUNTS})
+        for name in _OF_THE_REAL_CLUSTER:
+            config.pop(name, None)
+        if config.get("honeydue:k3s") == PLACEHOLDER:
+            del config["honeydue:k3s"]
+        suffix = "" if stack == "prod" else stack  # These follow from the original's name.
+        _section(config, "honeydue:cluster").setdefault("name", f"honeydue-{suffix}".rstrip("-"))
+        _section(config, "honeydue:dns").setdefault("suffix", suffix)
+        _section(config, "honeydue:dns")["zoneId"] = self._sample["honeydue:dns"]["zoneId"]
+        self.replaced["Accounts"] = "Hetzner, Cloudflare, the registry, your address and ssh key"
+        self.untried["Your vendors"] = "their tokens, limits and data, and each port in `egress`"
+
+    @property
+    def _has_the_preset(self) -> bool:
+        stages = [build.get("target") for build in _builds(self._config) if not build.get("path")]
+        return bool(self._config.get("honeydue:preset")) and "api" in stages
+
+    def _replace_variables(self) -> None:
+        samples = self._sample["honeydue:environment"]
+        for setting in ("honeydue:environment", "honeydue:secrets") if self._has_the_preset else ():
+            required = [name for name in self._sample[setting] if not name.startswith("B2_")]
+            for name in required:
+                _section(self._config, setting).setdefault(name, PLACEHOLDER)
+        names = []
+        for owner in (self._config, *_rows(self._config).values()):
+            variables = owner.get("environment") or owner.get("honeydue:environment")
+            for name in variables if isinstance(variables, dict) else ():
+                if variables and variables[name] == PLACEHOLDER:
+                    variables[name] = samples.get(name, "made-up")
+                    names.append(name)
+        if names:
+            self.replaced["Missing variables"] = ", ".join(names)
+
+    def _replace_database(self) -> None:
+        own = _section(self._config, "honeydue:database")
+        own.pop("ca", None)
+        is_used = any(row.get("database") for row in _rows(self._config).values())
+        if own.get("backups") is not None:
+            own["backups"] = self._sample["honeydue:database"]["backups"]
+            self.replaced["Backups"] = "a bucket on this machine"
+        if self._has_the_preset:
+            values = {"DB_HOST": _HOST, "DB_PORT": "5432", "DB_SSLMODE": "disable"}
+            values |= {"POSTGRES_DB": database.NAME, "POSTGRES_USER": database.NAME}
+            _section(self._config, "honeydue:environment").update(values)
+            for section in _sections(_rows(self._config)):
+                section.update({name: values[name] for name in values if name in section})
+        elif is_used or own.get("host") or own.get("backups"):
+            own.update(host=_HOST, port=5432, name=database.NAME, user=database.NAME)
+            own.update(sslMode="disable", password=PLACEHOLDER)
+            self._secrets["honeydue:database.password"] = "made/up:p@ssword"
+        else:
+            self.untried["Database"] = "honeydue:database declares none, so no pod reaches one"
+            return
+        self.replaced["Database"] = f"an empty PostgreSQL at {_HOST}, without TLS"
+
+    def _replace_secrets(self) -> None:
+        secrets = _section(self._config, "honeydue:secrets")
+        kinds = dict.fromkeys(secrets, "")
+        for row in _rows(self._config).values():
+            kinds |= _named_secrets(row, _rows(self._config).get(str(row.get("extends")), {}))
+        samples = self._sample["honeydue:secrets"] if self._has_the_preset else {}
+        for name, kind in kinds.items():
+            secrets[name] = samples.get(name, PLACEHOLDER)
+            if name not in samples:
+                self._secrets[f"honeydue:secrets.{name}"] = _made_up(name, kind)
+        if kinds:
+            self.replaced["Secrets"] = f"made-up values of {', '.join(sorted(kinds))}"
+
+    def _disconnect_rows(self) -> None:
+        """Traefik, and the programs in place of some images, have this machine's network."""
+        for name, row in _rows(self._config).items():
+            entries = row.get("middlewares")
+            for entry in list(entries) if isinstance(entries, list) else ():
+                if any({"forwardAuth", "plugin", "redis"} & {*part} for part in _sections(entry)):
+                    row["middlewares"].remove(entry)
+                    self.untried[f"Middleware of {name}"] = "it asks another server"
+            for section in _sections(row):
+                if image_name(str(section.get("image"))) in _RUN_ON_THIS_MACHINE:
+                    section["image"] = f"pretended@{section['image'].partition('@')[2]}"
+        if foreign := [name for name, row in _rows(self._config).items() if "image" in row]:
+            self.untried["Others' images"] = f"the pods of {', '.join(foreign)} run nothing"
+
+    def _sources(self) -> Iterator[tuple[Section, Section, str]]:
+        """Yield where each checkout's `path` is, and the section and the key of its commit."""
+        builds = _builds(self._config)
+        yield from [(build, build, "commit") for build in builds if build.get("path")]
+        if not all(build.get("path") for build in builds):
+            yield _section(self._config, "honeydue:app"), self._config, "honeydue:release"
+
+    def _use_checkouts(self) -> None:
+        for source, section, key in self._sources():
+            folder = REPOSITORY / str(source.get("path"))
+            try:
+                section[key] = DoubleQuotedScalarString(images.head(folder))
+            except subprocess.CalledProcessError:
+                raise RehearsalError(
+                    f"{folder} is no git checkout with a commit\n"
+                    "  fix: correct honeydue:app.path or the row's build.path; or omit IMAGES=1"
+                ) from None
+            self.replaced["Commits"] = "those that are checked out"
+
+    def _replace_checkouts(self) -> None:
+        folder = self._home.root / "placeholder"
+        with tempfile.TemporaryDirectory() as scratch:
+            for build in _builds(self._config):
+                _add_stage(Path(scratch).resolve(), build)
+            shutil.rmtree(folder, ignore_errors=True)
+            images.make_checkout(Path(scratch), folder)
+        for source, section, key in self._sources():
+            source["path"] = str(folder)
+            section[key] = DoubleQuotedScalarString(images.head(folder))
+            self.untried["Your code"] = "its pods run nothing. IMAGES=1 builds and runs it"
+
+
+def _add_stage(folder: Path, build: Section) -> None:
+    parts = (build.get("context") or ".", build.get("dockerfile") or "Dockerfile")
+    file = folder.joinpath(*map(str, parts)).resolve()
+    if file.is_relative_to(folder):
+        file.parent.mkdir(parents=True, exist_ok=True)
+        arguments = "".join(f"ARG {name}\n" for name in _section(build, "args"))
+        stages = file.read_text() if file.exists() else ""
+        if target := build.get("target"):
+            file.write_text(f"FROM scratch AS {target}\n{arguments}{stages}")
+        else:
+            file.write_text(f"{stages or 'FROM scratch'}\n{arguments}")
+
+
+def _named_secrets(row: Section, extended: Section) -> dict[str, str]:
+    """Return name → the field that names it, without those that the program makes itself."""
+    named: dict[str, str] = {}
+    fields = {name: row.get(name) for name in ("secrets", "build", "files", "middlewares")}
+    for section in _sections(fields):
+        for key, value in section.items():
+            if key == "secrets" and isinstance(value, list):
+                named |= dict.fromkeys(map(str, value), key)
+            elif isinstance(value, dict) and value.get("secret"):
+                named[str(value["secret"])] = key
+    complete = {**extended, **row}
+    generated = [*_section(complete, "database")]
+    generated += ["REDIS_URL", "REDIS_PASSWORD"] if "redis" in str(complete.get("calls")) else []
+    return {name: kind for name, kind in named.items() if name not in generated}
+
+
+def _made_up(name: str, kind: str) -> str:
+    """It is the same in each run. A list of users has `rehearsal`, with that password."""
+    if kind == "basicAuth":
+        return f"rehearsal:{{SHA}}{base64.b64encode(hashlib.sha1(b'rehearsal').digest()).decode()}"
+    if kind == "digestAuth":
+        return f"rehearsal:traefik:{hashlib.md5(b'rehearsal:traefik:rehearsal').hexdigest()}"
+    return hashlib.sha256(name.encode()).hexdigest()
+
+
+# Settings may have any form. What is wrong stays, and the program names it.
+
+
+def _section(parent: Section, name: str) -> Section:
+    if parent.get(name) is None:
+        parent[name] = {}
+    return parent[name] if isinstance(parent[name], dict) else {}
+
+
+def _rows(config: Section) -> dict[str, Section]:
+    table = _section(config, "honeydue:services")
+    return {name: row for name, row in table.items() if isinstance(row, dict)}
+
+
+def _builds(config: Section) -> list[Section]:
+    return [row["build"] for row in _rows(config).values() if isinstance(row.get("build"), dict)]
+
+
+def _sections(value: object) -> Iterator[Section]:
+    """Yield every mapping in it, however deep."""
+    if isinstance(value, dict):
+        yield value
+        value = [*value.values()]
+    for part in value if isinstance(value, list) else ():
+        yield from _sections(part)

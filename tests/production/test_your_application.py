@@ -1,0 +1,91 @@
+"""Follows docs/your-application.md. Each test goes on from the one before."""
+
+from __future__ import annotations
+
+import base64
+import re
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from rehearsal import images, serve
+from rehearsal.home import EXAMPLE, Home
+from rehearsal.registry.gitea import PULL_TOKEN
+from tests.production.operator import OPS, ROOT, Operator
+from tests.production.test_table import objects, said, templates
+from tests.production.user import User
+from tests.settings.sample import SSH_KEY
+
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+
+PAGE: Final = (ROOT / "docs/your-application.md").read_text()
+SETTINGS, REHEARSAL, _ = re.findall(r"(?s)```\w+\n(.*?)```", PAGE)
+REAL: Final = "a-real-credential"
+SHELL: Final = (
+    *("HCLOUD_TOKEN", "CLOUDFLARE_API_TOKEN", "AWS_SECRET_ACCESS_KEY", "PGPASSWORD", "KUBECONFIG"),
+    *("PULUMI_ACCESS_TOKEN", "PULUMI_CONFIG_PASSPHRASE", "PULUMI_BACKEND_URL", "BUILDX_BUILDER"),
+)
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have a production of their own."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    operator = Operator.in_folder(tmp_path_factory.mktemp("notes"))
+    images.make_checkout(EXAMPLE, operator.checkout.with_name("notes"))
+    yield operator
+    operator.rehearsal("reset")
+
+
+def test_a_rehearsal_leaves_the_file_as_it_was_and_has_none_of_the_shells_credentials(
+    operator: Operator,
+) -> None:
+    file = operator.checkout / "Pulumi.prod.yaml"
+    locked = f"{SETTINGS}  honeydue:hcloudToken: {{ secure: {REAL} }}\nencryptionsalt: {REAL}\n"
+    file.write_text(locked)
+    answer = operator.rehearsal("--stack", "prod", **dict.fromkeys(SHELL, REAL))
+    print(answer.text)
+    assert answer.code == 0
+    assert re.search("(?s)What was replaced.*SESSION_KEY.*could not try.*Your code", answer.out)
+    assert User(operator).statuses(host="notes.acme.dev") == {200}
+    assert file.read_text() == locked
+    assert REAL not in file.with_name("Pulumi.rehearsal-prod.yaml").read_text()
+    assert REAL not in Path(f"/proc/{serve.serving(Home(operator.home))}/environ").read_text()
+
+
+def test_the_row_gets_a_restored_database_and_is_rebuilt(operator: Operator) -> None:
+    restore, rebuild = (re.sub(r"\bops ", "python -m ops ", s) for s in REHEARSAL.splitlines()[2:])
+    (switch,) = re.findall("pulumi config .*", said(operator, "sh", "-c", restore))
+    operator.must("sh", "-c", switch)
+    operator.up()
+    said(operator, "sh", "-c", rebuild)
+    (source,) = templates(operator)["web"]["spec"]["containers"][0]["envFrom"]
+    url = objects(operator, "secrets")[source["secretRef"]["name"]]["data"]["DATABASE_URL"]
+    assert b":made%2Fup%3Ap%40ssword@db.honeydue.test:5432/restored?" in base64.b64decode(url)
+    query = ("--", "-Atc", "SELECT current_database()")
+    assert "restored" in said(operator, *OPS, "database", "psql", *query)
+
+
+def test_one_run_of_init_leads_to_the_preview(operator: Operator, tmp_path: Path) -> None:
+    operator.rehearsal("down")
+    shutil.rmtree(Home(operator.home).clouds)  # The stand-ins now play the real, empty accounts.
+    (operator.checkout / "Pulumi.prod.yaml").write_text(SETTINGS)
+    (tmp_path / ".ssh").mkdir()
+    (tmp_path / ".ssh/id_ed25519.pub").write_text(SSH_KEY)
+    shell = {"HOME": str(tmp_path), "PULUMI_STACK": "prod"}
+    shell["PULUMI_CONFIG_PASSPHRASE"] = "Kq7vT2mZx9Lw4Rb8Nc3Hd6Jf1Gs5Pw0Yt2Ue4Io6"
+    answers = (
+        *("", "registry.acme.dev/acme", "", "h" * 64, "c" * 40, "a-token-that-pushes", PULL_TOKEN),
+        *("a-session-key", "pg.vendor.net", "notes", "notes", "a-password"),
+        *("s3.vendor.net", "nbg1", "notes-backups", "an-access-key", "a-secret-key"),
+    )
+    text = operator.must(*OPS, "init", typed="\n".join(answers) + "\n", **shell)
+    print(text)
+    assert not re.search("Not taken|not checked|treytartt", text)
+    assert "web reaches only these ports outside: 443, 587, 5432" in text
