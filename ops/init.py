@@ -57,6 +57,14 @@ PERMISSIONS: Final = {
     "Zone WAF Edit": ("POST", "zones/{zone}/rulesets"),
 }
 
+BUCKET: Final = {
+    "endpoint": "The S3 endpoint for the backups, such as s3.us-west-004.backblazeb2.com",
+    "region": "Its region, such as us-west-004",
+    "bucket": "The name of an empty bucket there",
+    "accessKey": "The id of a key for that bucket",
+    "secretKey": "That key",
+}
+
 PLACES: Final = {
     **{"nbg1": "Nuremberg", "fsn1": "Falkenstein", "hel1": "Helsinki"},
     **{"ash": "Ashburn, Virginia", "hil": "Hillsboro, Oregon", "sin": "Singapore"},
@@ -115,7 +123,7 @@ def init(
 
 class Question(NamedTuple):
     path: str  # of its setting
-    answer: Callable[[], str]  # finds the value, or asks for it
+    answer: Callable[[], str | int]  # finds the value, or asks for it
     secret: bool = False
 
 
@@ -178,21 +186,24 @@ def _about_the_database(stack: Stack) -> Iterator[Question]:
     table = table_of(stack.config())
     has_backups = value(stack.config(), "honeydue:database.backups") is not None
     if not is_honeydue(table) and (has_backups or any(row.database for row in table.values())):
-        for part in ("host", "name", "user", "password"):
-            yield _about_a_field("database", part)
+        yield _about_a_field("database.host", "PostgreSQL's host, such as pg1.provider.net")
+        port = partial(ask, "Its port", validators.number(1, 65535), "5432")
+        yield Question("honeydue:database.port", lambda: int(port()))
+        yield _about_a_field("database.name", f"The name of the database of {stack.name}")
+        yield _about_a_field("database.user", "The application's user there")
+        yield _about_a_field("database.password", "That user's password")
     if has_backups:
-        for part in ("endpoint", "region", "bucket", "accessKey", "secretKey"):
-            yield _about_a_field("database", "backups", part)
+        for part, question in BUCKET.items():
+            yield _about_a_field(f"database.backups.{part}", question)
         random = partial(secrets.token_urlsafe, 48)
         yield Question("honeydue:database.backups.password", random, secret=True)
 
 
-def _about_a_field(*place: str) -> Question:
-    field = messages.fields(settings.Settings)[place]
-    path = f"honeydue:{'.'.join(place)}"
+def _about_a_field(setting: str, question: str) -> Question:
+    field = messages.fields(settings.Settings)[tuple(setting.split("."))]
     is_secret = messages.is_secret(field)
-    answer = partial(ask, path, _rule(field.rebuild_annotation()), hidden=is_secret)
-    return Question(path, answer, is_secret)
+    answer = partial(ask, question, _rule(field.rebuild_annotation()), hidden=is_secret)
+    return Question(f"honeydue:{setting}", answer, is_secret)
 
 
 def _about_placeholders(stack: Stack) -> Iterator[Question]:

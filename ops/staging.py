@@ -20,7 +20,8 @@ _COPIED: Final = (
     *(ENVIRONMENT, "honeydue:registry", "docker:registryAuth", K3S, PRESET),
 )
 _GIVEN_TO_PODS: Final = (
-    r"honeydue:(environment|services\..*\b(environment|args|text|command|value))\b"
+    r"honeydue:(environment|services\..*\b("
+    r"environment|args|text|entrypoint|command|preDeploy(?=\[)|address|value))\b"
 )
 
 

@@ -115,6 +115,9 @@ class Copy:
 
     def _replace_accounts(self, stack: str) -> None:
         config = self._config
+        for section in _sections(config):
+            if "secure" in section:  # It would need the original's passphrase.
+                section.update(self._sample["honeydue:hcloudToken"])
         config.update({name: self._sample[name] for name in _ACCOUNTS})
         for name in _OF_THE_REAL_CLUSTER:
             config.pop(name, None)
@@ -205,6 +208,7 @@ class Copy:
             yield _section(self._config, "honeydue:app"), self._config, "honeydue:release"
 
     def _use_checkouts(self) -> None:
+        print("Your Dockerfiles' steps get this machine's network, and none of your secrets.")
         for source, section, key in self._sources():
             folder = REPOSITORY / str(source.get("path"))
             try:

@@ -63,7 +63,12 @@ find_data() {
       fi
       case $(state_of "$peer") in
         master) ;;
-        silent) is_ready "$peer" || continue ;;
+        silent)
+          if ! is_ready "$peer"; then # Perhaps only its Redis hangs.
+            copy_files "$peer" && return
+            continue
+          fi
+          ;;
         *)
           copy_files "$peer" && return
           [ -e incoming/none ] && continue
@@ -87,12 +92,7 @@ find_data() {
 # A master that ends without FAILOVER first gives its replica everything.
 is_gone() {
   peers | grep -qxF "$1" || return 0
-  is_ready "$1" && return 1
-  case $(state_of "$1") in
-    silent) has_passed "$answered" "$PATIENCE" ;;
-    down) replication 'master_link_down_since_seconds:[0-9]' ;;
-    *) return 1 ;;
-  esac
+  ! is_ready "$1" && has_passed "$answered" "$PATIENCE" && [ "$(state_of "$1")" = silent ]
 }
 
 # The old pod's hook does not run while its kubelet is silent. Then this pod asks for the exchange.
@@ -176,7 +176,8 @@ END
     while replication 'role:master|failover-in-progress'; do
       redis-cli FAILOVER TIMEOUT 5000
       sleep 0.2
-      if has_passed "$began" "$PATIENCE" && { [ -z "$(peers)" ] || other_master; }; then break; fi
+      if has_passed "$began" "$PATIENCE" && other_master; then break; fi
+      if has_passed "$began" 60 && [ -z "$(peers)" ]; then break; fi # No successor has started.
     done
     ;;
   files)

@@ -25,6 +25,9 @@ from honeydue.config.timeouts import rollout_seconds
 from honeydue.kubernetes.manifests import labels, metadata, strategy
 from honeydue.kubernetes.namespace import Namespace
 
+Ports = dict[int, tuple[str, int | str]]
+"""A port of a Service → its name, and the pod's port."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class WorkloadsArgs:
@@ -135,9 +138,7 @@ class Workloads(pulumi.ComponentResource):
     def _service(self, service: Service, own_port: int) -> core.Service:
         about = metadata(service.name, self._args.namespace.namespace, service.name)
         about["annotations"] = SKIP_AWAIT
-        ports = service_ports(own_port, _declared_ports(service.name))
-        ports |= {port: f"port-{port}" for port in service.expose}
-        targets: dict[int, int | str] = {port: port for port in service.expose}
+        ports = service_ports(own_port, service.expose, _declared_ports(service.name))
         return core.Service(
             f"{self._name}-{service.name}-service",
             metadata=about,
@@ -145,13 +146,8 @@ class Workloads(pulumi.ComponentResource):
                 "type": "ClusterIP",
                 "selector": {NAME: service.name},
                 "ports": [
-                    {
-                        "name": name,
-                        "port": port,
-                        "target_port": targets.get(port, "http"),
-                        "protocol": "TCP",
-                    }
-                    for port, name in ports.items()
+                    {"name": name, "port": port, "target_port": target, "protocol": "TCP"}
+                    for port, (name, target) in ports.items()
                 ],
             },
             opts=self._options([]),
@@ -203,18 +199,20 @@ class Workloads(pulumi.ComponentResource):
         return [role, binding, account]
 
 
-def service_ports(own: int, before: Mapping[int, str]) -> dict[int, str]:
-    """Return port → name for a Service. All lead to the pod's port, whichever that is.
+def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
+    """80 and `own` lead to the pod's port, whichever that is, so `http://api:8000` works, too.
 
-    `http://api:8000` works beside `http://api`. The port before this one stays for old callers.
+    Earlier ports stay for old callers. They open nothing, because the policies decide that.
     """
-    previous = [port for port in before if port not in (80, own)][:1]
-    names = {**before, 80: "http"}
-    return {port: names.get(port, f"port-{port}") for port in (80, own, *previous)}
+    ports: Ports = {80: ("http", "http"), **before}
+    for port in (own, *exposed):
+        name = ports[port][0] if port in ports else f"port-{port}"
+        ports[port] = name, "http" if port == own else port
+    return ports
 
 
-def _declared_ports(name: str) -> dict[int, str]:
+def _declared_ports(name: str) -> Ports:
     """Return the ports that the last run gave this Service, in its order."""
     manifests = [entry["inputs"] for entry in state.objects() if entry["type"].endswith(":Service")]
     ports = [port for item in manifests if name_of(item) == name for port in item["spec"]["ports"]]
-    return {port["port"]: port["name"] for port in ports if port["targetPort"] == "http"}
+    return {port["port"]: (port["name"], port["targetPort"]) for port in ports}

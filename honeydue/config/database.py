@@ -79,9 +79,10 @@ class DatabaseSettings(Section):
         if form in PARTS:
             return connection[form]
         scheme, _, query = ("postgresql://" if form == "url" else form).partition("://")
-        if not query:
-            query = f"?sslmode={connection['sslMode']}"
-            query += f"&sslrootcert={CA_PATH}" if self.ca else ""
+        options = [*filter(None, query.removeprefix("?").split("&"))]
+        if not any(option.startswith("ssl") for option in options):
+            options.append(f"sslmode={connection['sslMode']}")
+            options += [f"sslrootcert={CA_PATH}"] if self.ca else []
         escaped = {part: quote(value, safe="") for part, value in connection.items()}
         address = "{user}:{password}@{host}:{port}/{name}".format_map(escaped)
-        return f"{scheme}://{address}{query.removesuffix('?')}"
+        return f"{scheme}://{address}?{'&'.join(options)}"

@@ -407,8 +407,10 @@ class Settings(Section):
                 yield ("database", part), cause, REMOVE
             elif users and part not in self.connection:
                 yield place, f"is missing: {users[0]} needs it", ""
-        for pod in services.with_pre_deploy_jobs(self.services):
-            for name in pod.database.keys() & {*self.secrets, *self.environment}:
+        sources = {preset.database_place(part, self.services)[1] for part in PARTS}
+        others = {*self.secrets, *self.environment} - sources
+        for pod in self.services.values():
+            for name in pod.database.keys() & others:
                 place = ("secrets" if name in self.secrets else "environment", name)
                 yield place, f"is said already: {pod.row} gets it from honeydue:database", REMOVE
 
@@ -419,6 +421,9 @@ class Settings(Section):
             excess = preset.too_many_connections(self.database, self.services, self.environment)
             for place, cause, right in excess:
                 yield ("environment", *place), cause, right
+        elif self.preset:
+            fix = Advice("give honeyDue's API its build.target again; or delete this line")
+            yield ("preset",), "gives no defaults and opens no port: no row builds its stage", fix
         if backups := self.database.backups:
             host = backups.host or self.connection["host"]
             if "-pooler." in host:

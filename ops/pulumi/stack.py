@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import chdir, contextmanager, suppress
 from datetime import datetime, timedelta
 from functools import cache, cached_property
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, Final
 
@@ -502,9 +503,9 @@ def _edit(file: Path, path: str, value: Any) -> None:
     document = editor.load(file)
     *parents, last = (int(key) if key.isdigit() else key for key in re.findall(r"[^.\[\]]+", path))
     section = document["config"]
-    for key in parents:
-        if isinstance(section, dict) and section.get(key) is None:
-            section[key] = {}
+    for key, below in pairwise([*parents, last]):
+        if isinstance(section, dict) and section.get(key) in (None, []):
+            section[key] = [None] if below == 0 else {}
         section = section[key]
     if value is None:
         section.pop(last, None)

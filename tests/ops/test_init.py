@@ -100,7 +100,7 @@ def test_a_new_stack_gets_the_newest_tried_k3s_although_stable_is_newer(
     stack.create()
     question = next(init._about_the_rest(stack))
     assert question.path == "honeydue:k3s"
-    assert question.answer().startswith("v1.36.6+k3s1@")
+    assert str(question.answer()).startswith("v1.36.6+k3s1@")
 
 
 @pytest.mark.usefixtures("hetzner", "cloudflare")
@@ -185,14 +185,14 @@ def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
     stack.set("honeydue:services.api.environment", {"S3_BUCKET": "media", "LANGUAGE": "de"})
     answer(
         *("notes", "no", "registry.acme.dev/acme", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
-        *("builds-token", "nodes-token", "pg.vendor.net", "notes", "notes", "a-password"),
+        *("builds-token", "nodes-token", "pg.vendor.net", "", "notes", "notes", "a-password"),
     )
     init.init(stack)
     assert stack.settings().image_prefix == "registry.acme.dev/acme/notes"
     assert not stack.settings().environment
 
     staging = Stack("staging", clone)
-    answer("", "1", "trial-media", HCLOUD, "pg.vendor.net", "trial", "trial", "b-password")
+    answer("", "1", "trial-media", HCLOUD, "pg.vendor.net", "", "trial", "trial", "b-password")
     init.init(staging)
     assert "LANGUAGE" in capsys.readouterr().out
     settings = staging.settings()

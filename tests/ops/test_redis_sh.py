@@ -304,3 +304,26 @@ def test_redis_loses_no_key_to_zeros_at_the_end_of_its_append_only_file(
     pod.start_and_wait()
     assert pod.ask("DBSIZE") == "20000"
     assert (pod.folder / "log").read_text().startswith("damaged file: its end")
+
+
+def test_a_new_pod_takes_the_files_of_a_redis_that_hangs(pods: tuple[RedisPod, RedisPod]) -> None:
+    old, new = pods
+    assert old.process
+    old.process.send_signal(signal.SIGSTOP)
+    old.dns.write_text("")
+    with old.sidecar():
+        new.start_and_wait()
+    assert new.ask("DBSIZE") == "20000"
+
+
+def test_a_replica_does_not_replace_a_master_whose_container_restarts(
+    pods: tuple[RedisPod, RedisPod],
+) -> None:
+    old, new = pods
+    new.start_and_wait()
+    old.end()
+    old.dns.write_text("")
+    time.sleep(2)
+    old.start_and_wait()
+    old.ask("SET", "after", "its restart")
+    soon(lambda: new.ask("GET", "after") == "its restart")

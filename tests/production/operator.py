@@ -120,6 +120,8 @@ class Operator:
                 output += more
             time.sleep(after)
             os.killpg(process.pid, signal.SIGKILL)
+            # Pulumi starts each plugin in a process group of its own.
+            subprocess.run(["pkill", "-KILL", "--session", str(process.pid)], check=False)
 
     @contextmanager
     def terminal(self, *command: str) -> Iterator[Terminal]:

@@ -48,7 +48,7 @@ def test_users_of_production_and_of_staging_notice_nothing_of_each_other(
         assert len(pods(user, OTHER) - pods(user, API)) == 1
         operator.must("pulumi", "destroy", "--yes", "--skip-preview", PULUMI_STACK="staging")
         for stack in ("staging", "prod"):
-            operator.must("pulumi", "stack", "rm", "--yes", stack)
+            operator.must("pulumi", "stack", "rm", "--yes", "--preserve-config", stack)
     assert [address for address in served if address[1] != 200] == []
     assert Home(operator.home).kubeconfig.read_text() == kubeconfig
     assert operator.changes() == {}

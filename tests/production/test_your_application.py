@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import re
 import shutil
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -60,7 +61,8 @@ def test_a_rehearsal_leaves_the_file_as_it_was_and_has_none_of_the_shells_creden
 
 
 def test_the_row_gets_a_restored_database_and_is_rebuilt(operator: Operator) -> None:
-    restore, rebuild = (re.sub(r"\bops ", "python -m ops ", s) for s in REHEARSAL.splitlines()[2:])
+    lines = REHEARSAL.replace("ops ", "python -m ops ")
+    restore, rebuild = lines.replace("python", sys.executable).splitlines()[2:]
     (switch,) = re.findall("pulumi config .*", said(operator, "sh", "-c", restore))
     operator.must("sh", "-c", switch)
     operator.up()
@@ -82,7 +84,7 @@ def test_one_run_of_init_leads_to_the_preview(operator: Operator, tmp_path: Path
     shell["PULUMI_CONFIG_PASSPHRASE"] = "Kq7vT2mZx9Lw4Rb8Nc3Hd6Jf1Gs5Pw0Yt2Ue4Io6"
     answers = (
         *("", "registry.acme.dev/acme", "", "h" * 64, "c" * 40, "a-token-that-pushes", PULL_TOKEN),
-        *("a-session-key", "pg.vendor.net", "notes", "notes", "a-password"),
+        *("a-session-key", "pg.vendor.net", "", "notes", "notes", "a-password"),
         *("s3.vendor.net", "nbg1", "notes-backups", "an-access-key", "a-secret-key"),
     )
     text = operator.must(*OPS, "init", typed="\n".join(answers) + "\n", **shell)

@@ -134,7 +134,10 @@ def test_probes_spare_a_busy_pod_and_a_terminating_one_finishes_its_requests(nam
     assert "tcpSocket" in container["livenessProbe"]
     for probe in (container["startupProbe"], container["readinessProbe"]):
         if name != "redis":  # the api refuses a Host that is not in ALLOWED_HOSTS
-            assert probe["httpGet"]["httpHeaders"] == [{"name": "Host", "value": HOSTS[name]}]
+            assert probe["httpGet"]["httpHeaders"] == [
+                {"name": "Host", "value": HOSTS[name]},
+                {"name": "X-Forwarded-Proto", "value": "https"},
+            ]
     hook = container["lifecycle"]["preStop"]
     waits = REDIS.dns_seconds if name == "redis" else hook["sleep"]["seconds"]
     assert waits >= 5, "Traefik still sends requests"

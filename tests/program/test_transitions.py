@@ -28,7 +28,7 @@ IMAGE: Final = f"app@sha256:{'1f' * 32}"
 
 
 def a_row(port: int = 8000, database: int = 5432, **fields: Any) -> dict[str, Any]:
-    return {"image": IMAGE, "port": port, "environment": {"DB_PORT": str(database)}, **fields}
+    return {"image": IMAGE, "port": port, "egress": [database], **fields}
 
 
 def pages_of(name: str) -> list[Any]:
@@ -103,7 +103,7 @@ def needs(callers: Rows, callees: Rows) -> Iterator[tuple[str, str, int]]:
     """Yield the connections from the pods of one table to those of another."""
     ports = {name: row["port"] for name, row in callees.items()} | {"redis": 6379}
     for name, row in callers.items():
-        yield name, APPLE, int(row["environment"]["DB_PORT"])
+        yield name, APPLE, row["egress"][0]
         pages = [entry["errors"]["service"]["name"] for entry in row.get("middlewares", ())]
         for client, servers in (
             (name, row.get("calls", ())),
@@ -157,10 +157,9 @@ def test_from_nothing_and_from_another_table_each_pod_has_what_it_needs(
 
 @given(st.lists(st.sampled_from([80, 3000, 8000, 8080]), min_size=1))
 def test_a_service_keeps_the_port_of_its_old_callers(history: list[int]) -> None:
-    ports = {80: "http", 8000: "own"}
-    for old, new in zip([8000, *history], history, strict=False):
-        name = ports[old]
-        ports = service_ports(new, ports)
-        assert ports[old] == name
-        assert {80, new} <= ports.keys()
-        assert list(service_ports(new, ports).items()) == list(ports.items())
+    ports = service_ports(8000, [4434], {8000: ("own", "http")})
+    for port in history:
+        new = service_ports(port, [], ports)
+        assert ports.items() <= new.items()
+        assert new[port][1] == new[80][1] == "http"
+        ports = new

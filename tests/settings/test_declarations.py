@@ -24,7 +24,12 @@ def test_without_the_preset_a_stage_named_api_gets_and_needs_nothing() -> None:
 
 
 def test_a_row_gets_the_database_under_its_own_names_and_its_port_is_open() -> None:
-    forms = {"URL": "url", "ECTO": "ecto://?ssl=true", "DB_NAME": "name", "DB_PASS": "password"}
+    forms = {
+        "URL": "postgres://?pool=5",
+        "ECTO": "ecto://?ssl=true",
+        "DB_NAME": "name",
+        "DB_PASS": "password",
+    }
     settings = sample.settings(
         ANOTHER_PRODUCT,
         config("database", DATABASE),
@@ -34,7 +39,7 @@ def test_a_row_gets_the_database_under_its_own_names_and_its_port_is_open() -> N
     values = settings.values_of(settings.services["cleanup"])
     url = urlsplit(values["URL"])
     assert [unquote(str(part)) for part in (url.username, url.password)] == ["me@db", PASSWORD]
-    assert values["URL"].endswith("@pg.vendor.net:5432/a%20b?sslmode=verify-full")
+    assert values["URL"].endswith("@pg.vendor.net:5432/a%20b?pool=5&sslmode=verify-full")
     assert values["ECTO"] == url._replace(scheme="ecto", query="ssl=true").geturl()
     assert (values["DB_NAME"], values["DB_PASS"]) == ("a b", PASSWORD)
     assert settings.egress_of(settings.services["cleanup"]) == [443, 587, 5432]

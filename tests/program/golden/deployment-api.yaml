@@ -3,7 +3,7 @@ kind: Deployment
 metadata:
   annotations:
     honeydue.com/image-tag: 237c6b8
-    honeydue.com/spec-hash: 35013ab23b
+    honeydue.com/spec-hash: bd25fdb0b1
     kubernetes.io/change-cause: gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
@@ -67,6 +67,8 @@ spec:
             httpHeaders:
             - name: Host
               value: api.myhoneydue.com
+            - name: X-Forwarded-Proto
+              value: https
             path: /api/health/
             port: http
           periodSeconds: 5
@@ -89,6 +91,8 @@ spec:
             httpHeaders:
             - name: Host
               value: api.myhoneydue.com
+            - name: X-Forwarded-Proto
+              value: https
             path: /api/health/
             port: http
           periodSeconds: 5
