@@ -17,7 +17,7 @@ from honeydue.application.configuration import Configuration
 from honeydue.application.pods import pod_spec
 from honeydue.application.rollout import SKIP_AWAIT, After, Steps, workload_annotations
 from honeydue.clients import state
-from honeydue.clients.kubernetes import NAME, TAG_ANNOTATION, name_of
+from honeydue.clients.kubernetes import DEFAULT_CONTAINER, NAME, TAG_ANNOTATION, name_of
 from honeydue.config import order, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
@@ -102,7 +102,10 @@ class Workloads(pulumi.ComponentResource):
 
     def _pod(self, service: Service) -> core.PodTemplateSpecArgsDict:
         spec = pod_spec(service, self._image(service), self._args.configuration.of(service))
-        return {"metadata": {"labels": labels(service.name)}, "spec": spec}
+        about: ObjectMetaArgsDict = {"labels": labels(service.name)}
+        if service.calls:  # Else kubectl names the init container in each `logs` and `exec`.
+            about["annotations"] = {DEFAULT_CONTAINER: service.row}
+        return {"metadata": about, "spec": spec}
 
     def _metadata(self, service: Service, spec: Mapping[str, Any]) -> ObjectMetaArgsDict:
         # `kubectl rollout history` lists the change cause beside each revision.

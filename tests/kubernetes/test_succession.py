@@ -90,6 +90,13 @@ def test_a_singleton_on_a_lost_node_gets_no_successor(cluster: Cluster) -> None:
         cluster.delete("Node", "lost")
 
 
+def test_a_rollout_without_progress_ends_at_its_deadline(cluster: Cluster) -> None:
+    create(cluster, "unplaced", schedulerName="nobody", terminationGracePeriodSeconds=1)
+    cluster.patch("Deployment", "unplaced", spec={"progressDeadlineSeconds": 1})
+    with pytest.raises(OpsError, match="no progress for 2 seconds"):
+        rollout.wait(cluster, "unplaced", no_report)
+
+
 def test_a_job_that_has_run_does_not_run_again_for_another_time(cluster: Cluster) -> None:
     ran, wanted = (datetime.now(UTC) - timedelta(minutes=ago) for ago in (2, 1))
     schedule = f"{wanted:%M %H} * * *"

@@ -3,7 +3,7 @@ kind: Deployment
 metadata:
   annotations:
     honeydue.com/image-tag: 237c6b8
-    honeydue.com/spec-hash: bd25fdb0b1
+    honeydue.com/spec-hash: 7e6ae94a27
     kubernetes.io/change-cause: gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
@@ -29,6 +29,8 @@ spec:
     type: RollingUpdate
   template:
     metadata:
+      annotations:
+        kubectl.kubernetes.io/default-container: api
       labels:
         app.kubernetes.io/managed-by: pulumi
         app.kubernetes.io/name: api

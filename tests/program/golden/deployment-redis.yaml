@@ -2,7 +2,7 @@ apiVersion: apps/v1
 kind: Deployment
 metadata:
   annotations:
-    honeydue.com/spec-hash: 4146ce461b
+    honeydue.com/spec-hash: 75f8620460
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue
     pulumi.com/patchForce: 'true'
     pulumi.com/skipAwait: 'true'
@@ -191,5 +191,5 @@ spec:
           sizeLimit: 5Gi
         name: data
       - configMap:
-          name: honeydue-redis-config-8476e3bd4d
+          name: honeydue-redis-config-cfde9f33e7
         name: config
