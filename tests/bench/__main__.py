@@ -13,7 +13,9 @@ import shlex
 import sys
 import tempfile
 import time
+from collections.abc import Callable
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from statistics import median
 from typing import Final
@@ -48,12 +50,12 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 
 | this | takes so many times as long as | |
 |---|---|---|
-| a preview with nothing to change | a preview of an empty program | **{preview:.1f}** |
-| that preview | that of version 2.0, without summary and drift | **{version_2:.2f}** |
-| that preview with 5 managers and 10 agents | the one with 3 managers | **{nodes:.1f}** |
-| that preview with 30 services | the one with 3 | **{services:.1f}** |
-| `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | {deploy} |
-| `ops rollback` of that change | `kubectl rollout undo` | {rollback} |
+| a preview with nothing to change | a preview of an empty program | **{preview}** |
+| that preview | that of version 2.0, without summary and drift | **{version_2}** |
+| that preview with 5 managers and 10 agents | the one with 3 managers | **{nodes}** |
+| that preview with 30 services | the one with 3 | **{services}** |
+| `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | **{deploy}** |
+| `ops rollback` of that change | `kubectl rollout undo` | **{rollback}** |
 
 Each of the 27 other services has a port, and every third one a host.
 
@@ -160,27 +162,22 @@ def measure(operator: Operator, folder: Path) -> str:
     print("a rehearsal from nothing", flush=True)
     rehearsed = operator.rehearsal(*([] if no_images else ["--images"]))
     assert rehearsed.code == 0, rehearsed.text
-    print("previews", flush=True)
-    preview = preview_against_empty(operator, folder / "empty")
-    version_2 = preview_against_version_2(operator, folder / "old")
-    print("more services", flush=True)
-    services = thirty_services_against_three(operator)
-    print("releases", flush=True)
-    deploy = "needs root" if no_images else f"**{deploy_against_by_hand(operator):.1f}**"
-    print("rollbacks", flush=True)
-    rollback = "needs root" if no_images else f"**{rollback_against_by_hand(operator):.2f}**"
-    print("more nodes", flush=True)
+    measurements: dict[str, Callable[[Operator], float]] = {
+        "rollback": rollback_against_by_hand,
+        "version_2": partial(preview_against_version_2, folder=folder / "old"),
+        "preview": partial(preview_against_empty, folder=folder / "empty"),
+        "deploy": deploy_against_by_hand,
+        "services": thirty_services_against_three,
+        "nodes": more_nodes_against_three,
+    }
+    figures = dict.fromkeys(("deploy", "rollback") if no_images else (), "needs root")
+    for name in [name for name in measurements if name not in figures]:
+        print(f"{name}: ", end="", flush=True)
+        figures[name] = f"{measurements[name](operator):.2f}"
+        print(figures[name], flush=True)
+    date = f"{datetime.now(UTC):%Y-%m-%d}"
     return PAGE.format(
-        date=f"{datetime.now(UTC):%Y-%m-%d}",
-        pulumi=PULUMI_VERSION,
-        cores=os.cpu_count(),
-        rounds=ROUNDS,
-        preview=preview,
-        version_2=version_2,
-        services=services,
-        deploy=deploy,
-        rollback=rollback,
-        nodes=more_nodes_against_three(operator),
+        date=date, pulumi=PULUMI_VERSION, cores=os.cpu_count(), rounds=ROUNDS, **figures
     )
 
 
