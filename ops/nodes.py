@@ -37,6 +37,7 @@ from ops.lock import acquire_lock, break_cluster_lock
 from ops.pulumi.changes import K3S
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
+from ops.pulumi.state import note_applied
 from ops.terminal import confirmed, paint, phase, table
 from ops.vendors import images, k3s
 
@@ -185,6 +186,8 @@ def run(
             plan or begin(maintenance.cluster, command, steps, str(maintenance.k3s)),
             order,
         )
+        if command == "upgrade":
+            note_applied(stack, {K3S: str(maintenance.k3s)})
     return True
 
 

@@ -14,7 +14,9 @@ from typing import Any, Final
 
 from honeydue.clients.kubernetes import dig
 from honeydue.clients.state import SECRET
+from honeydue.config.changes import Change, applied
 from honeydue.errors import OpsError
+from honeydue.release.store import STASH
 from ops.pulumi.stack import Exported, Stack
 from ops.terminal import say
 from ops.vendors.inventory import VENDORS, Existing, Vendors
@@ -136,6 +138,21 @@ def put(state: Exported, resource: Resource) -> None:
                 resources.insert(place, entry)
             return
     resources.append(entry)
+
+
+def note_applied(stack: Stack, change: Change) -> None:
+    """Remember infrastructure that was changed without `up`, because a rollback applies that."""
+    stack.forget()
+    before = stack.releases().infrastructure
+    after = applied(before, change)
+    if not before or after == before or pending_types(stack.state()):  # An import drops those.
+        return
+    state = stack.export()
+    for entry in state["resources"]:
+        if entry["urn"].endswith(f"{STASH}::infrastructure"):
+            for values in (entry["inputs"], entry["outputs"]):
+                values["input"] = _secret(json.dumps(after, sort_keys=True))
+    stack.replace_state(state)
 
 
 def drop_dead_links(state: Exported) -> None:

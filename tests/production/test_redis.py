@@ -66,6 +66,9 @@ def test_an_upgrade_of_all_nodes_loses_no_reminder_and_sends_none_twice(operator
     assert sorted(sent()) == sorted(user.reminders), "some were sent twice"
     scheduled = operator.must(*REDIS, "ZRANGE", "asynq:{default}:scheduled", "0", "-1")
     assert sorted(scheduled.split()) == sorted(waiting)
+    assert (
+        '"plaintext"' not in next(operator.home.glob("state/.pulumi/stacks/*/*.json")).read_text()
+    )
     assert operator.changes() == {}
 
 
