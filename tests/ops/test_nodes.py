@@ -41,6 +41,8 @@ class Lab:
 
     def __init__(self, hetzner: Running) -> None:
         self.events: list[str] = []
+        self.applied: dict[str, Any] = {}
+        """The infrastructure that a rollback would apply."""
         self.fake_cluster, self.hetzner = FakeCluster(), hetzner
         for name in NODES:
             hetzner.ask("POST", "/servers", {"name": name, **BASE})
@@ -85,6 +87,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
         monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
         monkeypatch.setattr(nodes, "acquire_lock", lambda *_: nullcontext())
         monkeypatch.setattr(nodes, "break_cluster_lock", lambda *_, **__: None)
+        monkeypatch.setattr(nodes, "note_applied", lambda _, change: fixture.applied.update(change))
         fixture.fake_cluster.own_the_clock(monkeypatch)
         monkeypatch.setattr(Maintenance, "_send_users", send_users)
         yield fixture
@@ -212,6 +215,7 @@ def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
     assert lab.events == []
     assert upgrade(lab.stack, "v1.37", yes=True)
     assert lab.stack.config()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'37' * 32}"
+    assert lab.applied == {"honeydue:k3s": lab.stack.config()["honeydue:k3s"]}
     assert lab.events == [event for name in NODES for event in one(name, "is new")]
     assert "not tried" in capsys.readouterr().out
 

@@ -75,9 +75,10 @@ def test_logs_and_status_show_the_requests_without_their_queries(
     step = f"step{len(query)}"
     for number in range(6):  # The edge takes another node each time.
         user.ask(API, path=f"/{step}-{number}{query}")
-    lines = operator.must(
-        *OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-"
-    ).splitlines()
+    answer = operator.run(*OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-")
+    assert answer.code == 0, answer.text
+    assert "newest file" in answer.err, "it says what it has not read"
+    lines = answer.out.splitlines()
     assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/{step}-{n}" for n in range(6)]
     assert len({line.split()[3] for line in lines}) > 1, "from several pods"
     counted = re.search(r"(?m)^api +([\d,]+) +\d+ +\d+ ms$", operator.run(*OPS, "status").out)
