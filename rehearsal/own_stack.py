@@ -94,8 +94,8 @@ class Copy:
         self._config = _section(read(stack), "config")
         self._secrets: dict[str, str] = {}
         self._replace_accounts(stack)
+        self._replace_database(with_images=with_images)
         self._replace_variables()
-        self._replace_database()
         self._replace_secrets()
         self._disconnect_rows()
         if with_images:
@@ -151,7 +151,7 @@ class Copy:
         if names:
             self.replaced["Missing variables"] = ", ".join(names)
 
-    def _replace_database(self) -> None:
+    def _replace_database(self, *, with_images: bool) -> None:
         own = _section(self._config, "honeydue:database")
         own.pop("ca", None)
         is_used = any(row.get("database") for row in _rows(self._config).values())
@@ -159,7 +159,10 @@ class Copy:
             own["backups"] = self._sample["honeydue:database"]["backups"]
             self.replaced["Backups"] = "a bucket on this machine"
         if self._has_the_preset:
-            values = {"DB_HOST": _HOST, "DB_PORT": "5432", "DB_SSLMODE": "disable"}
+            values = {"DB_HOST": _HOST, "DB_PORT": "5432"}
+            if with_images:
+                values["DB_SSLMODE"] = "disable"
+                self.replaced["DB_SSLMODE"] = "disable, so its warning is about this copy alone"
             values |= {"POSTGRES_DB": database.NAME, "POSTGRES_USER": database.NAME}
             _section(self._config, "honeydue:environment").update(values)
             for section in _sections(_rows(self._config)):

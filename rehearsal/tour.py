@@ -89,6 +89,7 @@ def rehearse(home: Home, *, with_images: bool) -> int:
     hints = WHERE_TO_LOOK
     if (stack := serve.stack(home)) != "rehearsal":
         hints = re.sub(r".*(behave|git restore).*\n", "", hints)
+        hints = hints.replace("server honeydue-2", "server NAME      ")
         hints = hints.replace("Pulumi.rehearsal.", f"Pulumi.{stack}.")
     print(f"{hints}\nAll that Pulumi has said: {readable(log(home))}")
     return code
