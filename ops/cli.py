@@ -1,4 +1,4 @@
-"""The command `ops`. Each of its commands is a module with that name.
+"""The command `ops`. Each of its commands is a module of `ops.commands`.
 
 A module is imported only when its command is typed, so that `ops --help` answers at once.
 """
@@ -44,8 +44,7 @@ Exit codes:
 
 def command(name: str) -> Any:
     """Imports the command with this name."""
-    module = "status.command" if name == "status" else name
-    return typer.main.get_command(import_module(f"ops.{module}").app)
+    return typer.main.get_command(import_module(f"ops.commands.{name}").app)
 
 
 class _LazyGroup(TyperGroup):

@@ -1,4 +1,4 @@
-"""Reads the lock that a command of `ops` holds: a ConfigMap in the cluster (ops/lock.py)."""
+"""Reads the lock that a command of `ops` holds: a ConfigMap in the cluster (ops/cluster/lock.py)."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ from honeydue.clients.processes import require
 from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog
-from ops.processes import started_kubectl
+from ops.cluster.kubectl import started_kubectl
 from ops.terminal import note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod

@@ -25,8 +25,8 @@ from honeydue.config.settings import Move, Settings
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, side_of, users_of
+from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.command import BreakLock, Commands, StackOption, Yes
-from ops.lock import acquire_lock_if_possible, break_locks
 from ops.moving import behaviour, progress, routes
 from ops.moving.behaviour import Reply
 from ops.moving.progress import MOVE

@@ -11,7 +11,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import Object, dig, is_true, name_of
 from honeydue.clients.processes import run
 from honeydue.errors import OpsError
-from ops.processes import kubectl
+from ops.cluster.kubectl import kubectl
 
 
 def old_cluster(kubeconfig: str) -> Cluster:

@@ -16,12 +16,12 @@ from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record
 from honeydue.release.summary import summarize
 from ops.cluster import traffic
-from ops.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
+from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack, variables
-from ops.pulumi.state import pending_types
 from ops.terminal import Clock, say
 from ops.vendors.inventory import VENDORS
+from ops.vendors.state import pending_types
 
 ALLOW_DANGER: Final = "if you mean it, run the same with --allow-danger"
 _HETZNER: Final = "**hcloud:index/**"

@@ -33,10 +33,10 @@ from ops.cluster import traffic
 from ops.moving import checks as moving
 from ops.moving import progress
 from ops.pulumi.settings import PartialSettings
-from ops.pulumi.state import pending_types
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot
 from ops.vendors import backups, images
+from ops.vendors.state import pending_types
 
 REBUILD: Final = "ops rebuild"
 REFRESH: Final = "pulumi up --refresh"

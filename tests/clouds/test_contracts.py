@@ -8,8 +8,8 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
-from ops.pulumi.state import complete_state
-from ops.rebuild import forget
+from ops.commands.rebuild import forget
+from ops.vendors.state import complete_state
 from rehearsal.standins import ZONES
 from tests.clouds.contract import Contract
 from tests.faults.lab import Lab

@@ -20,7 +20,7 @@ from unittest import mock
 
 from honeydue.hetzner import join_cluster
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import complete_state
+from ops.vendors.state import complete_state
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.hetzner import HetznerStandIn
 from rehearsal.clouds.hetzner.cloud import KINDS

@@ -9,9 +9,9 @@ import httpx
 import pytest
 
 from honeydue.errors import OpsError
+from ops.commands.rebuild import forget
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import complete_state
-from ops.rebuild import forget
+from ops.vendors.state import complete_state
 from rehearsal.environment import STACK
 from tests.faults.lab import FAILURES, Lab
 

@@ -8,7 +8,7 @@ import pytest
 
 from honeydue.errors import OpsError
 from ops.cluster import traffic
-from ops.deploy import deploy
+from ops.commands.deploy import deploy
 from ops.release import canary
 from tests.ops.production import Production
 

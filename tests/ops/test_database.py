@@ -16,7 +16,7 @@ import pytest
 
 from honeydue.config.database import DatabaseBackups
 from honeydue.errors import OpsError
-from ops import database
+from ops.commands import database
 from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import binaries, cache

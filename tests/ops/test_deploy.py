@@ -17,11 +17,11 @@ import pytest
 from honeydue.config import changes, go_yaml, mode
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.release.record import History
-from ops import releases
-from ops.deploy import deploy
+from ops.commands import releases
+from ops.commands.deploy import deploy
+from ops.commands.rollback import rollback
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
-from ops.rollback import rollback
 from tests.program.fake_cluster import FakeCluster
 from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited
 
@@ -95,7 +95,7 @@ class FakeStack(Stack):
 @pytest.fixture
 def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    monkeypatch.setattr("ops.rollback.Cloudflare", mock.Mock())
+    monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())
     return FakeStack(tmp_path)
 
 
@@ -207,7 +207,9 @@ def test_a_rollback_that_changes_hosts_is_refused_without_cloudflare(
     stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stack.release("bbbbbbb", {"services.api.hosts": ["api"]})
-    monkeypatch.setattr("ops.rollback.Cloudflare", mock.Mock(side_effect=NoAnswerError("silence")))
+    monkeypatch.setattr(
+        "ops.commands.rollback.Cloudflare", mock.Mock(side_effect=NoAnswerError("silence"))
+    )
     assert "--code-only" in refusal(stack, rollback)
     assert rollback(stack, yes=True, code_only=True) == 0
 
@@ -249,7 +251,7 @@ def test_an_edit_during_a_rollout_stays_and_is_not_deployed(stack: FakeStack) ->
 def test_a_declined_deploy_changes_nothing(
     stack: FakeStack, dry_run: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ops.deploy.confirmed", lambda *_, **__: False)
+    monkeypatch.setattr("ops.commands.deploy.confirmed", lambda *_, **__: False)
     assert deploy(stack, "bbbbbbb", dry_run=dry_run) == (0 if dry_run else 1)
     assert (stack.running(), stack.config()) == ("aaaaaaa", FIRST)
 
@@ -262,7 +264,7 @@ def test_a_release_that_came_during_the_question_is_not_overwritten(
         stack.up()
         return True
 
-    monkeypatch.setattr("ops.deploy.confirmed", yes_but_late)
+    monkeypatch.setattr("ops.commands.deploy.confirmed", yes_but_late)
     with pytest.raises(OpsError, match="meanwhile"):
         deploy(stack, "bbbbbbb")
     assert stack.running() == "ccccccc"

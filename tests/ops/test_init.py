@@ -14,7 +14,7 @@ import pytest
 
 from honeydue.clients.registry import Credentials
 from honeydue.errors import OpsError
-from ops import init
+from ops.commands import init
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from rehearsal import images

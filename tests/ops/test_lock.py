@@ -13,9 +13,10 @@ import pytest
 
 from honeydue.clients.lock import NAME, current
 from honeydue.errors import OpsError
-from ops import cli, lock
-from ops.deploy import deploy
-from ops.lock import acquire_lock
+from ops import cli
+from ops.cluster import lock
+from ops.cluster.lock import acquire_lock
+from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
 from ops.pulumi.stack import Stack
 from tests.ops.production import Production
@@ -110,7 +111,7 @@ def test_yes_breaks_no_lock_of_another_machine(
     command: str,
 ) -> None:
     monkeypatch.setattr(Stack, "settings", lambda _: mock.Mock())
-    monkeypatch.setattr("ops.rebuild._show", mock.Mock())
+    monkeypatch.setattr("ops.commands.rebuild._show", mock.Mock())
     begun(production)
     assert cli.main([*command.split(), "--yes"]) == 1
     assert "by anna on laptop" in capsys.readouterr().err

@@ -14,7 +14,7 @@ import pytest
 from honeydue.clients import cloudflare
 from honeydue.errors import OpsError
 from honeydue.moving import records
-from ops import init
+from ops.commands import init
 from ops.moving import behaviour, command, routes
 from ops.moving.behaviour import Reply
 from ops.moving.egress import named_ports

@@ -14,10 +14,10 @@ import pytest
 from honeydue.clients.kubernetes import NAME
 from honeydue.errors import OpsError
 from honeydue.k3s.releases import CARRIED
-from ops import nodes
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import begin, unfinished
-from ops.nodes import Maintenance, replace, restart, upgrade
+from ops.commands import nodes
+from ops.commands.nodes import Maintenance, replace, restart, upgrade
 from ops.pulumi.stack import Stack
 from rehearsal.clouds.k3s import RELEASES
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running

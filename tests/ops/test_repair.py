@@ -10,10 +10,10 @@ from unittest import mock
 import pytest
 
 from honeydue.errors import OpsError
-from ops import rebuild
+from ops.commands import rebuild
+from ops.commands.repair import repair
 from ops.pulumi.stack import Exported, Stack
-from ops.pulumi.state import put
-from ops.repair import repair
+from ops.vendors.state import put
 from tests.ops.production import Production
 from tests.ops.test_lock import begun
 

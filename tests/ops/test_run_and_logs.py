@@ -15,7 +15,7 @@ from honeydue.errors import NoAnswerError, OpsError
 from ops import cli
 from ops.cluster.container_log import ContainerLog
 from ops.cluster.one_off import OneOff, without_overlap
-from ops.run import pod_for
+from ops.commands.run import pod_for
 from tests.ops.production import Production
 from tests.program.cluster_program import pod, workloads
 from tests.program.conftest import _vendors, cloudflare, hetzner

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from ops import staging
+from ops.setup import staging
 from ops.status import schedules
 from tests.program.fake_cluster import FakeCluster
 from tests.settings import sample

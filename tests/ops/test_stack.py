@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from honeydue.errors import OpsError
-from ops import staging
 from ops.pulumi.stack import Stack, keep
+from ops.setup import staging
 from tests.ops.production import Production
 
 

@@ -6,7 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from ops import cli, watch
+from ops import cli
+from ops.commands import watch
 from tests.ops.healthchecks import Healthchecks, healthchecks
 from tests.ops.production import Production
 from tests.ops.test_status import api, node

@@ -28,18 +28,18 @@ from honeydue.hetzner.check_plan import sold_out
 from honeydue.images import build
 from honeydue.images.images import by_command, credentials, request
 from honeydue.k3s.releases import K3s
+from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.command import AllowDanger, BreakLock, Commands, StackOption, Yes
-from ops.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.changes import write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Exported, Stack, variables
-from ops.pulumi.state import DEPLOYMENT, complete_state, drop_dead_links
 from ops.release.apply import dangers_of, require_consent
 from ops.terminal import Clock, aligned, confirmed, paint, url_table
 from ops.vendors import k3s
 from ops.vendors.inventory import CLOUDFLARE, require_vendors
+from ops.vendors.state import DEPLOYMENT, complete_state, drop_dead_links
 
 SERVER: Final = "hcloud:index/server:Server"
 OBJECTS: Final = "kubernetes:"

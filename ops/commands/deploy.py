@@ -14,7 +14,6 @@ from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Y
 from ops.pulumi.changes import write
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack, variables
-from ops.pulumi.state import complete_state, pending_types
 from ops.release import apply
 from ops.release.apply import Outcome
 from ops.release.canary import choose_primary, with_canary
@@ -22,6 +21,7 @@ from ops.release.commits import choose_commits
 from ops.release.preview import losses, show_preview
 from ops.terminal import Clock, confirmed, report, say
 from ops.vendors.inventory import require_vendors
+from ops.vendors.state import complete_state, pending_types
 
 Commit = Annotated[str | None, typer.Argument(show_default="the checked-out commit")]
 Service = Annotated[

@@ -34,7 +34,6 @@ from honeydue.config.validators import Check, filled_in
 from honeydue.config.variables import OF_REDIS, fingerprint
 from honeydue.errors import RefusedError
 from honeydue.images.checkout import Checkout
-from ops import staging
 from ops.command import Commands, StackOption
 from ops.moving import set_up as moving
 from ops.pulumi import passphrase
@@ -42,6 +41,7 @@ from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN, table_of
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
+from ops.setup import staging
 from ops.terminal import ask, choose, paint
 from ops.vendors import k3s
 

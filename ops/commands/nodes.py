@@ -29,17 +29,17 @@ from honeydue.config.versions import K3S_PATTERN, NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import K3s, check_step, minor, numbers
-from ops import rebuild
+from ops.cluster.lock import acquire_lock, break_cluster_lock
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_other_plan, unfinished
 from ops.command import BreakLock, Commands, StackOption, Yes
-from ops.lock import acquire_lock, break_cluster_lock
+from ops.commands import rebuild
 from ops.pulumi.changes import K3S
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import note_applied
 from ops.terminal import confirmed, paint, phase, table
 from ops.vendors import images, k3s
+from ops.vendors.state import note_applied
 
 WORK: Final = {
     "rebuild": ("rebuilt: the same server, a new system", "5 min"),

@@ -1,20 +1,20 @@
 """`ops repair`: completes a run that was killed, or that lost a vendor's answer.
 
-It completes Pulumi's state (ops/pulumi/state.py), and runs `pulumi up`.
+It completes Pulumi's state (ops/vendors/state.py), and runs `pulumi up`.
 """
 
 from __future__ import annotations
 
 from honeydue.errors import OpsError
+from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.command import AllowDanger, BreakLock, Commands, StackOption, Yes
-from ops.lock import acquire_lock_if_possible, break_locks
 from ops.moving import progress
 from ops.pulumi.stack import Stack
-from ops.pulumi.state import complete_state
 from ops.release.apply import dangers_of, require_consent
 from ops.terminal import confirmed
+from ops.vendors.state import complete_state
 
 app = Commands()
 

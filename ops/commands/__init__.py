@@ -1,0 +1,1 @@
+"""A file for each command: its options, then a list of steps. None imports another."""

@@ -1,0 +1,1 @@
+"""What `ops init` asks, checks and writes into a new settings file."""
