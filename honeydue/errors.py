@@ -22,7 +22,7 @@ class NoAnswerError(OpsError):
 
 
 class RefusedError(OpsError):
-    """A vendor refuses a request. `code` is its reason, such as `forbidden` or `not_found`."""
+    """A request is refused. `code` is a vendor's reason, such as `forbidden`, or HTTP's status."""
 
     def __init__(self, what: str, fix: str, code: str) -> None:
         super().__init__(what, fix)

@@ -18,9 +18,9 @@ ROOT = Path(__file__).resolve().parent.parent
 # What requirements.txt and, for ops, also ops/requirements.txt install. The last two come with
 # the others.
 PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
-PROGRAM |= {"cloudflare", "hcloud", "cronsim", "oras", "requests"}
+PROGRAM |= {"cloudflare", "hcloud", "cronsim", "oras", "requests", "lightkube", "httpx2"}
 PROGRAM |= {"semver", "google"}  # of Pulumi's SDK
-OPS = PROGRAM | {"ops", "ruamel", "typer"}
+OPS = PROGRAM | {"ops", "ruamel", "typer", "rich"}
 
 
 def nodes(part: str) -> Iterator[tuple[str, ast.AST]]:

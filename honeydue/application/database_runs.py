@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Final
 
+from lightkube.models.batch_v1 import JobSpec
+from lightkube.models.core_v1 import EnvVar
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.batch_v1 import CronJob, Job
+from lightkube.resources.core_v1 import Pod, Secret
+
+from honeydue.application import job_runs
 from honeydue.application.database_jobs import job_credentials
+from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import Object, dig, is_true, name_of
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.objects import container_statuses, filled, name_of, state_of
 from honeydue.clients.waiting import Report
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
@@ -41,70 +48,79 @@ FIXES: Final = (
 
 
 def run(cluster: Cluster, settings: Settings, action: str, report: Report, **variables: str) -> str:
-    """Starts this job, unless it runs already. Returns what its steps said."""
+    """Start this job, unless it runs already. Return what its steps said. Raises OpsError."""
     name = f"database-{action}-now"
-    cron_job = cluster.find("CronJob", f"database-{action}")
+    cron_job = cluster.find(CronJob, f"database-{action}")
     secrets = job_credentials(settings)
     if not cron_job or not secrets:
         raise OpsError("no backups are set up", f"{BOOK}#set-it-up")
-    if last := cluster.find("Job", name):
-        if not is_true(last, "Complete") and not is_true(last, "Failed"):
+    if last := cluster.find(Job, name):
+        if not jobs.has_ended(last):
             report("This job runs already.")
             if _is_for(last, variables):
                 return _follow(cluster, last, report)
             with suppress(OpsError):  # It is about another backup, or began before this release.
                 _follow(cluster, last, report)
-        cluster.delete("Job", name, uid=last["metadata"]["uid"])
+        jobs.delete(cluster, last)
     # The cluster's Secrets may have yesterday's password, so this job gets those of the settings.
     for secret, credentials in secrets.items():
-        cluster.delete("Secret", f"{secret}-{action}")
-        cluster.create("Secret", f"{secret}-{action}", stringData=credentials)
-    spec = cron_job["spec"]["jobTemplate"]["spec"]
-    pod = spec["template"]["spec"]
-    for container in (*pod["initContainers"], *pod["containers"]):
-        container["env"] += [{"name": key, "value": value} for key, value in variables.items()]
-        for source in container.get("envFrom", ()):
-            source["secretRef"]["name"] += f"-{action}"
-    spec["backoffLimit"] = 0  # somebody waits, and hears at once why it failed
-    return _follow(cluster, cluster.create("Job", name, spec=spec), report)
+        about = ObjectMeta(name=f"{secret}-{action}")
+        cluster.delete(Secret, filled(about.name))
+        cluster.create(Secret(metadata=about, stringData=dict(credentials)))
+    job = Job(metadata=ObjectMeta(name=name), spec=_spec(cron_job, action, variables))
+    return _follow(cluster, cluster.create(job), report)
 
 
-def _is_for(job: Object, variables: Mapping[str, str]) -> bool:
-    given = dig(job, "spec", "template", "spec", "containers", 0, "env") or ()
-    return variables.items() <= {entry["name"]: entry.get("value", "") for entry in given}.items()
+def _spec(cron_job: CronJob, action: str, variables: Mapping[str, str]) -> JobSpec:
+    spec = filled(filled(cron_job.spec).jobTemplate.spec)
+    spec.backoffLimit = 0  # Somebody waits, and hears at once why it failed.
+    pod = filled(spec.template.spec)
+    added = [EnvVar(name=name, value=value) for name, value in variables.items()]
+    for container in (*filled(pod.initContainers), *pod.containers):
+        container.env = [*filled(container.env), *added]
+        for source in container.envFrom or ():
+            secret = filled(source.secretRef)
+            secret.name = f"{secret.name}-{action}"
+    return spec
 
 
-def _follow(cluster: Cluster, started: Object, report: Report) -> str:
-    """Says when each step begins."""
-    began = time.monotonic()
-    steps: list[str] = []
-    while True:
-        job = cluster.find("Job", name_of(started))
-        if not job or job["metadata"]["uid"] != started["metadata"]["uid"]:
-            raise OpsError("somebody has deleted or replaced this job", "run the same again")
-        pods = cluster.all("Pod", labelSelector=f"controller-uid={job['metadata']['uid']}")
-        for pod in pods:
-            for kind in ("initContainerStatuses", "containerStatuses"):
-                for status in pod["status"].get(kind, ()):
-                    if "waiting" not in status["state"] and status["name"] not in steps:
-                        steps.append(status["name"])
-                        report(f"database: {steps[-1]}")
-        if not pods and any(other["status"].get("active") for other in cluster.all("Job")):
-            began = time.monotonic()
+def _is_for(job: Job, variables: Mapping[str, str]) -> bool:
+    container = filled(filled(job.spec).template.spec).containers[0]
+    given = {entry.name: entry.value or "" for entry in container.env or ()}
+    return variables.items() <= given.items()
+
+
+def _follow(cluster: Cluster, job: Job, report: Report) -> str:
+    """Say when each step begins, and return what the steps have said."""
+
+    def is_queued() -> bool:
+        is_busy = any(other.status and other.status.active for other in cluster.all(Job))
+        if is_busy:
             report("waiting until another backup or test has ended")
-        elif steps:
-            report(f"database: {steps[-1]}")
-        if is_true(job, "Complete"):
-            return _quoted("".join(cluster.log(name_of(pods[0]), container=step) for step in steps))
-        if not steps and (is_true(job, "Failed") or time.monotonic() - began > 120):
-            raise OpsError("its pod does not start", "ops status")
-        if is_true(job, "Failed"):
-            log = "".join(cluster.log(name_of(p), container=steps[-1], tailLines=20) for p in pods)
-            fix = next(
-                (fix for message, fix in FIXES if message in log), "correct that, and try again"
-            )
-            raise OpsError(f"the step {steps[-1]} failed\n{_quoted(log)}", fix)
-        time.sleep(1)
+        return is_busy
+
+    reported = 0
+    for now in job_runs.follow(cluster, job, name_of(job).removesuffix("-now"), is_queued):
+        steps = _begun_steps(now.pods)
+        for step in steps[reported:] or steps[-1:]:
+            report(f"database: {step}")
+        reported = len(steps)
+    if now.has_failed:
+        raise _failure(cluster, now.pods)
+    return _quoted("".join(cluster.log(name_of(now.pods[0]), container=step) for step in steps))
+
+
+def _begun_steps(pods: Sequence[Pod]) -> list[str]:
+    containers = (status for pod in pods for status in container_statuses(pod))
+    return [status.name for status in containers if not state_of(status).waiting]
+
+
+def _failure(cluster: Cluster, pods: Sequence[Pod]) -> OpsError:
+    if not (steps := _begun_steps(pods)):
+        return OpsError("its pod does not start", "ops status")
+    log = cluster.log(name_of(pods[-1]), container=steps[-1], tailLines=20)
+    fix = next((fix for message, fix in FIXES if message in log), "correct that, and try again")
+    return OpsError(f"the step {steps[-1]} failed\n{_quoted(log)}", fix)
 
 
 def _quoted(log: str) -> str:

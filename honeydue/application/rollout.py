@@ -12,11 +12,24 @@ from contextlib import suppress
 from typing import Any, Final, Protocol
 
 import pulumi
+from lightkube.models.apps_v1 import DeploymentStatus
+from lightkube.resources.apps_v1 import Deployment, ReplicaSet
+from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import ROLL_BACK, Finding, diagnose
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, dig, is_true, name_of
+from honeydue.clients.diagnosis import ROLL_BACK, Finding, Objects, diagnose
+from honeydue.clients.kubernetes import NAME, NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
+from honeydue.clients.objects import (
+    Object,
+    annotation,
+    filled,
+    is_true,
+    metadata,
+    name_of,
+    node_of,
+    uid_of,
+)
 from honeydue.clients.waiting import Report
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Service
@@ -31,7 +44,7 @@ FAILURE_SECONDS: Final = 25
 """How long a pod must have failed for good. The kubelet starts it once more meanwhile."""
 SILENCE_SECONDS: Final = 120
 """How long the API servers or the Deployment's controller may be silent."""
-_REVISION: Final = ("metadata", "annotations", "deployment.kubernetes.io/revision")
+_REVISION: Final = "deployment.kubernetes.io/revision"
 
 After = Sequence[pulumi.Input[pulumi.Resource]]
 
@@ -58,19 +71,18 @@ def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]
 
 def identity(deployment: Object) -> list[str]:
     """Return its UID, the hash of its declared spec, and its revision."""
-    places = (("metadata", "uid"), ("metadata", "annotations", SPEC_HASH), _REVISION)
-    return [str(dig(deployment, *place)) for place in places]
+    return [uid_of(deployment), *(annotation(deployment, key) for key in (SPEC_HASH, _REVISION))]
 
 
-def observed(cluster: Cluster, name: str, report: Report) -> Object:
+def observed(cluster: Cluster, name: str, report: Report) -> Deployment:
     """Return the Deployment as soon as its status is about its newest spec. Raises OpsError."""
     began = time.monotonic()
     while (waited := time.monotonic() - began) < SILENCE_SECONDS:
         with suppress(NoAnswerError):
-            live = cluster.find("Deployment", name)
+            live = cluster.find(Deployment, name)
             if not live:
                 raise OpsError(f"somebody has deleted {name} during its rollout", "pulumi up")
-            if dig(live, "status", "observedGeneration") == live["metadata"]["generation"]:
+            if live.status and live.status.observedGeneration == metadata(live).generation:
                 return live
         if waited > DIAGNOSIS_SECONDS:
             report(f"{name}: waiting for Kubernetes")
@@ -78,40 +90,41 @@ def observed(cluster: Cluster, name: str, report: Report) -> Object:
     raise OpsError(f"Kubernetes does not report on the rollout of {name}", "ops status")
 
 
-def wait(cluster: Cluster, name: str, report: Report) -> Object:
+def wait(cluster: Cluster, name: str, report: Report) -> Deployment:
     """Return the Deployment when it is rolled out. Raises OpsError.
 
     It goes by the counts of pods, as `kubectl rollout status` does.
     """
     live = observed(cluster, name, report)
-    pod = live["spec"]["template"]["spec"]
-    timeout = live["spec"]["progressDeadlineSeconds"]
+    pod = filled(filled(live.spec).template.spec)
+    timeout = filled(filled(live.spec).progressDeadlineSeconds)
     if is_singleton(live):
-        timeout += pod["terminationGracePeriodSeconds"]
+        timeout += filled(pod.terminationGracePeriodSeconds)
     new_pods = _NewPods(cluster, name)
     progress: dict[tuple[int, ...], float] = {}
-    while {*_counts(live)} != {live["spec"]["replicas"]}:
+    while {*_counts(live)} != {(wanted := filled(live.spec).replicas)}:
         progress.setdefault(_counts(live), time.monotonic())
         with suppress(NoAnswerError):
             new_pods.check(live)
         if time.monotonic() - max(progress.values()) > timeout:
             raise new_pods.error(f"its rollout has made no progress for {timeout} seconds")
-        report(f"{name}: {new_pods.ready} of {live['spec']['replicas']} ready{new_pods.symptom}")
+        report(f"{name}: {new_pods.ready} of {wanted} ready{new_pods.symptom}")
         time.sleep(POLL_SECONDS)
         live = observed(cluster, name, report)
-        if live["spec"]["template"]["spec"] != pod:
+        if filled(live.spec).template.spec != pod:
             raise OpsError(f"the rollout of {name} was taken back while it ran")
     report(f"{name} is rolled out")
     return live
 
 
-def _counts(deployment: Object) -> tuple[int, ...]:
-    names = ("replicas", "updatedReplicas", "availableReplicas")
-    return tuple(deployment["status"].get(name, 0) for name in names)
+def _counts(deployment: Deployment) -> tuple[int, ...]:
+    status = deployment.status or DeploymentStatus()
+    counts = (status.replicas, status.updatedReplicas, status.availableReplicas)
+    return tuple(count or 0 for count in counts)
 
 
-def is_singleton(deployment: Object) -> bool:
-    return bool(dig(deployment, "spec", "strategy", "type") == "Recreate")
+def is_singleton(deployment: Deployment) -> bool:
+    return filled(filled(deployment.spec).strategy).type == "Recreate"
 
 
 class _NewPods:
@@ -129,7 +142,7 @@ class _NewPods:
     def symptom(self) -> str:
         return f", {self._problem.symptom}: {self._problem.cause}" if self._problem else ""
 
-    def check(self, deployment: Object) -> None:
+    def check(self, deployment: Deployment) -> None:
         """Diagnose them every few seconds. Raise OpsError when one has failed for good."""
         now = time.monotonic()
         if now - self._checked_at < DIAGNOSIS_SECONDS:
@@ -138,25 +151,27 @@ class _NewPods:
         if is_singleton(deployment):
             require_no_singleton_on_lost_node(self._cluster, self._name)
         objects = self._read(deployment)
-        self.ready = sum(is_true(pod, "Ready") for pod in objects["Pod"])
+        self.ready = sum(is_true(pod, "Ready") for pod in objects.pods)
         self._problem = max(diagnose(objects), key=lambda found: found.permanent, default=None)
         if self._problem and self._problem.permanent:
             since = self._failing_since.setdefault(self._problem.cause, now)
             if now - since >= FAILURE_SECONDS:
                 raise self.error("its new pod cannot start")
 
-    def _read(self, deployment: Object) -> dict[str, list[Object]]:
-        selector = f"{NAME}={self._name}"
-        replica_sets = self._cluster.all("ReplicaSet", labelSelector=selector)
-        newest = [
-            one for one in replica_sets if dig(one, *_REVISION) == dig(deployment, *_REVISION)
-        ]
+    def _read(self, deployment: Deployment) -> Objects:
+        revision = annotation(deployment, _REVISION)
+        replica_sets = self._cluster.all(ReplicaSet, labels={NAME: self._name})
+        newest = [one for one in replica_sets if annotation(one, _REVISION) == revision]
         owners = {name_of(one) for one in newest}
-        pods = self._cluster.all("Pod", labelSelector=selector)
-        own = [pod for pod in pods if dig(pod, "metadata", "ownerReferences", 0, "name") in owners]
-        is_well = all(is_true(pod, "Ready") for pod in own)
-        context = {} if is_well else self._cluster.get("Node", "Event")
-        return {**context, "ReplicaSet": newest, "Pod": own}
+        pods = [
+            pod
+            for pod in self._cluster.all(Pod, labels={NAME: self._name})
+            if any(owner.name in owners for owner in metadata(pod).ownerReferences or ())
+        ]
+        if all(is_true(pod, "Ready") for pod in pods):
+            return Objects(replica_sets=newest, pods=pods)
+        nodes = self._cluster.all(Node)
+        return Objects(replica_sets=newest, pods=pods, nodes=nodes, events=self._cluster.all(Event))
 
     def error(self, what: str) -> OpsError:
         return explain(self._cluster, f"{self._name}: {what}", self._problem)
@@ -177,11 +192,12 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
 
 def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
     """A singleton's new pod waits until the old one has ended, and a lost node never says so."""
-    lost = {name_of(node) for node in cluster.all("Node") if not is_true(node, "Ready")}
-    if not lost or not is_singleton(cluster.find("Deployment", name)):
+    lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
+    deployment = cluster.find(Deployment, name) if lost else None
+    if not deployment or not is_singleton(deployment):
         return
-    for pod in cluster.all("Pod", labelSelector=f"{NAME}={name}"):
-        if (node := pod["spec"].get("nodeName")) in lost:
+    for pod in cluster.all(Pod, labels={NAME: name}):
+        if (node := node_of(pod)) in lost:
             raise OpsError(
                 f"{node} is not Ready and still has a pod of {name}, so no new one can start",
                 "ops status\n       If you cannot wait, and that server is off or gone: "

@@ -10,12 +10,13 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 import pulumi
+from lightkube.resources.networking_v1 import Ingress
 from pulumi_kubernetes import apiextensions
 from pulumi_kubernetes.core import v1 as core
 
 from honeydue.application.rollout import After
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import dig
+from honeydue.clients.objects import annotation
 from honeydue.config import middlewares
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Middleware, Route
@@ -113,10 +114,8 @@ class Middlewares:
 
     async def _try_out(self, cluster: Cluster, settings: Mapping[str, str]) -> None:
         """Those that no Ingress names yet."""
-        ingresses = await asyncio.to_thread(cluster.all, "Ingress")
-        in_use = " ".join(
-            str(dig(ingress, "metadata", "annotations", ANNOTATION)) for ingress in ingresses
-        )
+        ingresses = await asyncio.to_thread(cluster.all, Ingress)
+        in_use = " ".join(annotation(ingress, ANNOTATION) for ingress in ingresses)
         if new := {name: place for name, place in settings.items() if name not in in_use}:
             await asyncio.to_thread(middleware_trial.try_out, cluster, new, _say)
 

@@ -17,7 +17,7 @@ from honeydue.application.configuration import Configuration
 from honeydue.application.pods import pod_spec
 from honeydue.application.rollout import SKIP_AWAIT, After, Steps, workload_annotations
 from honeydue.clients import state
-from honeydue.clients.kubernetes import DEFAULT_CONTAINER, NAME, TAG_ANNOTATION, name_of
+from honeydue.clients.kubernetes import DEFAULT_CONTAINER, NAME, TAG_ANNOTATION, name_in
 from honeydue.config import order, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
@@ -217,5 +217,5 @@ def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
 def _declared_ports(name: str) -> Ports:
     """Return the ports that the last run gave this Service, in its order."""
     manifests = [entry["inputs"] for entry in state.objects() if entry["type"].endswith(":Service")]
-    ports = [port for item in manifests if name_of(item) == name for port in item["spec"]["ports"]]
+    ports = [port for item in manifests if name_in(item) == name for port in item["spec"]["ports"]]
     return {port["port"]: (port["name"], port["targetPort"]) for port in ports}

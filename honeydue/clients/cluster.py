@@ -11,12 +11,37 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from honeydue.clients.kubernetes import HANDS_OVER, NAME, Answer, Kubernetes, dig, is_true, name_of
+from lightkube.core.client import LabelSelector
+from lightkube.models.core_v1 import NodeStatus
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources import core_v1
+from lightkube.resources.apps_v1 import DaemonSet, Deployment
+from lightkube.resources.core_v1 import Pod
+
+from honeydue.clients.kubernetes import (
+    ALL_NAMESPACES,
+    HANDS_OVER,
+    SYSTEM,
+    TRAEFIK_PODS,
+    Answer,
+    Kubernetes,
+    path,
+)
+from honeydue.clients.objects import (
+    has_ended,
+    is_terminating,
+    is_true,
+    label,
+    metadata,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from honeydue.clients.waiting import Report, no_report, wait_until
 from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NoAnswerError, NodeError
@@ -58,14 +83,17 @@ def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str
     others = [node for node in nodes.values() if node.manager and node.name != name]
     if not others:
         return "it is the only manager, and has all of the cluster's data" if leaves else ""
+    return _majority_problem(others, members=len(others) if leaves else len(others) + 1)
+
+
+def _majority_problem(others: Sequence[Node], members: int) -> str:
     unhealthy = [f"{node.name}: {node.problem}" for node in others if node.problem]
-    members = len(others) + (not leaves)
     if 2 * (len(others) - len(unhealthy)) > members:
         return ""
     return f"etcd would have no majority without it. {'; '.join(unhealthy) or 'It has two members'}"
 
 
-def _problem(node: Any, readyz: Answer | None) -> str:
+def _problem(node: core_v1.Node, readyz: Answer | None) -> str:
     """`readyz`: what a manager's own API server says. The cluster itself notices only after 40 s
     that a node is gone, and never that it has no vote any more."""
     if readyz is not None:
@@ -78,34 +106,37 @@ def _problem(node: Any, readyz: Answer | None) -> str:
     return "" if is_true(node, "Ready") else "it is not Ready"
 
 
+def _describe(node: core_v1.Node, readyz: Answer | None) -> Node:
+    """`readyz` is None for an agent."""
+    system = (node.status or NodeStatus()).nodeInfo
+    described = Node(
+        name=name_of(node),
+        manager=readyz is not None,
+        ready=is_true(node, "Ready"),
+        cordoned=bool(node.spec and node.spec.unschedulable),
+        problem=_problem(node, readyz),
+    )
+    if not system:
+        return described
+    return replace(
+        described,
+        k3s=_matching_or_empty(r"v1\.\d+\.[\w.+-]+", system.kubeletVersion),
+        kernel=_matching_or_empty(r"[\w.+~-]+", system.kernelVersion),
+        boot_id=system.bootID,
+    )
+
+
 class Cluster(Kubernetes):
     """The Kubernetes client, with the health of nodes, their drain and their removal."""
 
     def nodes(self) -> dict[str, Node]:
         """Every node that the cluster knows, and members of etcd without one. Raises
         NoAnswerError."""
-        listed = {name_of(node): node for node in self.all("Node")}
+        listed = self.all(core_v1.Node)
         # All at once: one that is gone is waited for until the time-out.
         with ThreadPoolExecutor(len(listed) or 1) as pool:
-            health = {
-                name: pool.submit(self._readiness, node)
-                for name, node in listed.items()
-                if ETCD in node["metadata"]["labels"]
-            }
-        nodes = {
-            name: Node(
-                name=name,
-                manager=name in health,
-                ready=is_true(node, "Ready"),
-                cordoned=bool(node.get("spec", {}).get("unschedulable")),
-                problem=_problem(node, health[name].result() if name in health else None),
-                k3s=_matching_or_empty(r"v1\.\d+\.[\w.+-]+", system.get("kubeletVersion", "")),
-                kernel=_matching_or_empty(r"[\w.+~-]+", system.get("kernelVersion", "")),
-                boot_id=system.get("bootID", ""),
-            )
-            for name, node in listed.items()
-            for system in [node["status"].get("nodeInfo") or {}]
-        }
+            described = map(_describe, listed, pool.map(self._readiness, listed))
+            nodes = {node.name: node for node in described}
         for name in self._members().keys() - nodes.keys():
             why = "it is a member of etcd, and no node"
             nodes[name] = Node(name, manager=True, ready=False, problem=why)
@@ -124,7 +155,7 @@ class Cluster(Kubernetes):
     def unready_pods(self, name: str) -> list[str]:
         """Looks only at the pods that every node has, such as Traefik's. A DaemonSet makes its pod
         after the node is Ready, so Traefik's counts as unready while it is missing."""
-        if not self._traefik_pods(name) and self.find("DaemonSet", "traefik", "kube-system"):
+        if not self._traefik_pods(name) and self.find(DaemonSet, "traefik", SYSTEM):
             return [f"{name} has no pod of Traefik yet"]
         return [
             f"{name_of(pod)} is not ready"
@@ -158,7 +189,7 @@ class Cluster(Kubernetes):
 
         def why_not() -> list[str]:
             why = quorum_problem(self.nodes(), name, leaves=leaves)
-            if not why and not self.ask("GET", "/db/info").status:  # A member may have no Node.
+            if not why and not self._ask_etcd().status:  # A member may have no Node.
                 why = "etcd does not say who its members are"
             return [why] if why else []
 
@@ -167,7 +198,7 @@ class Cluster(Kubernetes):
     def drain(self, name: str, report: Report = no_report) -> None:
         """As `kubectl drain`: cordons the node and evicts its pods, one of a service at a time.
         Then its Traefik terminates, after its last request. Raises NodeError."""
-        self.patch("Node", name, spec={"unschedulable": True})
+        self.patch(core_v1.Node, name, spec={"unschedulable": True})
         self._hand_over(name, report)
         _wait(f"{name} cannot be drained", lambda: self._evict(name), DRAIN_SECONDS, report)
         self.terminate_traefik(name, report)
@@ -175,12 +206,12 @@ class Cluster(Kubernetes):
     def terminate_traefik(self, name: str, report: Report = no_report) -> None:
         """Deletes the node's pod of Traefik, and waits until it is gone. The DaemonSet then makes a
         new one. Raises NodeError."""
-        old = {pod["metadata"]["uid"] for pod in self._traefik_pods(name)}
+        old = {uid_of(pod) for pod in self._traefik_pods(name)}
 
         def left() -> list[str]:
-            pods = [pod for pod in self._traefik_pods(name) if pod["metadata"]["uid"] in old]
+            pods = [pod for pod in self._traefik_pods(name) if uid_of(pod) in old]
             for pod in pods:
-                if "deletionTimestamp" not in pod["metadata"]:
+                if not is_terminating(pod):
                     self.ask("DELETE", _path(pod))
             return [name_of(pod) for pod in pods]
 
@@ -189,22 +220,17 @@ class Cluster(Kubernetes):
     def _hand_over(self, name: str, report: Report) -> None:
         """In a drain, a new pod starts when the old one is gone. In a rollout it starts before.
         Without another node, the pod stays, and so has its disk again after a reboot."""
-        if len(self.all("Node")) == 1:
+        if len(self.all(core_v1.Node)) == 1:
             return
 
-        def left() -> list[Any]:
-            return [
-                pod
-                for pod in self._pods(name, labelSelector=f"{HANDS_OVER}=true")
-                if _is_alive(pod)
-            ]
+        def left() -> list[Pod]:
+            return [pod for pod in self._pods(name, {HANDS_OVER: "true"}) if not has_ended(pod)]
 
         for pod in left():
-            if "deletionTimestamp" not in pod["metadata"]:
+            if not is_terminating(pod):
                 now = {"kubectl.kubernetes.io/restartedAt": datetime.now(UTC).isoformat()}
                 spec = {"template": {"metadata": {"annotations": now}}}
-                metadata = pod["metadata"]
-                self.patch("Deployment", metadata["labels"][NAME], metadata["namespace"], spec=spec)
+                self.patch(Deployment, label(pod), namespace_of(pod), spec=spec)
         _wait(
             f"no other node takes over from {name}",
             lambda: [*map(name_of, left())],
@@ -217,34 +243,32 @@ class Cluster(Kubernetes):
         left = [
             pod
             for pod in self._pods(name)
-            if _is_alive(pod)
-            and not _is_daemon(pod)
-            and not dig(pod, "metadata", "labels", HANDS_OVER)
+            if not (has_ended(pod) or _is_daemon(pod) or label(pod, HANDS_OVER))
         ]
         for pod in left:
-            if "deletionTimestamp" not in pod["metadata"]:
-                metadata = {key: pod["metadata"][key] for key in ("name", "namespace")}
-                eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": metadata}
+            if not is_terminating(pod):
+                about = {"name": name_of(pod), "namespace": namespace_of(pod)}
+                eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": about}
                 self.ask("POST", f"{_path(pod)}/eviction", eviction)
         return [name_of(pod) for pod in left]
 
     def remove(self, name: str, report: Report = no_report) -> None:
         """Deletes the Node. K3s then removes its member from etcd, and keeps the Node until that is
         done (k3s-io/k3s, pkg/etcd/member_controller.go)."""
-        path = f"/api/v1/nodes/{name}"
-        if self.ask("GET", path).status == 404 and name in (members := self._members()):
-            self.ask("POST", "/api/v1/nodes", _node_of(name, members[name]))
-        self.ask("DELETE", path)
+        node = path(core_v1.Node, name)
+        if self.ask("GET", node).status == 404 and name in (members := self._members()):
+            self.ask("POST", path(core_v1.Node), _node_of(name, members[name]).to_dict())
+        self.ask("DELETE", node)
         _wait(
             f"{name} is still a member of etcd",
-            lambda: [] if self.ask("GET", path).status == 404 else ["its Node is still there"],
+            lambda: [] if self.ask("GET", node).status == 404 else ["its Node is still there"],
             JOIN_SECONDS,
             report,
         )
 
     def _members(self) -> dict[str, Any]:
         """etcd's, by the names of their nodes. K3s calls them <node>-<8 hex digits>."""
-        answer = self.ask("GET", "/db/info")
+        answer = self._ask_etcd()
         members = answer.json["members"] if answer.ok else []
         named = [
             member
@@ -253,17 +277,24 @@ class Cluster(Kubernetes):
         ]
         return {member["name"].rpartition("-")[0]: member for member in named}
 
-    def _pods(self, node: str, **selectors: str) -> list[Any]:
-        return self.all("Pod", "", fieldSelector=f"spec.nodeName={node}", **selectors)
+    def _ask_etcd(self) -> Answer:
+        """Ask K3s's own page about etcd, which no certificate opens."""
+        password = self.config["users"][0]["user"].get("password", "")
+        return self.ask("GET", "/db/info", auth=("server", password))
 
-    def _traefik_pods(self, node: str) -> list[Any]:
-        return self._pods(node, labelSelector=f"{NAME}=traefik")
+    def _pods(self, node: str, labels: LabelSelector | None = None) -> list[Pod]:
+        return self.all(Pod, ALL_NAMESPACES, labels=labels, fields={"spec.nodeName": node})
 
-    def _readiness(self, node: Any) -> Answer:
-        """Asks the manager's own API server."""
-        for address in node["status"].get("addresses") or ():
-            if address["type"] == "ExternalIP":
-                return self.ask_one(f"https://{address['address']}:6443", "GET", "/readyz?verbose")
+    def _traefik_pods(self, node: str) -> list[Pod]:
+        return self._pods(node, TRAEFIK_PODS)
+
+    def _readiness(self, node: core_v1.Node) -> Answer | None:
+        """Ask a manager's own API server. Return None for an agent."""
+        if ETCD not in (metadata(node).labels or {}):
+            return None
+        for address in (node.status or NodeStatus()).addresses or ():
+            if address.type == "ExternalIP":
+                return self.ask_one(f"https://{address.address}:6443", "/readyz?verbose")
         return Answer(0, "it has no address yet")
 
 
@@ -277,29 +308,23 @@ def _wait(what: str, left: Callable[[], Sequence[str]], timeout: float, report: 
         raise NodeError(f"{what}: {', '.join(problems)}", "ops status")
 
 
-def _path(pod: Any) -> str:
-    return f"/api/v1/namespaces/{pod['metadata']['namespace']}/pods/{name_of(pod)}"
+def _path(pod: Pod) -> str:
+    return path(Pod, name_of(pod), namespace_of(pod))
 
 
-def _is_alive(pod: Any) -> bool:
-    return pod["status"]["phase"] not in ("Succeeded", "Failed")
+def _is_daemon(pod: Pod) -> bool:
+    return any(owner.kind == "DaemonSet" for owner in metadata(pod).ownerReferences or ())
 
 
-def _is_daemon(pod: Any) -> bool:
-    owners = pod["metadata"].get("ownerReferences") or ()
-    return any(owner["kind"] == "DaemonSet" for owner in owners)
-
-
-def _node_of(name: str, member: Any) -> Any:
-    """A Node for a member of etcd that has none. K3s removes a member when its Node is deleted."""
-    return {
-        "metadata": {
-            "name": name,
-            "labels": {ETCD: "true"},
-            "annotations": {
-                "etcd.k3s.cattle.io/node-name": member["name"],
-                "etcd.k3s.cattle.io/node-address": urlsplit(member["peerURLs"][0]).hostname,
-            },
-            "finalizers": ["wrangler.cattle.io/managed-etcd-controller"],
-        }
-    }
+def _node_of(name: str, member: Any) -> core_v1.Node:
+    """Make a Node for a member of etcd that has none. K3s removes a member with its Node."""
+    about = ObjectMeta(
+        name=name,
+        labels={ETCD: "true"},
+        annotations={
+            "etcd.k3s.cattle.io/node-name": member["name"],
+            "etcd.k3s.cattle.io/node-address": urlsplit(member["peerURLs"][0]).hostname,
+        },
+        finalizers=["wrangler.cattle.io/managed-etcd-controller"],
+    )
+    return core_v1.Node(metadata=about)

@@ -1,26 +1,59 @@
 """The problems of pods, each with its likely cause and the line that fixes it.
 
-Takes Kubernetes' JSON and returns findings. The patterns match the messages of kubelet, containerd
-and the controllers of Kubernetes 1.34. Any other message is shown in Kubernetes' own words.
+The patterns match the messages of kubelet, containerd and the controllers of Kubernetes 1.34. Any
+other message is shown in Kubernetes' own words.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
+from lightkube.models.core_v1 import ContainerState, ContainerStateWaiting, ContainerStatus
+from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
+from lightkube.resources.batch_v1 import CronJob, Job
+from lightkube.resources.core_v1 import Event, Node, Pod
+
 from honeydue.clients.durations import duration
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, condition, dig, is_true, name_of
+from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.objects import (
+    condition,
+    container_statuses,
+    filled,
+    has_ended,
+    is_ours,
+    is_terminating,
+    is_true,
+    label,
+    name_of,
+    namespace_of,
+    node_of,
+    state_of,
+    status_of,
+)
 from honeydue.config.services import RUN
 
-KINDS: Final = ("Node", "Pod", "Event", "Deployment", "ReplicaSet")
-"""The objects that `diagnose` reads."""
 _USUAL_START: Final = 60  # seconds
 _SETTLING: Final = 30  # seconds after a start, in which a pod need not be ready
+_LONG_AGO: Final = datetime.min.replace(tzinfo=UTC)
 _CRASHES: Final = 3  # then no further restart helps
+
+
+@dataclass(frozen=True, kw_only=True)
+class Objects:
+    """Objects of a cluster at one moment. A kind that was not read is empty."""
+
+    nodes: Sequence[Node] = ()
+    pods: Sequence[Pod] = ()
+    events: Sequence[Event] = ()
+    deployments: Sequence[Deployment] = ()
+    replica_sets: Sequence[ReplicaSet] = ()
+    daemon_sets: Sequence[DaemonSet] = ()
+    cron_jobs: Sequence[CronJob] = ()
+    jobs: Sequence[Job] = ()
 
 
 @dataclass(frozen=True)
@@ -122,15 +155,15 @@ _CREATE: Final = (
 )
 
 
-def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = None) -> list[Finding]:
-    """`objects`: `cluster.get(*KINDS)`. Critical findings come first."""
+def diagnose(objects: Objects, now: datetime | None = None) -> list[Finding]:
+    """Return the problems of pods and their controllers. Critical findings come first."""
     now = now or datetime.now(UTC)
-    events = sorted(objects.get("Event", ()), key=lambda event: event.get("lastTimestamp") or "")
-    lost = {name_of(node) for node in objects.get("Node", ()) if not is_true(node, "Ready")}
+    events = sorted(objects.events, key=lambda event: event.lastTimestamp or _LONG_AGO)
+    lost = {name_of(node) for node in objects.nodes if not is_true(node, "Ready")}
     findings = [
-        *(_Pod(pod, events, now).diagnose() for pod in objects.get("Pod", ()) if _lives(pod, lost)),
-        *map(_replicaset, objects.get("ReplicaSet", ())),
-        *map(_deployment, objects.get("Deployment", ())),
+        *(_Pod(pod, events, now).diagnose() for pod in objects.pods if _lives(pod, lost)),
+        *map(_replicaset, objects.replica_sets),
+        *map(_deployment, objects.deployments),
     ]
     merged = _merged(finding for finding in findings if finding)
     return sorted(
@@ -138,21 +171,19 @@ def diagnose(objects: Mapping[str, Sequence[Object]], now: datetime | None = Non
     )
 
 
-def diagnose_pod(pod: Object, events: Sequence[Object]) -> Finding | None:
-    """None for a pod that is healthy, or that is still being created."""
+def diagnose_pod(pod: Pod, events: Sequence[Event]) -> Finding | None:
+    """Return None for a pod that is healthy, or that is still being created."""
     return _Pod(pod, events, datetime.now(UTC)).diagnose()
 
 
-def is_one_off(pod: Object) -> bool:
-    """True for a pod of `ops run`, which reports its own problems."""
-    return str(dig(pod, "metadata", "labels", NAME)).endswith(RUN)
+def is_one_off(pod: Pod) -> bool:
+    """Return True for a pod of `ops run`, which reports its own problems."""
+    return label(pod).endswith(RUN)
 
 
-def _lives(pod: Object, lost: set[str]) -> bool:
-    """True when the pod should be ready. A lost node's pods are left to the node's own finding."""
-    ended = dig(pod, "status", "phase") in ("Succeeded", "Failed")
-    ending = dig(pod, "metadata", "deletionTimestamp")
-    return not (ended or ending or is_one_off(pod) or dig(pod, "spec", "nodeName") in lost)
+def _lives(pod: Pod, lost: set[str]) -> bool:
+    """Return True when the pod should be ready. A lost node has a finding of its own."""
+    return not (has_ended(pod) or is_terminating(pod) or is_one_off(pod) or node_of(pod) in lost)
 
 
 def _merged(findings: Iterable[Finding]) -> list[Finding]:
@@ -168,48 +199,46 @@ def _merged(findings: Iterable[Finding]) -> list[Finding]:
 
 @dataclass(frozen=True)
 class _Pod:
-    pod: Object
-    events: Sequence[Object]  # oldest first
+    pod: Pod
+    events: Sequence[Event]  # oldest first
     now: datetime
 
     def diagnose(self) -> Finding | None:
         placed = condition(self.pod, "PodScheduled")
-        if placed.get("status") == "False":
-            message = placed.get("message", "")
-            return self._by(_SCHEDULE, "Pending", message, "")
-        first = dig(self.pod, "status", "initContainerStatuses") or ()
-        statuses = [*first, *(dig(self.pod, "status", "containerStatuses") or ())]
-        for status in statuses:
-            if not status.get("ready"):
-                # The others wait while an init container works.
-                works = status in first and dig(status, "state", "running")
-                return None if works else self._container(status)
-        return None
+        if placed and placed.status == "False":
+            return self._by(_SCHEDULE, "Pending", placed.message or "", "")
+        status = next((one for one in container_statuses(self.pod) if not one.ready), None)
+        if not status:
+            return None
+        state = state_of(status)
+        if state.running:
+            # The others wait while an init container works.
+            is_init = status in (status_of(self.pod).initContainerStatuses or ())
+            return None if is_init else self._running(status, state.running.startedAt)
+        return self._not_running(status, state)
 
-    def _container(self, status: Object) -> Finding | None:
-        """Diagnoses a container that is not ready."""
-        reason = dig(status, "state", "waiting", "reason") or ""
-        message = dig(status, "state", "waiting", "message") or ""
+    def _not_running(self, status: ContainerStatus, state: ContainerState) -> Finding | None:
+        waiting = state.waiting or ContainerStateWaiting()
+        if waiting.reason == "CrashLoopBackOff" or state.terminated:
+            is_job = filled(self.pod.spec).restartPolicy == "Never"  # Its Job says how it ended.
+            return None if is_job else self._crashed(status)
+        return self._waiting(waiting.reason or "", waiting.message or "")
+
+    def _waiting(self, reason: str, message: str) -> Finding | None:
         if "Image" in reason:
             message = self._event("Failed", "ailed to pull") or message
             return self._by(_PULL, reason, message, "its image cannot be pulled")
-        if dig(status, "state", "running"):
-            return self._running(status)
-        if reason == "CrashLoopBackOff" or dig(status, "state", "terminated"):
-            is_job = dig(self.pod, "spec", "restartPolicy") == "Never"  # its Job says how it ended
-            return None if is_job else self._crashed(status)
         if "Error" in reason:
             return self._by(_START, reason, message, "its container cannot be started")
-        for reason in ("FailedMount", "FailedCreatePodSandBox"):
-            if message := self._event(reason):
-                return self._by(_START, reason, message, "its node cannot start it")
+        for failure in ("FailedMount", "FailedCreatePodSandBox"):
+            if said := self._event(failure):
+                return self._by(_START, failure, said, "its node cannot start it")
         return None  # it is being created
 
-    def _running(self, status: Object) -> Finding | None:
-        began = moment(dig(status, "state", "running", "startedAt")) or self.now
-        age = (self.now - began).total_seconds()
-        if not status.get("started"):
-            if status.get("restartCount"):
+    def _running(self, status: ContainerStatus, began: datetime | None) -> Finding | None:
+        age = (self.now - (began or self.now)).total_seconds()
+        if not status.started:
+            if status.restartCount:
                 return self._crashed(status)
             if age < _USUAL_START:
                 return None
@@ -220,18 +249,20 @@ class _Pod:
         message = self._event("Unhealthy", "Readiness probe")
         return self._finding("not ready", message, "it runs, but fails its health check", ROLL_BACK)
 
-    def _crashed(self, status: Object) -> Finding:
-        ended = dig(status, "state", "terminated") or dig(status, "lastState", "terminated") or {}
-        began, over = moment(ended.get("startedAt")), moment(ended.get("finishedAt"))
-        lived = duration((over - began).total_seconds()) if began and over else "some time"
-        count = status.get("restartCount", 0)
-        message = f"exit code {ended.get('exitCode')} after {lived}, restarts: {count}"
+    def _crashed(self, status: ContainerStatus) -> Finding:
+        ended = state_of(status).terminated or (status.lastState or ContainerState()).terminated
+        lived = "some time"
+        if ended and ended.startedAt and ended.finishedAt:
+            lived = duration((ended.finishedAt - ended.startedAt).total_seconds())
+        count = status.restartCount
+        code = ended.exitCode if ended else "unknown"
+        message = f"exit code {code} after {lived}, restarts: {count}"
         if "startup probe" in self._event("Killing"):
             cause = "it did not start in time, and its last lines say what it waited for"
             return self._finding("startup probe failed", message, cause, ROLL_BACK)
         symptom = "CrashLoopBackOff"
         cause = "it crashes, and its last lines say why"
-        if ended.get("reason") == "OOMKilled":
+        if ended and ended.reason == "OOMKilled":
             symptom = "OOMKilled"
             cause = "it needs more than the memory of its row in honeydue:services"
         return self._finding(symptom, message, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
@@ -254,11 +285,11 @@ class _Pod:
         critical: bool = True,
         permanent: bool = False,
     ) -> Finding:
-        name, namespace = name_of(self.pod), dig(self.pod, "metadata", "namespace")
-        service = dig(self.pod, "metadata", "labels", NAME) or name
-        fix = fix.format(node=dig(self.pod, "spec", "nodeName"), service=service)
-        if namespace not in (None, NAMESPACE):  # K3s's own: no release of ours changes them
-            fix = f"kubectl -n {namespace} describe pod {name}"
+        name = name_of(self.pod)
+        service = label(self.pod) or name
+        fix = fix.format(node=node_of(self.pod), service=service)
+        if not is_ours(self.pod):  # K3s's own: no release of ours changes them
+            fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
         return Finding(
             service, symptom, short(message), cause, fix, critical, permanent, pods=(name,)
         )
@@ -266,45 +297,32 @@ class _Pod:
     def _event(self, reason: str, containing: str = "") -> str:
         """The newest message; "" when there is none."""
         for event in reversed(self.events):
-            message = str(event.get("message") or "")
-            about = dig(event, "involvedObject", "name")
-            if (about, event.get("reason")) == (
-                name_of(self.pod),
-                reason,
-            ) and containing in message:
+            message = event.message or ""
+            is_its_own = event.involvedObject.name == name_of(self.pod)
+            if is_its_own and event.reason == reason and containing in message:
                 return message
         return ""
 
 
-def _replicaset(replicaset: Object) -> Finding | None:
+def _replicaset(replicaset: ReplicaSet) -> Finding | None:
     failure = condition(replicaset, "ReplicaFailure")
-    if failure.get("status") != "True" or dig(replicaset, "spec", "replicas") == 0:
+    if not failure or failure.status != "True" or filled(replicaset.spec).replicas == 0:
         return None
-    message = failure.get("message", "")
+    message = failure.message or ""
     otherwise = Explanation("", "Kubernetes refuses its pods", ROLL_BACK)
     rule = next(rule for rule in (*_CREATE, otherwise) if re.search(rule.pattern, message))
-    service = dig(replicaset, "metadata", "labels", NAME) or name_of(replicaset)
+    service = label(replicaset) or name_of(replicaset)
     return Finding(
         service, "FailedCreate", short(message), rule.cause, rule.fix, permanent=rule.permanent
     )
 
 
-def _deployment(deployment: Object) -> Finding | None:
-    if not dig(deployment, "spec", "paused"):
+def _deployment(deployment: Deployment) -> Finding | None:
+    if not filled(deployment.spec).paused:
         return None
     name = name_of(deployment)
     cause = "its rollout stands still, and no new release starts"
     return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")
-
-
-def is_ours(item: Object) -> bool:
-    """True for an object in the application's namespace."""
-    return dig(item, "metadata", "namespace") in (None, NAMESPACE)
-
-
-def moment(value: object) -> datetime | None:
-    """RFC 3339, as Kubernetes writes it."""
-    return datetime.fromisoformat(value) if isinstance(value, str) else None
 
 
 _REPEATED: Final = re.compile(

@@ -5,58 +5,60 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, is_true, name_of
+from lightkube.resources.batch_v1 import Job
+from lightkube.resources.core_v1 import Pod
+
+from honeydue.clients.kubernetes import NAMESPACE, Kubernetes
+from honeydue.clients.objects import is_true, label, main_state, name_of, status_of, uid_of
 from honeydue.clients.waiting import wait_until
 from honeydue.config.services import PRE_DEPLOY
 
 
-def has_ended(job: Object) -> bool:
+def has_ended(job: Job) -> bool:
     return is_true(job, "Complete") or is_true(job, "Failed")
 
 
-def pods_of(cluster: Kubernetes, job: str) -> list[Object]:
-    """`job`: its name, in the application's namespace."""
-    return cluster.all("Pod", labelSelector=f"batch.kubernetes.io/job-name={job}")
+def pods_of(cluster: Kubernetes, job: Job) -> list[Pod]:
+    return cluster.all(Pod, labels={"batch.kubernetes.io/controller-uid": uid_of(job)})
 
 
-def outcome(pods: Sequence[Object], mask: Callable[[str], str]) -> str:
-    """Says how the pods of a failed Job ended: `failed with exit code 1`."""
+def delete(cluster: Kubernetes, job: Job) -> None:
+    """Delete it with its pods. A newer Job of the same name stays."""
+    cluster.delete(Job, name_of(job), uid=uid_of(job))
+
+
+def outcome(pods: Sequence[Pod], mask: Callable[[str], str]) -> str:
+    """Say how the pods of a failed Job ended: `failed with exit code 1`."""
     for pod in pods:
-        state = dig(pod, "status", "containerStatuses", 0, "state") or {}
-        if ended := state.get("terminated"):
-            reason = ended.get("message") or ended.get("reason")
-            why = f" ({mask(reason)})" if reason not in (None, "Error") else ""
-            return f"failed with exit code {ended['exitCode']}{why}"
+        if ended := main_state(pod).terminated:
+            reason = ended.message or ended.reason
+            why = f" ({mask(reason)})" if reason and reason != "Error" else ""
+            return f"failed with exit code {ended.exitCode}{why}"
     return "did not run to its end"
 
 
-def pre_deploy_jobs(cluster: Kubernetes) -> list[Object]:
-    """The Jobs of every `preDeploy`."""
-    return [job for job in cluster.all("Job") if label_of(job).endswith(PRE_DEPLOY)]
-
-
-def label_of(workload: Object) -> str:
-    """Its app.kubernetes.io/name, or ""."""
-    return str(dig(workload, "metadata", "labels", NAME) or "")
+def pre_deploy_jobs(cluster: Kubernetes) -> list[Job]:
+    """Return the Jobs of every `preDeploy`."""
+    return [job for job in cluster.all(Job) if label(job).endswith(PRE_DEPLOY)]
 
 
 def wait_for_pre_deploy(cluster: Kubernetes, say: Callable[[str], None]) -> None:
-    """Returns when no `preDeploy` runs. There is no
-    timeout, because only the operator may end a migration. A Job whose command has not begun, for
-    example because its image is missing, is deleted: it must not begin later."""
+    """Return when no `preDeploy` runs.
+
+    There is no timeout, because only the operator may end a migration. A Job whose command has not
+    begun, for example because its image is missing, is deleted: it must not begin later.
+    """
 
     def running() -> list[str]:
-        names = []
+        lines = []
         for job in pre_deploy_jobs(cluster):
-            if not has_ended(job):
+            if has_ended(job):
+                continue
+            if all(status_of(pod).phase == "Pending" for pod in pods_of(cluster, job)):
+                delete(cluster, job)
+            else:
                 name = name_of(job)
-                phases = {dig(pod, "status", "phase") for pod in pods_of(cluster, name)}
-                if phases <= {"Pending"}:
-                    cluster.delete("Job", name, uid=job["metadata"]["uid"])
-                else:
-                    names.append(
-                        f"{name} runs (to kill it: kubectl -n {NAMESPACE} delete job {name})"
-                    )
-        return names
+                lines.append(f"{name} runs (to kill it: kubectl -n {NAMESPACE} delete job {name})")
+        return lines
 
     wait_until(running, math.inf, say)

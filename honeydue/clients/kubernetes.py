@@ -1,27 +1,35 @@
 """Kubernetes' API, for the program and the commands. Whichever manager answers is asked.
 
-Not the official client: that knows one server only, and writes the key into temporary files.
+Objects have lightkube's types, and objects.py reads them. `ask` and `must` are for the requests
+that lightkube lacks, and for kinds that are known only when the program runs.
 """
 
 from __future__ import annotations
 
-import http.client
 import json
-import os
-import re
-import ssl
-from base64 import b64decode, b64encode
-from collections import defaultdict
+import weakref
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import Any, Final
-from urllib.parse import urlencode, urlsplit
+from typing import Any, Final, TypeVar, cast
+from urllib.parse import urlencode
 
+import httpx2
+import lightkube
 import yaml
+from lightkube.config.models import Cluster as Endpoint
+from lightkube.config.models import User
+from lightkube.core.client import FieldSelector, LabelSelector
+from lightkube.core.resource import NamespacedResource, Resource, api_info
+from lightkube.resources.core_v1 import Pod
+from lightkube.types import PatchType
 
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.clients.managers import Failover, cause_of, tls_context
+from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
 NAMESPACE: Final = "honeydue"
+SYSTEM: Final = "kube-system"
+ALL_NAMESPACES: Final = "*"
 NAME: Final = "app.kubernetes.io/name"
 """The label that names the workload of an object."""
 DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
@@ -32,19 +40,17 @@ TAG_ANNOTATION: Final = "honeydue.com/image-tag"
 """Of a Deployment or CronJob: the commit that it runs. A change of it restarts nothing."""
 FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"
 """The field manager of all our objects. It begins as those of Pulumi's plugin do."""
+TRAEFIK_PODS: Final[LabelSelector] = {NAME: "traefik"}
 APPLY: Final = "APPLY"
 """In place of a method: a PATCH that is a server-side apply."""
-_PATCHES: Final = {"PATCH": "merge-patch+json", APPLY: "apply-patch+yaml"}
 TIMEOUT: Final = 5.0  # seconds; the API server's own check of etcd takes up to 2
-_GROUPS: Final = {
-    **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"), "apis/apps"),
-    **dict.fromkeys(("Job", "CronJob"), "apis/batch"),
-    **dict.fromkeys(("Ingress", "NetworkPolicy"), "apis/networking.k8s.io"),
-    **dict.fromkeys(("Role", "RoleBinding"), "apis/rbac.authorization.k8s.io"),
-    **dict.fromkeys(("ClusterRole", "ClusterRoleBinding"), "apis/rbac.authorization.k8s.io"),
-}
+_ANY_MANAGER: Final = "https://manager.invalid"
+"""Failover puts a manager's address in its place."""
+_PATCHES: Final = {"PATCH": PatchType.MERGE.value, APPLY: PatchType.APPLY.value}
 
-Object = Any  # a Kubernetes object as JSON
+Kind = TypeVar("Kind", bound=Resource)
+Manifest = dict[str, Any]
+"""An object of any kind as JSON, as Pulumi's state has it."""
 
 
 @dataclass(frozen=True)
@@ -63,47 +69,87 @@ class Answer:
         return json.loads(self.text)
 
 
-def path(kind: str, name: str = "", namespace: str = NAMESPACE) -> str:
-    """The path of an object, or of its list. The namespace "" stands for all."""
-    inside = f"/namespaces/{namespace}" if namespace and kind not in ("Node", "Namespace") else ""
-    plural = re.sub("y$", "ie", kind.lower()) + ("es" if kind.endswith("s") else "s")
-    return f"/{_GROUPS.get(kind, 'api')}/v1{inside}/{plural}/{name}".rstrip("/")
+def path(kind: type[Resource], name: str = "", namespace: str = NAMESPACE) -> str:
+    """Return the path of an object, or without a name that of its list."""
+    about = api_info(kind)
+    root = "/apis" if about.resource.group else "/api"
+    inside = f"/namespaces/{namespace}" if issubclass(kind, NamespacedResource) else ""
+    return f"{root}/{about.resource.api_version}{inside}/{about.plural}/{name}".rstrip("/")
 
 
 class Kubernetes:
-    """Methods raise NoAnswerError when no manager answers, and OpsError for a refusal."""
+    """Methods raise NoAnswerError when no manager answers, and RefusedError for a refusal."""
 
-    def __init__(self, kubeconfig: str) -> None:
+    def __init__(self, kubeconfig: str, transport: httpx2.BaseTransport | None = None) -> None:
         self.config = yaml.safe_load(kubeconfig)
-        clusters, user = self.config["clusters"], self.config["users"][0]["user"]
+        clusters = self.config["clusters"]
         self.servers: dict[str, str] = {c["name"]: c["cluster"]["server"] for c in clusters}
         """Manager → the URL of its API server."""
-        self.answering = next(iter(self.servers))
-        """The manager that has answered last, and is asked first."""
-        self._context = _trust(clusters[0]["cluster"], user)
-        self._password = user.get("password", "")
+        if transport is None:
+            context = tls_context(clusters[0]["cluster"], self.config["users"][0]["user"])
+            transport = httpx2.HTTPTransport(verify=context)
+        weakref.finalize(self, transport.close)
+        self._failover = Failover(self.servers, transport)
+        self._one = httpx2.Client(transport=transport, timeout=TIMEOUT)
+        self._any = httpx2.Client(transport=self._failover, timeout=TIMEOUT)
+        self._typed = lightkube.Client(
+            lightkube.KubeConfig.from_one(cluster=Endpoint(server=_ANY_MANAGER), user=User()),
+            timeout=httpx2.Timeout(TIMEOUT),
+            transport=self._failover,
+        )
 
-    def get(self, *kinds: str, namespace: str = NAMESPACE) -> dict[str, list[Object]]:
-        return defaultdict(list, {kind: self.all(kind, namespace) for kind in kinds})
+    @property
+    def answering(self) -> str:
+        """The name of the manager that has answered last."""
+        return self._failover.answering
 
-    def all(self, kind: str, namespace: str = NAMESPACE, **selectors: str) -> list[Object]:
-        answer = self.must("GET", f"{path(kind, '', namespace)}?{urlencode(selectors)}")
-        return list(answer.json["items"])
+    def all(
+        self,
+        kind: type[Kind],
+        namespace: str = NAMESPACE,
+        *,
+        labels: LabelSelector | None = None,
+        fields: FieldSelector | None = None,
+    ) -> list[Kind]:
+        """List the objects that these selectors choose."""
+        listing = self._typed.list(
+            cast("Any", kind), namespace=namespace, labels=labels, fields=fields
+        )
+        with _explaining_refusals():
+            return list(listing)
 
-    def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
-        """Returns None when there is no such object."""
-        answer = self.must("GET", path(kind, name, namespace), also_ok=(404,))
-        return answer.json if answer.ok else None
+    def find(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind | None:
+        """Return None when there is no such object."""
+        try:
+            return self.get(kind, name, namespace)
+        except RefusedError as error:
+            if error.code == "404":
+                return None
+            raise
 
-    def create(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> Object:
-        body = {"metadata": {"name": name}, **fields}
-        return self.must("POST", path(kind, "", namespace), body).json
+    def get(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind:
+        """Return an object that must exist."""
+        with _explaining_refusals():
+            return cast("Kind", self._typed.get(cast("Any", kind), name, namespace=namespace))
 
-    def patch(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> None:
-        self.must("PATCH", path(kind, name, namespace), fields)
+    def create(self, item: Kind, namespace: str = NAMESPACE) -> Kind:
+        """Return it as the cluster has stored it."""
+        with _explaining_refusals():
+            return cast("Kind", self._typed.create(cast("Any", item), namespace=namespace))
 
-    def delete(self, kind: str, name: str, namespace: str = NAMESPACE, *, uid: str = "") -> None:
-        """With a `uid`, a newer object of the same name stays."""
+    def patch(
+        self, kind: type[Resource], name: str, namespace: str = NAMESPACE, **fields: Any
+    ) -> None:
+        """Merge these fields into an object. None removes a field."""
+        with _explaining_refusals():
+            self._typed.patch(
+                cast("Any", kind), name, fields, namespace=namespace, patch_type=PatchType.MERGE
+            )
+
+    def delete(
+        self, kind: type[Resource], name: str, namespace: str = NAMESPACE, *, uid: str = ""
+    ) -> None:
+        """Delete an object if it exists. With a `uid`, a newer one of the same name stays."""
         options: dict[str, Any] = {"propagationPolicy": "Background"}  # with its pods
         if uid:
             options["preconditions"] = {"uid": uid}
@@ -111,141 +157,104 @@ class Kubernetes:
         self.must("DELETE", path(kind, name, namespace), options, also_ok=gone)
 
     def log(self, pod: str, namespace: str = NAMESPACE, **options: object) -> str:
-        return self.text(f"{path('Pod', pod, namespace)}/log?{urlencode(options)}")
+        """Return "" instead of an error. `options` are Kubernetes' own."""
+        return self.text(f"{path(Pod, pod, namespace)}/log?{urlencode(options)}")
 
     def lines(self, where: str, *, silence: float) -> Iterator[bytes]:
-        """The lines of an answer, as they arrive. Raises NoAnswerError when it breaks off, or when
-        nothing has come for `silence` seconds. The next request then asks another manager first."""
+        """Yield the lines of an answer as they arrive.
+
+        Raises NoAnswerError when it breaks off, or when nothing has come for `silence` seconds.
+        The next request then asks another manager first.
+        """
         name = self.answering
-        host = urlsplit(self.servers[name]).netloc
-        connection = http.client.HTTPSConnection(host, timeout=TIMEOUT, context=self._context)
+        timeout = httpx2.Timeout(TIMEOUT, read=silence)
         try:
-            connection.connect()
-            connection.sock.settimeout(silence)
-            connection.request("GET", where)
-            response, rest = connection.getresponse(), b""
-            if response.status != 200:
-                message = _message(
-                    Answer(response.status, response.read().decode(errors="replace"))
-                )
-                raise (NoAnswerError if response.status >= 429 else OpsError)(message, "ops status")
-            while data := response.read1():
-                *whole, rest = (rest + data).split(b"\n")
-                yield from (line + b"\n" for line in whole)
-            yield from filter(None, [rest])
-        except (OSError, http.client.HTTPException) as error:
-            names = [*self.servers]
-            self.answering = names[names.index(name) - 1]
-            raise NoAnswerError(f"{name}: {error}", "ops status") from None
-        finally:
-            connection.close()
+            with self._one.stream("GET", self.servers[name] + where, timeout=timeout) as response:
+                if not response.is_success:
+                    response.read()
+                    failure = NoAnswerError if response.status_code >= 429 else OpsError
+                    raise failure(_message(_answer(response)), "ops status")
+                yield from _split_lines(response.iter_bytes())
+        except httpx2.TransportError as error:
+            if name == self.answering:
+                self._failover.prefer_another()
+            raise NoAnswerError(f"{name}: {cause_of(error)}", "ops status") from None
 
     def text(self, where: str) -> str:
-        """Returns "" instead of an error."""
+        """Return a page, or "" instead of an error."""
         answer = self.ask("GET", where)
         return answer.text if answer.ok else ""
 
     def must(
         self, method: str, where: str, body: Any = None, *, also_ok: Collection[int] = ()
     ) -> Answer:
+        """Send a request that has to succeed, or to get one of the statuses `also_ok`."""
         answer = self.ask(method, where, body)
         if answer.ok or answer.status in also_ok:
             return answer
         if not answer.status:
-            raise NoAnswerError(f"no API server answers ({answer.text})", "ops status")
-        raise OpsError(f"the cluster refuses {method} {where}: {_message(answer)}", "ops status")
+            raise NoAnswerError(answer.text, "ops status")
+        raise _refusal(method, where, answer)
 
-    def ask(self, method: str, where: str, body: Any = None) -> Answer:
-        """Asks one manager after the other. Raises nothing."""
-        silent = []
-        for name in sorted(self.servers, key=lambda manager: manager != self.answering):
-            answer = self.ask_one(self.servers[name], method, where, body)
-            # A manager without etcd answers 429. To an eviction, 429 is the budget's "not now".
-            unable = answer.status == 429 and not where.endswith("/eviction")
-            if 0 < answer.status < 500 and not unable:
-                self.answering = name
-                return answer
-            silent.append(f"{name}: {answer.status or answer.text}")
-        return Answer(0, "; ".join(silent))
-
-    def ask_one(self, server: str, method: str, where: str, body: Any = None) -> Answer:
-        """Opens a new connection each time, because nodes come and go."""
-        host = urlsplit(server).netloc
-        connection = http.client.HTTPSConnection(host, timeout=TIMEOUT, context=self._context)
-        headers = {"Content-Type": f"application/{_PATCHES.get(method, 'json')}"}
-        method = "PATCH" if method == APPLY else method
-        if where == "/db/info":  # K3s's own page, which no certificate opens
-            credentials = b64encode(f"server:{self._password}".encode()).decode()
-            headers["Authorization"] = f"Basic {credentials}"
+    def ask(
+        self, method: str, where: str, body: Any = None, auth: tuple[str, str] | None = None
+    ) -> Answer:
+        """Send a request, and raise nothing."""
         try:
-            connection.request(method, where, body and json.dumps(body), headers)
-            response = connection.getresponse()
-            return Answer(response.status, response.read().decode(errors="replace"))
-        except ssl.SSLCertVerificationError:
-            return Answer(0, "its certificate is another cluster's")
-        except TimeoutError:
-            return Answer(0, "no answer")
-        except (OSError, http.client.HTTPException) as error:
-            return Answer(0, getattr(error, "strerror", "") or str(error))
-        finally:
-            connection.close()
+            response = self._any.request(
+                "PATCH" if method == APPLY else method,
+                _ANY_MANAGER + where,
+                json=body,
+                headers={"Content-Type": _PATCHES.get(method, "application/json")},
+                auth=auth,
+            )
+        except NoAnswerError as error:
+            return Answer(0, error.what)
+        return _answer(response)
+
+    def ask_one(self, server: str, where: str) -> Answer:
+        """Get a page of the API server with this URL, and raise nothing."""
+        try:
+            return _answer(self._one.get(server + where))
+        except httpx2.TransportError as error:
+            return Answer(0, cause_of(error))
+
+
+def _answer(response: httpx2.Response) -> Answer:
+    return Answer(response.status_code, response.text)
+
+
+def _split_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
+    """Split at line feeds only, and keep them: the lines may be a command's binary output."""
+    rest = b""
+    for chunk in chunks:
+        *whole, rest = (rest + chunk).split(b"\n")
+        yield from (line + b"\n" for line in whole)
+    if rest:
+        yield rest
+
+
+@contextmanager
+def _explaining_refusals() -> Iterator[None]:
+    try:
+        yield
+    except lightkube.ApiError as error:
+        raise _refusal(
+            error.request.method, error.request.url.path, _answer(error.response)
+        ) from None
+
+
+def _refusal(method: str, where: str, answer: Answer) -> RefusedError:
+    what = f"the cluster refuses {method} {where}: {_message(answer)}"
+    return RefusedError(what, "ops status", str(answer.status))
 
 
 def _message(answer: Answer) -> str:
-    """One line: a webhook may write it, and it must not add a `fix:` line."""
-    message = answer.json["message"] if answer.text.startswith("{") else answer.status
-    return " ".join(str(message).split())
+    """Return one line: a webhook may write it, and it must not add a `fix:` line."""
+    message = answer.json.get("message") if answer.text.startswith("{") else None
+    return " ".join(str(message or answer.status).split())
 
 
-def _trust(cluster: Mapping[str, str], user: Mapping[str, str]) -> ssl.SSLContext:
-    """Makes the TLS context. Python's default one refuses some of K3s's certificates since 3.13."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    # The kubeconfig of a cluster that was set up by hand may have these two options.
-    unverified = cluster.get("insecure-skip-tls-verify")
-    context.check_hostname = not (unverified or cluster.get("tls-server-name"))
-    if unverified:
-        context.verify_mode = ssl.CERT_NONE
-    else:
-        authority = b64decode(cluster["certificate-authority-data"]).decode()
-        context.load_verify_locations(cadata=authority)
-    # OpenSSL reads a client's key from files only. A pipe holds 16 KiB without a reader.
-    readers = []
-    for name in ("client-certificate-data", "client-key-data"):
-        reader, writer = os.pipe()
-        os.write(writer, b64decode(user[name]))
-        os.close(writer)
-        readers.append(reader)
-    try:
-        context.load_cert_chain(*(f"/dev/fd/{reader}" for reader in readers))
-    finally:
-        for reader in readers:
-            os.close(reader)
-    return context
-
-
-# Reading objects
-
-
-def dig(value: Any, *keys: str | int) -> Any:
-    """`value[a][b]…`, or None where there is no such thing."""
-    for key in keys:
-        try:
-            value = value[key]
-        except (LookupError, TypeError):
-            return None
-    return value
-
-
-def name_of(item: Object) -> str:
-    return str(dig(item, "metadata", "name"))
-
-
-def is_true(item: Object, kind: str) -> bool:
-    """True when the object's condition of that type (`Ready`, `EtcdIsVoter`) holds."""
-    return bool(condition(item, kind).get("status") == "True")
-
-
-def condition(item: Object, kind: str) -> Any:
-    """The entry of `status.conditions` of that type; {} when there is none."""
-    conditions = dig(item, "status", "conditions") or ()
-    return next((entry for entry in conditions if entry.get("type") == kind), {})
+def name_in(manifest: Mapping[str, Any]) -> str:
+    """Return the name of an object that is given as JSON."""
+    return str(manifest.get("metadata", {}).get("name"))

@@ -1,4 +1,4 @@
-"""Reads the lock that a command of `ops` holds: a ConfigMap in the cluster (ops/cluster/lock.py)."""
+"""Reads the lock that a command of `ops` holds, which is a ConfigMap in the cluster."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from lightkube.resources.core_v1 import ConfigMap
+
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.durations import ago
-from honeydue.clients.kubernetes import Object
+from honeydue.clients.objects import created, uid_of
 from honeydue.clients.processes import run
 
 NAME: Final = "operation"
@@ -44,20 +46,20 @@ class Operation:
 
 def current(cluster: Cluster) -> Operation | None:
     """The holder of the lock, or None. Raises OpsError."""
-    config_map = cluster.find("ConfigMap", NAME)
+    config_map = cluster.find(ConfigMap, NAME)
     return read_lock(config_map) if config_map else None
 
 
-def read_lock(config_map: Object) -> Operation:
-    metadata, data = config_map["metadata"], config_map.get("data") or {}
-    since = datetime.fromisoformat(metadata["creationTimestamp"])
+def read_lock(config_map: ConfigMap) -> Operation:
+    data = config_map.data or {}
+    since = created(config_map)
     try:
         by = json.loads(data["by"])
         title, user, machine = (_printable(by[key]) for key in ("title", "user", "machine"))
         process = abs(int(by["process"]))
     except (LookupError, OverflowError, TypeError, ValueError):
         title, user, machine, process = "an unknown command", "somebody", "some machine", 0
-    return Operation(title, user, machine, process, since, metadata["uid"], "stopped" in data)
+    return Operation(title, user, machine, process, since, uid_of(config_map), "stopped" in data)
 
 
 def _printable(text: str) -> str:

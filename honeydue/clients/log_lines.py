@@ -7,7 +7,10 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from honeydue.clients.kubernetes import Kubernetes, name_of
+from lightkube.resources.core_v1 import Secret
+
+from honeydue.clients.kubernetes import Kubernetes
+from honeydue.clients.objects import name_of
 
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret
@@ -45,8 +48,8 @@ def masking(cluster: Kubernetes) -> Mask:
     """Masks the values of the cluster's Secrets, and credentials in URLs."""
     values = {
         line.strip()
-        for secret in cluster.all("Secret")
-        for key, value in (secret.get("data") or {}).items()
+        for secret in cluster.all(Secret)
+        for key, value in (secret.data or {}).items()
         # The backups' Secrets also have plain names, such as that of the database.
         if not name_of(secret).startswith("database-") or re.search("PASSWORD|KEY", key)
         for line in base64.b64decode(value).decode(errors="replace").splitlines()

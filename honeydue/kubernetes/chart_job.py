@@ -6,15 +6,16 @@ import asyncio
 from typing import Final
 
 import pulumi
+from lightkube.resources.apps_v1 import DaemonSet
+from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import dig
+from honeydue.clients.kubernetes import SYSTEM
+from honeydue.clients.objects import annotation, created, filled, metadata, name_of
 from honeydue.clients.waiting import Report, wait_until
+from honeydue.errors import OpsError
 from honeydue.kubernetes.traefik_values import VALUES
 
-SYSTEM: Final = "/api/v1/namespaces/kube-system"
-TRAEFIK: Final = "/apis/apps/v1/namespaces/kube-system/daemonsets/traefik"
-PODS: Final = f"{SYSTEM}/pods?labelSelector=job-name%3Dhelm-install-traefik"
 SECONDS: Final = 60
 """The job takes about 20."""
 FIRST_SECONDS: Final = 300
@@ -28,10 +29,10 @@ async def wait(cluster: Cluster, values: str) -> None:
     def say(line: str) -> None:
         pulumi.log.info(line, ephemeral=True)
 
-    answer = await asyncio.to_thread(cluster.ask, "GET", TRAEFIK)
-    if answer.ok and dig(answer.json, "metadata", "annotations", VALUES) == values:
+    traefik = await asyncio.to_thread(_traefik, cluster)
+    if traefik and annotation(traefik, VALUES) == values:
         return  # This run does not change Traefik, so it does not depend on its health.
-    timeout = SECONDS if answer.ok else FIRST_SECONDS
+    timeout = SECONDS if traefik else FIRST_SECONDS
     await asyncio.to_thread(wait_for_values, cluster, values, timeout, say)
 
 
@@ -39,12 +40,11 @@ def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Repor
     """Blocks for at most `timeout` seconds, and then raises RunError."""
 
     def problems() -> list[str]:
-        answer = cluster.ask("GET", TRAEFIK)
-        traefik = answer.json if answer.ok else {"metadata": {}}
-        if traefik["metadata"].get("annotations", {}).get(VALUES) != values:
+        traefik = _traefik(cluster)
+        if not traefik or annotation(traefik, VALUES) != values:
             return [last_log_lines(cluster)]
-        changed, status = traefik["metadata"]["generation"], traefik["status"]
-        runs = status.get("observedGeneration") == changed and status["numberReady"]
+        status = filled(traefik.status)
+        runs = status.observedGeneration == metadata(traefik).generation and status.numberReady
         return [] if runs else ["Traefik is not ready on any node"]
 
     if left := wait_until(problems, timeout, report):
@@ -52,21 +52,30 @@ def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Repor
             f"Traefik goes on with its old settings, because {left[0]}\n"
             "  fix: correct honeydue/kubernetes/traefik_values.py, then: pulumi up"
         )
-    status = cluster.ask("GET", TRAEFIK).json["status"]
-    if status.get("updatedNumberScheduled", 0) < status["desiredNumberScheduled"]:
+    status = filled(cluster.get(DaemonSet, "traefik", SYSTEM).status)
+    if (status.updatedNumberScheduled or 0) < status.desiredNumberScheduled:
         pulumi.log.info("Traefik's new settings wait for: ops nodes upgrade")
 
 
+def _traefik(cluster: Cluster) -> DaemonSet | None:
+    """Return None also while a new cluster does not answer."""
+    try:
+        return cluster.find(DaemonSet, "traefik", SYSTEM)
+    except OpsError:
+        return None
+
+
 def last_log_lines(cluster: Cluster) -> str:
-    """The end of the log of the job's newest pod."""
-    answer = cluster.ask("GET", PODS)
-    pods = answer.json["items"] if answer.ok else []
+    """Return the error at the end of the log of the job's newest pod."""
+    try:
+        pods = cluster.all(Pod, SYSTEM, labels={"job-name": "helm-install-traefik"})
+    except OpsError as error:
+        return error.what
     if not pods:
         return "K3s has not started its chart job"
-    newest = max(pods, key=lambda pod: str(pod["metadata"]["creationTimestamp"]))
-    log = f"{SYSTEM}/pods/{newest['metadata']['name']}/log?tailLines=20"
+    newest = name_of(max(pods, key=created))
     # Its second try may have just begun.
-    logs = [cluster.ask("GET", f"{log}{which}").text for which in ("&previous=true", "")]
-    _, error, words = "".join(logs).rpartition("Error: ")
+    logs = [cluster.log(newest, SYSTEM, tailLines=20, previous=one) for one in ("true", "false")]
+    _, marker, words = "".join(logs).rpartition("Error: ")
     words = " ".join(line for line in words.splitlines() if not line.startswith("+ "))
-    return f"K3s's chart job says: {words}" if error else "K3s's chart job has not ended"
+    return f"K3s's chart job says: {words}" if marker else "K3s's chart job has not ended"

@@ -13,8 +13,11 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, dig, is_true, name_of
+from lightkube.resources.core_v1 import Pod
+
+from honeydue.clients.kubernetes import NAME, NAMESPACE, SYSTEM, TRAEFIK_PODS, Kubernetes
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.objects import filled, is_terminating, is_true, name_of
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.errors import OpsError
 
@@ -50,12 +53,14 @@ def _wrong(setting: str, message: str) -> OpsError:
 
 def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[str, str]]:
     """The names of those that a Traefik refuses, each with its words."""
-    trial, began, logs = f"trial-{secrets.token_hex(4)}", time.monotonic(), dict[str, str]()
+    trial = f"trial-{secrets.token_hex(4)}"
+    began = time.monotonic()
+    logs: dict[str, str] = {}
 
     def problems() -> list[str]:
         for pod in (pods := _traefiks(cluster)):
             seconds = round(time.monotonic() - began) + 5
-            logs[pod] = cluster.log(pod, "kube-system", sinceSeconds=seconds)
+            logs[pod] = cluster.log(pod, SYSTEM, sinceSeconds=seconds)
         late = [pod for pod in pods if f"{trial}-{len(names)}-" not in logs[pod]]
         return [f"{pod} has not loaded them" for pod in late] if pods else ["no Traefik is ready"]
 
@@ -69,7 +74,11 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
         problems()
     finally:
         cluster.ask("DELETE", _TRIALS)
-    lines = [sanitize(line) for log in logs.values() for line in log.splitlines()]
+    return _refusals(trial, names, "\n".join(logs.values()))
+
+
+def _refusals(trial: str, names: list[str], log: str) -> list[tuple[str, str]]:
+    lines = [sanitize(line) for line in log.splitlines()]
     return [
         (name, _reason(line))
         for number, name in enumerate(names)
@@ -82,10 +91,10 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
 
 def _traefiks(cluster: Kubernetes) -> list[str]:
     """The pods that users reach."""
-    pods = cluster.all("Pod", "kube-system", labelSelector=f"{NAME}=traefik")
-    pods = [p for p in pods if is_true(p, "Ready") and "deletionTimestamp" not in p["metadata"]]
+    pods = cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS)
+    pods = [pod for pod in pods if is_true(pod, "Ready") and not is_terminating(pod)]
     for pod in pods:
-        if "--providers.kubernetescrd" not in dig(pod, "spec", "containers", 0, "args"):
+        if "--providers.kubernetescrd" not in filled(filled(pod.spec).containers[0].args):
             what = "the Traefik that runs has older settings, and reads no middlewares"
             raise OpsError(what, "ops nodes upgrade; then run the same again")
     return [*map(name_of, pods)]

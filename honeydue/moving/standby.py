@@ -11,10 +11,11 @@ from dataclasses import dataclass, field
 from typing import Any, Final
 
 import pulumi
+from lightkube.resources.core_v1 import ConfigMap
 
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, Record
-from honeydue.clients.kubernetes import Kubernetes, Object, dig, name_of
+from honeydue.clients.kubernetes import Kubernetes, Manifest, name_in
 from honeydue.config.mode import is_rollback
 from honeydue.config.services import Service, Table
 from honeydue.config.settings import Move, Settings
@@ -35,13 +36,13 @@ class Scaling:
         self._is_under_way = expected.get("users") != expected.get("worker")
         self._is_here = expected.get("worker") == "new"
 
-    def expected(self, manifest: Object, live: Object) -> Object:
+    def expected(self, manifest: Manifest, live: Manifest) -> Manifest:
         """The manifest, as the move has changed it."""
         field = {"Deployment": "replicas", "CronJob": "suspend"}.get(manifest["kind"])
-        if not field or name_of(manifest) not in self._replicas:
+        if not field or name_in(manifest) not in self._replicas:
             return manifest
         value = {
-            "replicas": self._replicas[name_of(manifest)] * self._is_here,
+            "replicas": self._replicas[name_in(manifest)] * self._is_here,
             "suspend": not self._is_here,
         }[field]
         value = live["spec"][field] if self._is_under_way else value
@@ -101,9 +102,10 @@ def workers(move: Move, table: Table) -> list[Service]:
 def progress(cluster: Kubernetes) -> Mapping[str, Any]:
     """What `ops move` has written last. Empty before the first one, and without an answer."""
     try:
-        return dig(cluster.find("ConfigMap", PROGRESS), "data") or {}
+        written = cluster.find(ConfigMap, PROGRESS)
     except NoAnswerError:
         return {}
+    return (written.data if written else None) or {}
 
 
 def check_users(move: Move | None, actual: str | None) -> None:

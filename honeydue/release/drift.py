@@ -4,7 +4,8 @@ Pulumi compares the program with its state, and never looks at the cluster. So i
 kubectl or a killed run has changed. The program and `ops status` ask here.
 
 The API server does the comparison's hard part: a dry run says what the declared manifest would
-become, with all defaults. No value is ever reported, only the names of fields.
+become, with all defaults. No value is ever reported, only the names of fields. Objects stay JSON
+here, because they may be of any kind.
 """
 
 from __future__ import annotations
@@ -16,13 +17,20 @@ from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import Any, Final
 
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.batch_v1 import CronJob
+from lightkube.resources.core_v1 import Service
+from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
+
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Object, dig, name_of, path
+from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Manifest, name_in, path
 from honeydue.clients.log_lines import sanitize
 
 WORKLOADS: Final = ("Deployment", "CronJob")
-_ACTIVE: Final = (*WORKLOADS, "Ingress", "NetworkPolicy", "Service")
-"""Kinds that have an effect even when no declared object names them."""
+_ACTIVE: Final = {
+    kind.__name__: path(kind) for kind in (Deployment, CronJob, Ingress, NetworkPolicy, Service)
+}
+"""The kinds that have an effect even when no declared object names them, with their lists."""
 _WHOLE: Final = (*_ACTIVE, "ConfigMap", "Secret")
 """Of these kinds, a field that somebody has added counts too. Of others, the declared fields."""
 _IGNORED: Final = (
@@ -32,19 +40,19 @@ _IGNORED: Final = (
 _AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
 _REFUSED: Final = (400, 403, 409, 422)
 
-Expected = Callable[[Object, Object], Object]
+Expected = Callable[[Manifest, Manifest], Manifest]
 """Takes a declared manifest and the live object. Returns what counts as declared, during a move."""
 
 
 @dataclass(frozen=True)
 class Drift:
-    """An object that is not as declared. `manifest` is None for one that a killed run has left
+    """An object that is not as declared. `manifest` is empty for one that a killed run has left
     over, and `live` for one that is missing."""
 
     kind: str
     path: str
-    manifest: Object
-    live: Object
+    manifest: Manifest
+    live: Manifest
     fields: Sequence[str] = ()
     is_whole: bool = False
     urn: str = ""
@@ -52,7 +60,7 @@ class Drift:
     @property
     def name(self) -> str:
         """`api`, or `NetworkPolicy default-deny`."""
-        name = name_of(self.manifest or self.live)
+        name = name_in(self.manifest or self.live)
         return name if self.kind in WORKLOADS else f"{self.kind} {name}"
 
     @property
@@ -67,7 +75,8 @@ class Drift:
             return "an unfinished run has left it over"
         fields = [field for field in self.fields if not field.startswith("object.")] or self.fields
         names = [re.sub(r"^(spec|object)\.|template\.spec\.", "", field) for field in fields]
-        return sanitize(f"it differs in {', '.join(names[:3])}{' …' * (len(names) > 3)}")
+        more = " …" if len(names) > 3 else ""
+        return sanitize(f"it differs in {', '.join(names[:3])}{more}")
 
 
 def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expected) -> list[Drift]:
@@ -79,28 +88,32 @@ def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expecte
     entries_now.sort(key=lambda entry: entry["inputs"]["kind"] != "Namespace")
     with ThreadPoolExecutor(8) as pool:
         places = list(pool.map(partial(_collection, cluster), entries_now))
-        active = {kind: path(kind) for kind in _ACTIVE}
-        collections = list({*places, *active.values()})
+        collections = list({*places, *_ACTIVE.values()})
         live = dict(zip(collections, pool.map(partial(_list, cluster), collections), strict=True))
         drifts = [
             pool.submit(_compare_one, cluster, entry, place, live[place], expected)
             for entry, place in zip(entries_now, places, strict=True)
         ]
-    known = {(entry["type"].rpartition(":")[2], name_of(entry.get("outputs"))) for entry in entries}
-    left_over = [
-        Drift(kind, f"{place}/{name}", None, item)
-        for kind, place in active.items()
-        for name, item in live[place].items()
-        if (kind, name) not in known and not dig(item, "metadata", "deletionTimestamp")
-        if any(writer["manager"] == FIELD_OWNER for writer in _writers(item))
-    ]
-    return [*filter(None, (drift.result() for drift in drifts)), *left_over]
+    return [*filter(None, (drift.result() for drift in drifts)), *_left_over(entries, live)]
+
+
+def _left_over(
+    entries: Sequence[dict[str, Any]], live: Mapping[str, Mapping[str, Manifest]]
+) -> Iterator[Drift]:
+    """Yield the objects that Pulumi has written, and that its state lacks."""
+    known = {(e["type"].rpartition(":")[2], name_in(e.get("outputs") or {})) for e in entries}
+    for kind, place in _ACTIVE.items():
+        for name, item in live[place].items():
+            is_pulumis = any(writer["manager"] == FIELD_OWNER for writer in _writers(item))
+            is_terminating = "deletionTimestamp" in item["metadata"]
+            if is_pulumis and not is_terminating and (kind, name) not in known:
+                yield Drift(kind, f"{place}/{name}", {}, item)
 
 
 def _is_current(entry: dict[str, Any]) -> bool:
     """A Job has done its work, and is deleted without harm."""
     is_replaced = entry.get("delete") or entry.get("pendingReplacement")
-    return not is_replaced and dig(entry, "inputs", "kind") not in (None, "Job")
+    return not is_replaced and (entry.get("inputs") or {}).get("kind") not in (None, "Job")
 
 
 def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
@@ -110,34 +123,37 @@ def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
     root = f"/{'apis' if '/' in version else 'api'}/{version}"
     resource = _resources(cluster, root).get(kind) or {"name": kind, "namespaced": False}
     namespace = manifest["metadata"].get("namespace", "default")
-    return f"{root}{f'/namespaces/{namespace}' * resource['namespaced']}/{resource['name']}"
+    inside = f"/namespaces/{namespace}" if resource["namespaced"] else ""
+    return f"{root}{inside}/{resource['name']}"
 
 
 @cache
-def _resources(cluster: Cluster, root: str) -> dict[str, Object]:
+def _resources(cluster: Cluster, root: str) -> dict[str, Manifest]:
     """Kind → its entry in the discovery document of an API version."""
     answer = cluster.must("GET", root, also_ok=(404,))
     resources = answer.json["resources"] if answer.ok else []
     return {resource["kind"]: resource for resource in resources if "/" not in resource["name"]}
 
 
-def _list(cluster: Cluster, collection: str) -> dict[str, Object]:
-    answer = cluster.must("GET", f"{collection}?", also_ok=(404,))
-    return {name_of(item): item for item in (answer.json["items"] if answer.ok else ())}
+def _list(cluster: Cluster, collection: str) -> dict[str, Manifest]:
+    answer = cluster.must("GET", collection, also_ok=(404,))
+    return {name_in(item): item for item in (answer.json["items"] if answer.ok else ())}
 
 
 def _compare_one(
     cluster: Cluster,
     entry: dict[str, Any],
     collection: str,
-    objects: Mapping[str, Object],
+    objects: Mapping[str, Manifest],
     adjusted: Expected,
 ) -> Drift | None:
-    manifest, is_patch = entry["inputs"], entry["type"].endswith("Patch")
-    kind, name = manifest["kind"], name_of(manifest)
-    where, live = f"{collection}/{name}", objects.get(name)
+    manifest = entry["inputs"]
+    kind = manifest["kind"]
+    is_patch = entry["type"].endswith("Patch")
+    where = f"{collection}/{name_in(manifest)}"
+    live = objects.get(name_in(manifest))
     if not live:  # A patch cannot bring back somebody else's object.
-        return None if is_patch else Drift(kind, where, manifest, None, urn=entry["urn"])
+        return None if is_patch else Drift(kind, where, manifest, {}, urn=entry["urn"])
     is_whole = kind in _WHOLE and not is_patch
     manifest = adjusted(manifest, live) if is_whole else manifest
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
@@ -156,23 +172,31 @@ def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iter
     """The paths at which they differ. Unless `whole`, `live` may have more fields."""
     if at in _IGNORED or expected == live or "annotations.pulumi.com/" in at:
         return
-    if isinstance(expected or {}, dict) and isinstance(live or {}, dict):
-        expected, live = expected or {}, live or {}
-        for key in {**expected, **live} if whole else expected:
-            field = f"{at}.{key}" if at else key
-            yield from _differences(expected.get(key), live.get(key), whole=whole, at=field)
-    elif isinstance(expected, list) and isinstance(live, list) and len(expected) == len(live):
-        for number, pair in enumerate(zip(expected, live, strict=True)):
-            yield from _differences(*pair, whole=whole, at=f"{at}[{number}]")
-    else:
+    parts = _parts(expected, live, whole=whole)
+    if parts is None:
         yield at
+        return
+    for step, pair in parts.items():
+        yield from _differences(*pair, whole=whole, at=(at + step).removeprefix("."))
 
 
-def _writers(live: Object) -> list[Object]:
-    return list(dig(live, "metadata", "managedFields") or ())
+def _parts(expected: Any, live: Any, *, whole: bool) -> dict[str, tuple[Any, Any]] | None:
+    """Pair the fields of two objects, or the items of two lists. Return None for other values."""
+    if isinstance(expected, list) and isinstance(live, list) and len(expected) == len(live):
+        return {f"[{n}]": pair for n, pair in enumerate(zip(expected, live, strict=True))}
+    expected = expected or {}
+    live = live or {}
+    if not isinstance(expected, dict) or not isinstance(live, dict):
+        return None
+    keys = expected | live if whole else expected
+    return {f".{key}": (expected.get(key), live.get(key)) for key in keys}
 
 
-def _is_foreign(writer: Object) -> bool:
+def _writers(live: Manifest) -> list[Manifest]:
+    return list(live["metadata"].get("managedFields") or ())
+
+
+def _is_foreign(writer: Manifest) -> bool:
     """True for a field manager such as kubectl, which has written more than metadata or status."""
     fields = (writer.get("fieldsV1") or {}).keys() - {"f:metadata", "f:status"}
     return bool(fields) and writer["manager"] != FIELD_OWNER
@@ -196,7 +220,7 @@ def delete_left_over(
 ) -> None:
     """Delete what a killed run has left, unless this run declares that kind and name."""
     for drift in drifts:
-        if not drift.manifest and (drift.kind, name_of(drift.live)) not in declared:
+        if not drift.manifest and (drift.kind, name_in(drift.live)) not in declared:
             restore(cluster, drift)
 
 

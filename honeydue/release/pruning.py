@@ -9,10 +9,15 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from lightkube.resources.apps_v1 import ReplicaSet
+from lightkube.resources.batch_v1 import CronJob, Job
+from lightkube.resources.core_v1 import ConfigMap, Pod, Secret
+
 from honeydue.application import pre_deploy
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import is_true, name_of
+from honeydue.clients.kubernetes import name_in, path
+from honeydue.clients.objects import created, is_true, name_of
 from honeydue.clients.registry import (
     Credentials,
     CredentialsError,
@@ -29,7 +34,6 @@ _HASHED: Final = re.compile(
     r"honeydue-(config|files|secrets|redis-config)(-[a-z0-9-]+)?-[0-9a-f]{10}"
 )
 _DIGEST: Final = "Docker-Content-Digest"
-_USERS: Final = ("ReplicaSet", "CronJob", "Job", "Pod")
 
 
 def replaced_ingresses(
@@ -41,9 +45,9 @@ def replaced_ingresses(
     """
     ingresses = [entry["outputs"] for entry in state if entry["type"].endswith(":Ingress")]
     return [
-        name_of(ingress)
+        name_in(ingress)
         for ingress in ingresses
-        if ("Ingress", name_of(ingress)) not in declared
+        if ("Ingress", name_in(ingress)) not in declared
         and ("tls" in ingress["spec"]) == (settings.dns.ssl != "flexible")
         and all(rule.get("host") in settings.hosts for rule in ingress["spec"].get("rules", ()))
     ]
@@ -54,20 +58,28 @@ def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> No
 
     `declared`: kinds and names. What an old ReplicaSet names stays, for `kubectl rollout undo`.
     """
-    objects = cluster.get("ConfigMap", "Secret", *_USERS)
-    templates = [item for item in objects["CronJob"] if ("CronJob", name_of(item)) in declared]
+    _prune_migrations(cluster, declared)
+    in_use = _in_use(cluster)
+    items: list[ConfigMap | Secret] = [*cluster.all(ConfigMap), *cluster.all(Secret)]
+    for item in items:
+        name = name_of(item)
+        is_new = datetime.now(UTC) - created(item) < timedelta(hours=1)
+        is_needed = is_new or name in in_use or (type(item).__name__, name) in declared
+        if _HASHED.fullmatch(name) and not is_needed:
+            cluster.delete(type(item), name)
+
+
+def _prune_migrations(cluster: Cluster, declared: Collection[tuple[str, str]]) -> None:
+    templates = [item for item in cluster.all(CronJob) if ("CronJob", name_of(item)) in declared]
     current = {pre_deploy.job_name(template) for template in templates}
     for job in jobs.pre_deploy_jobs(cluster):
         if is_true(job, "Complete") and name_of(job) not in current:
-            cluster.delete("Job", name_of(job), uid=job["metadata"]["uid"])
-    in_use = json.dumps([objects[kind] for kind in _USERS])
-    for kind in ("ConfigMap", "Secret"):
-        for item in objects[kind]:
-            name = name_of(item)
-            age = datetime.now(UTC) - datetime.fromisoformat(item["metadata"]["creationTimestamp"])
-            is_needed = name in in_use or (kind, name) in declared or age < timedelta(hours=1)
-            if _HASHED.fullmatch(name) and not is_needed:
-                cluster.delete(kind, name)
+            jobs.delete(cluster, job)
+
+
+def _in_use(cluster: Cluster) -> str:
+    """Return the text of all objects that may name an image, a ConfigMap or a Secret."""
+    return "".join(cluster.must("GET", path(kind)).text for kind in (ReplicaSet, CronJob, Job, Pod))
 
 
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
@@ -78,7 +90,7 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
         return
     registry = replace(reader, token=settings.registry.token.get_secret_value())
     commits = {commit for record in history.past for commit in record.release.commits.values()}
-    needed = json.dumps([cluster.get(*_USERS), sorted(history.images)])
+    needed = _in_use(cluster) + json.dumps(sorted(history.images))
     try:
         for row in settings.builds:
             name = f"{settings.image_prefix.partition('/')[2]}-{row}"

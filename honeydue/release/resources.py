@@ -8,7 +8,6 @@ from typing import Any
 import pulumi
 
 from honeydue.application.rollout import SPEC_HASH
-from honeydue.clients.kubernetes import dig
 from honeydue.release.drift import Drift
 
 
@@ -65,9 +64,12 @@ class Resources:
 async def _identity(properties: Mapping[str, Any]) -> dict[str, str]:
     """Return the values that tell one release's version of a resource from another's."""
     values = await pulumi.Output.from_input(properties).future()
+    about = (values or {}).get("metadata") or {}
+    if not isinstance(about, Mapping):  # Your own resource may have an ObjectMetaArgs here.
+        about = vars(about)
     parts = {
-        "name": dig(values, "metadata", "name"),
-        "spec": dig(values, "metadata", "annotations", SPEC_HASH),
-        "triggers": dig(values, "triggers"),
+        "name": about.get("name"),
+        "spec": (about.get("annotations") or {}).get(SPEC_HASH),
+        "triggers": (values or {}).get("triggers"),
     }
     return {name: str(part) for name, part in parts.items() if part}

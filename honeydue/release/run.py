@@ -17,13 +17,14 @@ from functools import partial
 from typing import Any, Final
 
 import pulumi
+from lightkube.resources.networking_v1 import Ingress
 
 from honeydue.application import database_runs, pre_deploy, rollout
 from honeydue.application.ingress import TRAEFIK_SECONDS
 from honeydue.application.rollout import After
 from honeydue.clients import jobs, state
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import Object, dig, name_of
+from honeydue.clients.kubernetes import name_in
 from honeydue.clients.waiting import Report
 from honeydue.config import changes, middlewares, mode
 from honeydue.config.services import Service
@@ -101,7 +102,8 @@ class ReleaseRun:
 
     async def _is_targeted(self, resources: Sequence[pulumi.Resource]) -> bool:
         """Wait for these resources. Return True when this run leaves one of them out."""
-        is_noted = dig(await self._note.input.future(), "number") == self._attempt.number
+        noted = await self._note.input.future() or {}
+        is_noted = noted.get("number") == self._attempt.number
         return not (is_noted and await self._resources.are_applied(resources))
 
     # Before the first object in the cluster
@@ -205,24 +207,25 @@ class ReleaseRun:
 
     def roll_out(self, name: str, deployment: pulumi.Resource) -> pulumi.Input[pulumi.Resource]:
         """Wait until the Deployment's new pods are available. Return it."""
-        before = {item["metadata"]["name"]: item for item in state.of_type(":Deployment")}
+        before = {name_in(item): item["metadata"] for item in state.of_type(":Deployment")}
 
         async def run() -> None:
             if await self._resources.are_applied([deployment]):
                 is_drifted = any(drifted.name == name for drifted in self._drifts)
                 await self._restore_workloads([deployment])
-                old = None if is_drifted else before.get(name)
+                old = {} if is_drifted else before.get(name, {})
                 await self._background.run(partial(self._roll_out, name, old))
 
         done: pulumi.Input[pulumi.Resource] = self._after(run(), deployment)
         return done
 
-    def _roll_out(self, name: str, old: Object, report: Report) -> None:
-        """A Deployment that is as it was in its last good rollout blocks no run."""
+    def _roll_out(self, name: str, old: Mapping[str, Any], report: Report) -> None:
+        """Wait for it, unless it is as in its last good rollout. `old`: the state's metadata."""
         history = self._plan.history
         good = history.rollouts.get(name, [])
         now = rollout.identity(rollout.observed(self._cluster, name, report))
-        is_unchanged = now[:2] == good[:2] == rollout.identity(old)[:2]
+        declared = [old.get("uid"), old.get("annotations", {}).get(rollout.SPEC_HASH)]
+        is_unchanged = now[:2] == good[:2] == declared
         if not is_unchanged or (history.is_unfinished and now != good):
             good = rollout.identity(rollout.wait(self._cluster, name, report))
         self._rollouts[name] = good
@@ -280,7 +283,7 @@ class ReleaseRun:
         """Return the URLs that fail through no fault of this run. Raises OpsError for others."""
         table = self._plan.settings.services
         for name in old_routes:  # Pulumi would delete them after the test, and only if it passes.
-            await asyncio.to_thread(self._cluster.delete, "Ingress", name)
+            await asyncio.to_thread(self._cluster.delete, Ingress, name)
         if old_routes or middlewares.chains(table) != middlewares.chains(self._old_table or table):
             await asyncio.sleep(TRAEFIK_SECONDS)  # The old routes would pass the test.
 
@@ -294,18 +297,18 @@ class ReleaseRun:
 
     async def _prune(self, verified: asyncio.Future[History], stash: pulumi.Stash) -> None:
         history = await verified
-        stored = await stash.input.future()
+        stored = await stash.input.future() or {}
         if history.unverified:
             pulumi.log.warn("The release runs. The next `up` records it, if all its URLs answer.")
         if history is self._plan.history:  # The run was targeted.
             return
         declared = await self._resources.object_names()
         objects = [entry["outputs"] for entry in state.objects()]
-        going = [item for item in objects if (item.get("kind"), name_of(item)) not in declared]
+        going = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
         await self._background.run(
             partial(succession.retire, self._cluster, going, self._old_table)
         )
-        if dig(stored, "completedAttempt") == self._plan.history.completed_attempt:
+        if stored.get("completedAttempt") == self._plan.history.completed_attempt:
             return
         if not history.unverified:
             pulumi.log.info(f"Production runs {history.records[0]}.")

@@ -7,7 +7,10 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 from urllib.parse import urlencode
 
-from honeydue.clients.kubernetes import Kubernetes, Object, dig, name_of, path
+from lightkube.resources.core_v1 import Pod
+
+from honeydue.clients.kubernetes import Kubernetes, path
+from honeydue.clients.objects import name_of, namespace_of
 from honeydue.errors import NoAnswerError
 
 _SILENCE: Final = 30.0  # seconds, after which a connection may be dead, and is made again
@@ -22,10 +25,11 @@ class ContainerLog:
     """`since`: earlier lines are left out."""
 
     def __init__(
-        self, cluster: Kubernetes, pod: Object, container: str, since: datetime | None = None
+        self, cluster: Kubernetes, pod: Pod, container: str, since: datetime | None = None
     ) -> None:
-        self._cluster, self._container = cluster, container
-        self._path = f"{path('Pod', name_of(pod), pod['metadata']['namespace'])}/log"
+        self._cluster = cluster
+        self._container = container
+        self._path = f"{path(Pod, name_of(pod), namespace_of(pod))}/log"
         self._since = since.replace(microsecond=0) if since else None
         self._seen: set[bytes] = set()  # Kubernetes repeats the whole second of `_since`.
 
@@ -43,13 +47,8 @@ class ContainerLog:
             except ValueError:  # The kubelet writes its own errors into the answer.
                 raise NoAnswerError(line.decode(errors="replace").strip()) from None
             if not self._since or at.replace(microsecond=0) > self._since:
-                self._since, self._seen = at.replace(microsecond=0), set()
+                self._since = at.replace(microsecond=0)
+                self._seen = set()
             self._seen.add(line)
             if line not in repeated:
                 yield LogLine(at, text)
-
-
-def statuses(pod: Object) -> list[Object]:
-    """Those of its containers, in the order in which they start."""
-    lists = (dig(pod, "status", key) for key in ("initContainerStatuses", "containerStatuses"))
-    return [status for entries in lists for status in entries or ()]

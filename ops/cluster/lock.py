@@ -19,6 +19,9 @@ import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.core_v1 import ConfigMap, Namespace
+
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE, path
 from honeydue.clients.lock import NAME, Operation, current, is_alive, read_lock
@@ -41,25 +44,25 @@ def acquire_lock(stack: Stack, title: str) -> Iterator[None]:
     """Refuses while another command changes production."""
     cluster = stack.connect()
     if (other := current(cluster)) and other.killed:
-        cluster.delete("ConfigMap", NAME, uid=other.uid)
+        cluster.delete(ConfigMap, NAME, uid=other.uid)
     operation = _create_lock(cluster, {"by": _holder(title)})
     try:
         yield
     finally:
         with suppress(OpsError):
-            cluster.delete("ConfigMap", NAME, uid=operation.uid)
+            cluster.delete(ConfigMap, NAME, uid=operation.uid)
 
 
 def acquire_lock_if_possible(stack: Stack, title: str) -> AbstractContextManager[object]:
     """Takes the lock if its namespace exists. `repair`, `rebuild` and `move` also work when no
     cluster answers, and when the cluster is still empty."""
-    possible = stack.outputs() and stack.connect().ask("GET", path("Namespace", NAMESPACE)).ok
+    possible = stack.outputs() and stack.connect().ask("GET", path(Namespace, NAMESPACE)).ok
     return acquire_lock(stack, title) if possible else nullcontext()
 
 
 def _create_lock(cluster: Cluster, data: dict[str, str]) -> Operation:
     try:
-        return read_lock(cluster.create("ConfigMap", NAME, data=data))
+        return read_lock(cluster.create(ConfigMap(metadata=ObjectMeta(name=NAME), data=data)))
     except OpsError:
         if other := current(cluster):
             raise _held_by(other) from None
@@ -88,7 +91,7 @@ def break_cluster_lock(stack: Stack, *, force: bool) -> None:
         return
     if not force and (other.is_local or not _was_killed(_held_by(other))):
         raise _held_by(other)
-    stack.connect().delete("ConfigMap", NAME, uid=other.uid)
+    stack.connect().delete(ConfigMap, NAME, uid=other.uid)
 
 
 def break_pulumi_lock(stack: Stack, *, force: bool) -> None:

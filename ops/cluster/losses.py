@@ -41,7 +41,7 @@ class Losses:
         managers, nodes = cluster.servers.keys(), stack.outputs()["nodes"]
         lost = [name for name in nodes if name not in project]
         gone = {name: url for name, url in cluster.servers.items() if name in lost}
-        if alive := [name for name in gone if cluster.ask_one(gone[name], "GET", "/readyz").ok]:
+        if alive := [name for name in gone if cluster.ask_one(gone[name], "/readyz").ok]:
             raise OpsError(
                 f"{alive[0]} answers, but Hetzner shows no server with that name: it was "
                 "renamed, or the token is for another project",

@@ -9,13 +9,18 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final
 
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.core_v1 import ConfigMap
+
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.durations import ago
+from honeydue.clients.kubernetes import SYSTEM
+from honeydue.clients.objects import created
 from honeydue.config.versions import K3S_PATTERN
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
 
-PLAN: Final = ("ConfigMap", "node-maintenance", "kube-system")
+PLAN: Final = "node-maintenance"
 _NODE: Final = r"[a-z][a-z0-9-]*-[0-9]+"
 _ALLOWED_STEPS: Final = {
     "upgrade": ("rebuild", "reboot", "traefik"),
@@ -40,19 +45,20 @@ class ForgedPlanError(OpsError):
     def __init__(self) -> None:
         super().__init__(
             "no `ops nodes` has written this plan, so somebody else writes to the cluster",
-            f"kubectl -n {PLAN[2]} delete configmap {PLAN[1]}; if it was not you: "
+            f"kubectl -n {SYSTEM} delete configmap {PLAN}; if it was not you: "
             "docs/stolen-laptop.md",
         )
 
 
 def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     """Raises ForgedPlanError: the content goes into commands, settings and requests to Hetzner."""
-    config_map = cluster.find(*PLAN)
+    config_map = cluster.find(ConfigMap, PLAN, SYSTEM)
     if config_map is None:
         return None
-    steps = dict(config_map.get("data") or {})
+    steps = dict(config_map.data or {})
     # The key has this name since version 1.0.
-    command, k3s = steps.pop("verb", ""), steps.pop("k3s", "")
+    command = steps.pop("verb", "")
+    k3s = steps.pop("k3s", "")
     action, _, node = command.partition(" ")
     is_valid = (
         re.fullmatch(rf"upgrade|restart|(restart|replace) {_NODE}", command)
@@ -62,8 +68,7 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     )
     if not is_valid:
         raise ForgedPlanError
-    began = datetime.fromisoformat(config_map["metadata"]["creationTimestamp"])
-    return MaintenancePlan(command, began, steps, k3s)
+    return MaintenancePlan(command, created(config_map), steps, k3s)
 
 
 def refuse_other_plan(plan: MaintenancePlan | None, command: str = "") -> None:
@@ -88,7 +93,16 @@ def begin(
     cluster: Cluster, command: str, steps: Mapping[str, str], k3s: str = ""
 ) -> MaintenancePlan:
     """Fails when another operator was faster."""
-    cluster.create(*PLAN, data={"verb": command, "k3s": k3s, **steps})
+    data = {"verb": command, "k3s": k3s, **steps}
+    cluster.create(ConfigMap(metadata=ObjectMeta(name=PLAN), data=data), SYSTEM)
     plan = unfinished(cluster)
     assert plan  # just made
     return plan
+
+
+def mark_done(cluster: Cluster, node: str) -> None:
+    cluster.patch(ConfigMap, PLAN, SYSTEM, data={node: None})
+
+
+def end(cluster: Cluster) -> None:
+    cluster.delete(ConfigMap, PLAN, SYSTEM)

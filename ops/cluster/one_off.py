@@ -9,22 +9,23 @@ from __future__ import annotations
 import os
 import re
 import secrets
-import select
-import signal
 import subprocess
 import sys
-import termios
 import time
-import tty
-from collections.abc import Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
+from collections.abc import Iterable, Mapping
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
-from threading import Thread, Timer
+from threading import Thread
 from typing import Final
 
-from honeydue.clients.diagnosis import diagnose_pod, is_one_off, moment, short
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, Object, dig, name_of, path
+from lightkube.models.core_v1 import EnvFromSource, PodSpec, SecretEnvSource
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.core_v1 import Event, Pod, Secret
+
+from honeydue.clients.diagnosis import diagnose_pod, is_one_off, short
+from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, path
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.objects import filled, is_terminating, main_state, name_of, status_of, uid_of
 from honeydue.clients.processes import require
 from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
@@ -34,6 +35,7 @@ from ops.terminal import note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod
 _TRIES: Final = 10
+_READING_TIME: Final = timedelta(minutes=10)
 _NEVER_CONNECTED: Final = (
     r"(?i)unable to upgrade|cannot attach|completed pod|not running|not found|container is in "
     r"|no running task|bad handshake"
@@ -42,25 +44,22 @@ _UNKNOWN_END: Final = "look at what the command has done before you run it again
 
 
 def run_once(
-    cluster: Kubernetes, row: str, spec: Object, variables: Mapping[str, str] | None = None
+    cluster: Kubernetes, row: str, spec: PodSpec, variables: Mapping[str, str] | None = None
 ) -> int:
-    """Returns the exit code. `spec`: a pod's, with one container. `variables`: secret ones."""
+    """Return the exit code. `spec` has one container. `variables`: secret ones."""
     is_terminal = sys.stdin.isatty() and sys.stdout.isatty()
     is_piped = not sys.stdin.isatty() and not os.path.samestat(os.fstat(0), os.stat(os.devnull))
     if has_input := is_terminal or is_piped:
         require("kubectl")
-    name, (container,) = f"{row}-run-{secrets.token_hex(3)}", spec["containers"]
-    container |= {"stdin": has_input, "stdinOnce": has_input, "tty": is_terminal}
-    run = OneOff(cluster, name, container["name"])
+    name = f"{row}-run-{secrets.token_hex(3)}"
+    (container,) = spec.containers
+    container.stdin = container.stdinOnce = has_input
+    container.tty = is_terminal
+    spec.restartPolicy = "Never"
+    run = OneOff(cluster, name, container.name)
     delete_ended(cluster)
     try:
-        if variables:
-            cluster.create("Secret", name, stringData=dict(variables))
-            container["envFrom"] = [{"secretRef": {"name": name}}]
-        uid = run.create({NAME: row + RUN}, {**spec, "restartPolicy": "Never"})
-        if variables:  # So it goes with the pod, also when this process is killed.
-            owner = {"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid}
-            cluster.patch("Secret", name, metadata={"ownerReferences": [owner]})
+        run.create({NAME: row + RUN}, spec, variables or {})
         run.wait_for_its_start()
         if is_terminal:
             run.attach_the_terminal()
@@ -68,11 +67,7 @@ def run_once(
             run.copy_output(with_input=is_piped)
         return run.exit_code()
     finally:
-        try:
-            for kind in ("Pod", "Secret"):
-                cluster.delete(kind, name)
-        except OpsError:
-            note(f"Its pod is left. To delete it: kubectl -n {NAMESPACE} delete pod {name}")
+        run.delete()
 
 
 def verbatim(words: Iterable[str]) -> list[str]:
@@ -82,37 +77,50 @@ def verbatim(words: Iterable[str]) -> list[str]:
 
 def delete_ended(cluster: Kubernetes) -> None:
     """The pods whose `ops` was killed. The last minutes are left to those that still read."""
-    for pod in filter(is_one_off, cluster.all("Pod")):
-        ended = moment(dig(_state(pod), "terminated", "finishedAt"))
-        if ended and datetime.now(UTC) - ended > timedelta(minutes=10):
-            cluster.delete("Pod", name_of(pod))
+    for pod in filter(is_one_off, cluster.all(Pod)):
+        ended = main_state(pod).terminated
+        if ended and ended.finishedAt and ended.finishedAt < datetime.now(UTC) - _READING_TIME:
+            cluster.delete(Pod, name_of(pod))
 
 
 class OneOff:
     """One such pod, from its creation to its exit code. Methods raise OpsError."""
 
     def __init__(self, cluster: Kubernetes, name: str, container: str) -> None:
-        self._cluster, self._name = cluster, name
-        about = {"metadata": {"name": name, "namespace": NAMESPACE}}
-        self._log = ContainerLog(cluster, about, container)
+        self._cluster = cluster
+        self._name = name
+        self._log = ContainerLog(cluster, Pod(metadata=ObjectMeta(name=name)), container)
         self._attach = ("--namespace", NAMESPACE, "attach", name, "--stdin", "--quiet")
         self._said: set[str] = set()
         self._input_error = ""
 
-    def create(self, labels: Mapping[str, str], spec: Object) -> str:
-        """Returns its uid. When a manager's answer is lost, the next one has the pod already."""
-        pod = {"metadata": {"name": self._name, "labels": labels}, "spec": spec}
-        self._cluster.must("POST", path("Pod"), pod, also_ok=(409,))
-        return str(self._pod()["metadata"]["uid"])
+    def create(self, labels: dict[str, str], spec: PodSpec, variables: Mapping[str, str]) -> None:
+        """Create the pod, and a Secret with these variables."""
+        about = ObjectMeta(name=self._name, labels=labels)
+        if variables:
+            self._cluster.create(Secret(metadata=about, stringData=dict(variables)))
+            spec.containers[0].envFrom = [EnvFromSource(secretRef=SecretEnvSource(name=self._name))]
+        # When a manager's answer is lost, the next one has the pod already.
+        pod = Pod(metadata=about, spec=spec).to_dict()
+        self._cluster.must("POST", path(Pod), pod, also_ok=(409,))
+        if variables:  # So it goes with the pod, also when this process is killed.
+            uid = uid_of(self._pod())
+            owner = {"apiVersion": "v1", "kind": "Pod", "name": self._name, "uid": uid}
+            self._cluster.patch(Secret, self._name, metadata={"ownerReferences": [owner]})
+
+    def delete(self) -> None:
+        try:
+            for kind in (Pod, Secret):
+                self._cluster.delete(kind, self._name)
+        except OpsError:
+            note(f"Its pod is left. To delete it: kubectl -n {NAMESPACE} delete pod {self._name}")
 
     def wait_for_its_start(self) -> None:
         began = time.monotonic()
-        while not {"running", "terminated"} & _state(pod := self._pod()).keys():
+        while not _has_started(pod := self._pod()):
             if time.monotonic() - began > 5:
                 self._note_once(f"Waiting for the pod {self._name} …")
-                events = self._cluster.all(
-                    "Event", fieldSelector=f"involvedObject.name={self._name}"
-                )
+                events = self._cluster.all(Event, fields={"involvedObject.name": self._name})
                 if problem := diagnose_pod(pod, events):
                     what = sanitize(f"its pod does not start: {problem.cause}: {problem.message}")
                     if problem.permanent:
@@ -128,8 +136,9 @@ class OneOff:
                     target=self._watch_input, args=[stack.enter_context(command)], daemon=True
                 )
                 watcher.start()
-            while "terminated" not in _state(self._pod()):
+            while not main_state(self._pod()).terminated:
                 self._copy_log(follow="true")
+                time.sleep(_EVERY)
             if not any(self._copy_log() for _ in range(_TRIES)):
                 note("The log of its pod cannot be read, so a part of the output may be missing.")
             if with_input:
@@ -145,7 +154,6 @@ class OneOff:
         except OpsError:
             time.sleep(1)
             return False
-        time.sleep(_EVERY * bool(options))
         return True
 
     def _watch_input(self, kubectl: subprocess.Popen[bytes]) -> None:
@@ -159,79 +167,56 @@ class OneOff:
                 self._input_error = errors.strip() or "kubectl was killed"
             if kubectl.returncode and not self._terminates_soon():
                 note(f"Its input does not reach it: {errors}")
-                self._cluster.delete("Pod", self._name)
+                self._cluster.delete(Pod, self._name)
 
     def attach_the_terminal(self) -> None:
-        """Kubernetes repeats nothing for a terminal that comes late, so the log fills the gap."""
-        before = self._new_lines()
-        _write(before)
-        errors, is_first = b"", True
-        if "running" in _state(self._pod()):
-            with _pseudoterminal() as (ours, theirs), ExitStack() as stack:
-                words = (*self._attach, "--tty")
-                kubectl = stack.enter_context(started_kubectl(self._cluster, *words, stdout=theirs))
-                stack.enter_context(_same_size(ours, kubectl))
-                os.close(theirs)
-                hint = Timer(2, _write, [b"(A prompt may be hidden: type your answer.)\r\n"])
-                stack.callback(hint.cancel)
-                hint.start()
-                while data := _read(ours):
-                    if is_first:
-                        hint.cancel()
-                        time.sleep(_EVERY)  # Now the log has what came before.
-                        lines = self._new_lines()
-                        data += _read(ours, only_if_ready=True)
-                        data, is_first = without_overlap(lines, data) + data, False
-                    _write(data)
-                errors = kubectl.stderr.read() if kubectl.stderr else b""
+        """Print the log so far, and hand the terminal over to kubectl."""
+        self._copy_log()
+        errors = ""
+        was_attached = False
+        if main_state(self._pod()).running:
+            note("(A prompt may be hidden: type your answer.)")
+            with started_kubectl(self._cluster, *self._attach, "--tty") as kubectl:
+                errors = sanitize(kubectl.communicate()[1].decode(errors="replace"))
+            was_attached = not re.search(_NEVER_CONNECTED, errors)
         if not self._terminates_soon():
-            why = sanitize(errors.decode(errors="replace")).strip()
-            raise OpsError(f"the terminal has lost the pod: {why}", _UNKNOWN_END)
-        if is_first:
-            _write(self._new_lines())
+            raise OpsError(f"the terminal has lost the pod: {errors.strip()}", _UNKNOWN_END)
+        if not was_attached:  # The command has ended before kubectl came.
+            self._copy_log()
 
     def exit_code(self) -> int:
-        ended = _state(self._pod())["terminated"]
-        if ended.get("reason") in ("StartError", "ContainerCannotRun"):
-            what = f"the command cannot be started: {sanitize(short(ended.get('message', '')))}"
+        ended = filled(main_state(self._pod()).terminated)
+        if ended.reason in ("StartError", "ContainerCannotRun"):
+            what = f"the command cannot be started: {sanitize(short(ended.message or ''))}"
             raise OpsError(what, "name a program that the image has, by its whole path")
-        if ended.get("reason") == "OOMKilled":
+        if ended.reason == "OOMKilled":
             note("The command was killed: it needed more than the memory of its row.")
-        return int(ended["exitCode"])
+        return ended.exitCode
 
-    def _pod(self) -> Object:
+    def _pod(self) -> Pod:
         """Waits while the cluster is silent. Raises OpsError when its command has no end."""
         while True:
             try:
-                pod = self._cluster.find("Pod", self._name)
+                pod = self._cluster.find(Pod, self._name)
                 break
             except NoAnswerError:
                 self._note_once(f"The cluster does not answer. {self._name} goes on; so does this.")
                 time.sleep(1)
-        if "terminated" not in _state(pod):
-            if not pod or "deletionTimestamp" in pod["metadata"]:
-                raise OpsError(
-                    f"the pod {self._name} was deleted, or its node is lost", _UNKNOWN_END
-                )
-            if dig(pod, "status", "phase") == "Failed":
-                why = sanitize(dig(pod, "status", "message") or "an init container has failed")
-                raise OpsError(f"the pod {self._name} has failed: {why}", _UNKNOWN_END)
+        if pod and main_state(pod).terminated:
+            return pod
+        if not pod or is_terminating(pod):
+            raise OpsError(f"the pod {self._name} was deleted, or its node is lost", _UNKNOWN_END)
+        if status_of(pod).phase == "Failed":
+            why = sanitize(status_of(pod).message or "an init container has failed")
+            raise OpsError(f"the pod {self._name} has failed: {why}", _UNKNOWN_END)
         return pod
 
     def _terminates_soon(self) -> bool:
         """The kubelet reports the end of a container some seconds later."""
         limit = time.monotonic() + 20
-        while "terminated" not in _state(self._pod()) and time.monotonic() < limit:
+        while not main_state(self._pod()).terminated and time.monotonic() < limit:
             time.sleep(_EVERY)
         return time.monotonic() < limit
-
-    def _new_lines(self) -> bytes:
-        """As a terminal gets them."""
-        text = b""
-        with suppress(OpsError):
-            for line in self._log.read():
-                text += line.text.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
-        return text
 
     def _note_once(self, text: str) -> None:
         if text not in self._said:
@@ -239,57 +224,10 @@ class OneOff:
             note(text)
 
 
-def without_overlap(logged: bytes, attached: bytes) -> bytes:
-    """The part of the log that came before the terminal was attached."""
-    starts = range(len(logged) + 1)
-    return logged[: next(n for n in starts if _is_start(logged, n, attached))]
-
-
-def _is_start(logged: bytes, start: int, attached: bytes) -> bool:
-    size = min(len(logged) - start, len(attached))
-    return logged.startswith(memoryview(attached)[:size], start)
-
-
-def _state(pod: Object) -> Object:
-    return dig(pod, "status", "containerStatuses", 0, "state") or {}
+def _has_started(pod: Pod) -> bool:
+    return bool(main_state(pod).running or main_state(pod).terminated)
 
 
 def _write(data: bytes) -> None:
     sys.stdout.buffer.write(data)
     sys.stdout.buffer.flush()
-
-
-def _read(terminal: int, *, only_if_ready: bool = False) -> bytes:
-    """Empty when kubectl has ended."""
-    with suppress(OSError):
-        if not only_if_ready or select.select([terminal], [], [], 0)[0]:
-            return os.read(terminal, 1 << 16)
-    return b""
-
-
-@contextmanager
-def _pseudoterminal() -> Iterator[tuple[int, int]]:
-    """Between kubectl and the operator's terminal, whose modes a killed kubectl would not reset."""
-    ours, theirs = os.openpty()
-    tty.setraw(theirs)
-    termios.tcsetwinsize(ours, termios.tcgetwinsize(1))
-    modes = termios.tcgetattr(0)
-    try:
-        yield ours, theirs
-    finally:
-        os.close(ours)
-        with suppress(termios.error):
-            termios.tcsetattr(0, termios.TCSADRAIN, modes)
-
-
-@contextmanager
-def _same_size(terminal: int, kubectl: subprocess.Popen[bytes]) -> Iterator[None]:
-    def resize(*_: object) -> None:
-        termios.tcsetwinsize(terminal, termios.tcgetwinsize(1))
-        kubectl.send_signal(signal.SIGWINCH)
-
-    before = signal.signal(signal.SIGWINCH, resize)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGWINCH, before)

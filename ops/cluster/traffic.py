@@ -10,8 +10,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from lightkube.resources.core_v1 import Pod
+
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, dig, is_true, name_of
+from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, TRAEFIK_PODS
+from honeydue.clients.objects import created, is_true, name_of, status_of
 from honeydue.config.services import Table, row_of
 
 MOST: Final = 10_000
@@ -35,9 +38,9 @@ def requests(cluster: Cluster, since: datetime) -> list[Request]:
     """Of each node that answers."""
     seconds = round((datetime.now(UTC) - since).total_seconds()) + 1
     logged: list[Request] = []
-    for pod in cluster.all("Pod", "kube-system", labelSelector=f"{NAME}=traefik"):
+    for pod in cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS):
         if is_true(pod, "Ready"):
-            log = cluster.log(name_of(pod), "kube-system", tailLines=MOST, sinceSeconds=seconds)
+            log = cluster.log(name_of(pod), SYSTEM, tailLines=MOST, sinceSeconds=seconds)
             logged += read(log)
     return [request for request in logged if request.at >= since]
 
@@ -71,13 +74,13 @@ def _is_caused_by_the_client(entry: Mapping[str, Any]) -> bool:
     return entry["DownstreamStatus"] in (502, 504) and is_incomplete
 
 
-def answered_by(pods: Iterable[Object], logged: Iterable[Request]) -> list[Request]:
+def answered_by(pods: Iterable[Pod], logged: Iterable[Request]) -> list[Request]:
     """Leaves out what an earlier pod has answered at the same address."""
-    born = {dig(pod, "status", "podIP"): dig(pod, "metadata", "creationTimestamp") for pod in pods}
+    born = {status_of(pod).podIP: created(pod) for pod in pods}
     return [
         request
         for request in logged
-        if request.address in born and request.at >= datetime.fromisoformat(born[request.address])
+        if request.address in born and request.at >= born[request.address]
     ]
 
 

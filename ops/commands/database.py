@@ -9,9 +9,10 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import Annotated
+from typing import Annotated, cast
 
 import typer
+from lightkube.models.core_v1 import PodSpec
 from pydantic.alias_generators import to_camel
 
 from honeydue.application import database_runs
@@ -72,7 +73,8 @@ def psql(
         "containers": [container],
         "volumes": [{"name": "tmp", "emptyDir": {"sizeLimit": "1Gi"}}],
     }
-    return run_once(stack.connect(), DATABASE, spec, libpq_variables(settings))
+    pod = cast("PodSpec", PodSpec.from_dict(spec))
+    return run_once(stack.connect(), DATABASE, pod, libpq_variables(settings))
 
 
 def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
@@ -118,7 +120,13 @@ def restore(
     question = f"Restore {chosen.id}, taken {ago(chosen.at)} ({chosen.purpose}), as {name}?"
     if not confirmed(question, yes=yes):
         return False
-    print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE="yes" * force))
+    forced = "yes" if force else ""
+    print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE=forced))
+    _show_how_to_switch(stack, server, name)
+    return True
+
+
+def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
     print("Nothing uses it yet. To move the application over:")
     host, _, port = server.partition(":")
     for part, new in (("host", host), ("port", port), ("name", name)):
@@ -127,7 +135,6 @@ def restore(
             line = f"  pulumi config set --path {setting} {shlex.quote(new)}"
             print(stack.addressed(line))
     print(stack.addressed("  pulumi up"))
-    return True
 
 
 def run(stack: Stack, action: str, **variables: str) -> str:

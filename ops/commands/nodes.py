@@ -19,11 +19,14 @@ from datetime import UTC, datetime, timedelta
 from typing import Annotated, Any, Final
 
 import typer
+from lightkube.resources import core_v1
+from lightkube.resources.apps_v1 import DaemonSet
 
 from honeydue.clients.cluster import WHERE_TO_LOOK, Node
 from honeydue.clients.durations import ago
 from honeydue.clients.hetzner import Resource
-from honeydue.clients.kubernetes import dig
+from honeydue.clients.kubernetes import SYSTEM, TRAEFIK_PODS
+from honeydue.clients.objects import annotation, label, node_of
 from honeydue.clients.waiting import wait_until
 from honeydue.config.versions import K3S_PATTERN, NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
@@ -31,7 +34,14 @@ from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import K3s, check_step, minor, numbers
 from ops.cluster.lock import acquire_lock, break_cluster_lock
 from ops.cluster.losses import Losses
-from ops.cluster.maintenance import PLAN, MaintenancePlan, begin, refuse_other_plan, unfinished
+from ops.cluster.maintenance import (
+    MaintenancePlan,
+    begin,
+    end,
+    mark_done,
+    refuse_other_plan,
+    unfinished,
+)
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.commands import rebuild
 from ops.pulumi.changes import K3S
@@ -217,8 +227,8 @@ def _carry_out(maintenance: Maintenance, plan: MaintenancePlan, order: list[str]
             maintenance.do(work, name, boot_id)
         except OpsError as error:
             raise OpsError(error.what, error.fix or AGAIN) from None
-        maintenance.cluster.patch(*PLAN, data={name: None})
-    maintenance.cluster.delete(*PLAN)
+        mark_done(maintenance.cluster, name)
+    end(maintenance.cluster)
 
 
 # One node
@@ -285,9 +295,9 @@ class Maintenance:
                     self.cluster.require_quorum_without(name, leaves=for_good)  # still?
         except OpsError:
             with suppress(OpsError):
-                self.cluster.delete(*PLAN)
+                end(self.cluster)
                 if node and node.ready:
-                    self.cluster.patch("Node", name, spec={"unschedulable": None})
+                    self.cluster.patch(core_v1.Node, name, spec={"unschedulable": None})
                     self._send_users(name, serves=True)
             raise
 
@@ -308,7 +318,7 @@ class Maintenance:
             self.cluster.terminate_traefik(name)
             _wait_for_node(lambda: self.cluster.unready_pods(name))
             self._hetzner.protect("servers", self._server(name), on=self._settings.protect)
-            self.cluster.patch("Node", name, spec={"unschedulable": None})
+            self.cluster.patch(core_v1.Node, name, spec={"unschedulable": None})
         with phase("Cloudflare sends users to it again"):
             self._send_users(name, serves=True)
 
@@ -371,11 +381,10 @@ class Maintenance:
 
     def _old_traefik(self) -> set[str]:
         """Nodes whose Traefik is older than its DaemonSet."""
-        traefik = self.cluster.find("DaemonSet", "traefik", "kube-system")
-        newest = dig(traefik, "metadata", "annotations", "deprecated.daemonset.template.generation")
-        old = f"app.kubernetes.io/name=traefik,pod-template-generation!={newest}"
-        pods = self.cluster.all("Pod", "kube-system", labelSelector=old) if newest else []
-        return {pod["spec"].get("nodeName") for pod in pods}
+        traefik = self.cluster.find(DaemonSet, "traefik", SYSTEM)
+        newest = traefik and annotation(traefik, "deprecated.daemonset.template.generation")
+        pods = self.cluster.all(core_v1.Pod, SYSTEM, labels=TRAEFIK_PODS) if newest else []
+        return {node_of(pod) for pod in pods if label(pod, "pod-template-generation") != newest}
 
 
 def _wait_for_node(problems: Callable[[], list[str]]) -> None:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import copy
-import re
 from collections.abc import Sequence
-from typing import Annotated
+from typing import Annotated, cast
 
 import typer
+from lightkube.models.core_v1 import PodSpec
 
-from honeydue.clients.kubernetes import Object, dig, name_of
+from honeydue.clients.kubernetes import Manifest, name_in
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
 from honeydue.release.drift import WORKLOADS
@@ -42,31 +41,35 @@ def run(
     return run_once(stack.connect(), service, spec)
 
 
-def _declared(stack: Stack, service: str) -> Object:
+def _declared(stack: Stack, service: str) -> Manifest:
     """The spec of its pods, as the last release has declared it."""
     specs = {
-        name_of(manifest): dig(manifest, "spec", "jobTemplate") or manifest
+        name_in(manifest): manifest["spec"].get("jobTemplate", manifest)
         for entry in stack.state()["resources"]
         if (manifest := entry.get("inputs") or {}).get("kind") in WORKLOADS
         and "Workloads$" in entry["urn"]
         and not entry.get("delete")
     }
     if service in specs:
-        return specs[service]["spec"]["template"]["spec"]
+        return dict(specs[service]["spec"]["template"]["spec"])
     if service in table_of(stack.config()):
         raise OpsError(f"{service} has not been deployed yet", "ops deploy")
     raise OpsError(f"there is no service {service}", f"take one of {', '.join(sorted(specs))}")
 
 
-def pod_for(template: Object, command: Sequence[str], entrypoint: str = "") -> Object:
-    """Without what serves users. A sidecar would keep it from ending, and a probe would kill it."""
-    spec = copy.deepcopy(template)
-    own = spec["containers"][0]
-    container = {key: own[key] for key in own if not re.search("Probe$|^lifecycle$|^ports$", key)}
-    container["args"] = verbatim(command)
+def pod_for(template: Manifest, command: Sequence[str], entrypoint: str = "") -> PodSpec:
+    """Return the row's pod without what serves users.
+
+    A sidecar would keep it from ending, and a probe would kill it.
+    """
+    spec = cast("PodSpec", PodSpec.from_dict(template))
+    container = spec.containers[0]
+    container.startupProbe = container.readinessProbe = container.livenessProbe = None
+    container.lifecycle = container.ports = None
+    container.args = verbatim(command)
     if entrypoint:
-        container["command"] = verbatim([entrypoint])
-    for key in ("tolerations", "topologySpreadConstraints"):
-        spec.pop(key, None)
-    # No pod of ours has a higher priority, so no rollout takes its place.
-    return {**spec, "containers": [container], "priorityClassName": SERVING}
+        container.command = verbatim([entrypoint])
+    spec.containers = [container]
+    spec.tolerations = spec.topologySpreadConstraints = None
+    spec.priorityClassName = SERVING  # No pod of ours has a higher one, so none takes its place.
+    return spec

@@ -12,12 +12,12 @@ from functools import cached_property, partial
 from typing import Final
 from urllib.parse import unquote
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAMESPACE, Object, dig, name_of
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.config.services import REDIS
 from honeydue.config.table import RESERVED
 from honeydue.errors import OpsError
 from ops.moving import routes, workloads
+from ops.moving.json_cluster import Cluster, Object, dig, name_of
 from ops.moving.redis import RedisServer
 from ops.moving.routes import IngressRule
 from ops.moving.workloads import Workload, repository_of

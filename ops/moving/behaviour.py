@@ -16,9 +16,8 @@ from typing import Final, NamedTuple
 import httpx
 
 from honeydue.clients import urls
-from honeydue.clients.cluster import Cluster
 from honeydue.clients.https import stopped_by_cloudflare
-from honeydue.clients.kubernetes import APPLY, NAMESPACE, Object
+from honeydue.clients.kubernetes import APPLY, NAMESPACE
 from honeydue.clients.waiting import wait_until
 from honeydue.config import middlewares, services
 from honeydue.config.hashing import content_hash
@@ -26,6 +25,7 @@ from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.moving.records import parked
 from ops.moving import routes
+from ops.moving.json_cluster import Cluster, Object
 from ops.moving.routes import IngressRule
 from ops.terminal import aligned
 

@@ -93,7 +93,7 @@ class Mover:
         self.target: ClusterSide = old if back else new
         self._records, self._accepted = self._cloudflare.records(), [*move.accepted]
         self._renames = renames(self._records, settings.dns.zone, settings.hosts, self.target.name)
-        written = standby.progress(new.cluster) if new.identity else {}
+        written = standby.progress(new.cluster.client) if new.identity else {}
         self._worker = written.get("worker", move.worker)
         self._replies = {
             url: Reply(*reply) for url, reply in json.loads(written.get("replies", "{}")).items()

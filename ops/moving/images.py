@@ -10,10 +10,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from honeydue.clients.kubernetes import dig
 from honeydue.clients.processes import run
 from honeydue.config.base import INHERITED
 from ops.moving.application import OldApplication
+from ops.moving.json_cluster import dig
 from ops.moving.workloads import Workload, repository_of
 from ops.terminal import ask
 

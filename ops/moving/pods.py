@@ -7,18 +7,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from subprocess import CompletedProcess
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import Object, dig, is_true, name_of
+from honeydue.clients.kubernetes import Kubernetes
 from honeydue.clients.processes import run
 from honeydue.errors import OpsError
 from ops.cluster.kubectl import kubectl
+from ops.moving.json_cluster import Cluster, Object, dig, is_true, name_of
 
 
 def old_cluster(kubeconfig: str) -> Cluster:
     file = f"--kubeconfig={Path(kubeconfig).expanduser()}"
     shown = run("kubectl", "config", "view", "--raw", "--minify", "--flatten", file)
     try:
-        return Cluster(shown.stdout)
+        return Cluster(Kubernetes(shown.stdout))
     except (LookupError, TypeError, ValueError, OSError):
         what = f"{kubeconfig} is no kubeconfig with a certificate"
         raise OpsError(what, "name a copy of /etc/rancher/k3s/k3s.yaml") from None
@@ -66,7 +66,7 @@ class RunningContainer:
 
     def run(self, *command: str, typed: bytes = b"") -> CompletedProcess[bytes]:
         where = (name_of(self.pod), "-n", self.pod["metadata"]["namespace"], "-c", self.name)
-        return kubectl(self.cluster, "exec", "--stdin", *where, "--", *command, typed=typed)
+        return kubectl(self.cluster.client, "exec", "--stdin", *where, "--", *command, typed=typed)
 
     def variables(self, process: str = "self") -> dict[str, str]:
         """As Kubernetes has given them; with the process "1", as a start script has left them.

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Final
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import APPLY, path
+from honeydue.clients.kubernetes import APPLY, Kubernetes
 from honeydue.config.settings import Move
 from honeydue.moving import standby
+from ops.moving.json_cluster import Cluster, path
 from ops.pulumi.changes import table_of
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
@@ -36,7 +36,7 @@ def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replie
         cluster.must(APPLY, where, {**about, "data": data})
 
 
-def scaling(stack: Stack, cluster: Cluster) -> standby.Scaling:
+def scaling(stack: Stack, cluster: Kubernetes) -> standby.Scaling:
     move = of(stack)
     return standby.Scaling(
         move, table_of(stack.config()), standby.progress(cluster) if move else {}

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
-from honeydue.clients.cluster import Cluster
 from honeydue.errors import OpsError
+from ops.moving.json_cluster import Cluster
 from ops.moving.pods import RunningContainer, pods_of
 
 _SCRIPTS: Final = {name: Path(__file__).with_name(f"{name}.lua") for name in ("keys", "queue")}

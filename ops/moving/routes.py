@@ -10,8 +10,7 @@ from itertools import product
 from typing import Final
 
 from honeydue.clients.cloudflare import Record, is_ours
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import Object, dig, name_of
+from ops.moving.json_cluster import Cluster, Object, dig, name_of
 
 ANNOTATION: Final = "traefik.ingress.kubernetes.io/router."
 _GROUPS: Final = ("traefik.io", "traefik.containo.us")  # the second is that of Traefik 2

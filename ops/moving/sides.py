@@ -7,8 +7,7 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAMESPACE, dig, is_true, name_of, path
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.waiting import wait_until
 from honeydue.config import services
 from honeydue.config.services import REDIS, Service, Table
@@ -16,6 +15,7 @@ from honeydue.config.settings import Move
 from honeydue.errors import OpsError
 from honeydue.moving import records, standby
 from ops.moving.application import OldApplication
+from ops.moving.json_cluster import Cluster, dig, is_true, name_of, path
 from ops.moving.pods import old_cluster, pods_of
 from ops.moving.redis import RedisServer
 from ops.pulumi.settings import PartialSettings
@@ -143,7 +143,7 @@ class NewSide(ClusterSide):
     def __init__(self, stack: Stack, move: Move, table: Table) -> None:
         super().__init__(move, table, {name: name for name in table})
         with self._looking():
-            self.cluster = stack.connect()
+            self.cluster = Cluster(stack.connect())
             self._identify()
             if services.has_redis(table):
                 self.redis = RedisServer.behind(self.cluster, NAMESPACE, REDIS)

@@ -13,7 +13,6 @@ from typing import Any, Final
 from pydantic.alias_generators import to_snake
 
 from honeydue.application.pods import PodConfiguration, pod_spec
-from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import middlewares, services
@@ -22,6 +21,7 @@ from honeydue.config.settings import Settings
 from honeydue.config.variables import OF_REDIS
 from ops.moving import routes, workloads
 from ops.moving.application import REDIS_PASSWORD, REDIS_URL, OldApplication
+from ops.moving.json_cluster import Object, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule
 from ops.moving.take_over import rights_of, texts_of, users_of

@@ -13,7 +13,6 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from honeydue.clients.kubernetes import Object, dig, name_of
 from honeydue.config import digests, preset, stacks, variables
 from honeydue.config.changes import SERVICES, Config
 from honeydue.config.preset import SECRETS
@@ -23,6 +22,7 @@ from honeydue.config.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes
 from ops.moving.egress import named_ports
 from ops.moving.images import ImageSources
+from ops.moving.json_cluster import Object, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
 from ops.moving.values import KNOWN_AS_PLAIN, RowValues, SecretNames, holds_a_secret

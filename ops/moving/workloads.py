@@ -9,8 +9,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Final, NamedTuple
 
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import Object, dig, is_true, name_of
+from ops.moving.json_cluster import Cluster, Object, dig, is_true, name_of
 from ops.moving.pods import RunningContainer, healthiest_last
 
 KINDS: Final = ("Deployment", "StatefulSet", "DaemonSet", "CronJob", "Job")

@@ -13,8 +13,12 @@ from datetime import UTC, datetime, timedelta
 from threading import Event, Thread
 from typing import Final
 
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.core_v1 import Pod
+
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import NAME, dig, is_true
+from honeydue.clients.kubernetes import NAME
+from honeydue.clients.objects import filled, is_true, label
 from honeydue.config.changes import SERVICES
 from honeydue.errors import OpsError
 from ops.cluster import traffic
@@ -22,7 +26,7 @@ from ops.pulumi.changes import table_of
 from ops.pulumi.stack import Stack
 from ops.terminal import say, table
 
-_HASH: Final = ("metadata", "labels", "pod-template-hash")
+_HASH: Final = "pod-template-hash"
 _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to the old release > "
 
 
@@ -46,21 +50,21 @@ def with_canary(cluster: Cluster, name: str) -> Iterator[None]:
 
     A rejection brings the old pod template back, and the program's wait fails on that.
     """
-    before = cluster.find("Deployment", name) if name else None
+    before = cluster.find(Deployment, name) if name else None
     if not before:  # A new one has no old pods to compare with.
         yield
         return
-    old = {dig(pod, *_HASH) for pod in cluster.all("Pod")}
+    old = {label(pod, _HASH) for pod in cluster.all(Pod)}
     over = Event()
 
     def watch() -> None:
         while not over.wait(0.5):
             try:
                 if _new_pods(cluster, name, old):
-                    undo = {"template": before["spec"]["template"]}
+                    undo = {"template": filled(before.spec).template}
                     spec = {} if _is_accepted(cluster, name, old, over) else undo
                     if not over.is_set():
-                        cluster.patch("Deployment", name, spec={**spec, "paused": None})
+                        cluster.patch(Deployment, name, spec={**spec, "paused": None})
                     return
             except OpsError as error:
                 say(f"The canary cannot be watched just now: {error.what}", "yellow")
@@ -75,7 +79,7 @@ def with_canary(cluster: Cluster, name: str) -> Iterator[None]:
 def _is_accepted(cluster: Cluster, name: str, old: Collection[str], over: Event) -> bool:
     """Pause, and ask. `old`: each `pod-template-hash` before the rollout. `over`: set when the
     rollout has ended without an answer."""
-    cluster.patch("Deployment", name, spec={"paused": True})
+    cluster.patch(Deployment, name, spec={"paused": True})
     while not any(is_true(pod, "Ready") for pod in _new_pods(cluster, name, old)):
         if over.wait(2):
             break
@@ -89,13 +93,8 @@ def _is_accepted(cluster: Cluster, name: str, old: Collection[str], over: Event)
     return answer == "y"
 
 
-def _new_pods(cluster: Cluster, name: str, old: Collection[str]) -> list[object]:
-    pods = cluster.all("Pod")
-    return [
-        pod
-        for pod in pods
-        if dig(pod, "metadata", "labels", NAME) == name and dig(pod, *_HASH) not in old
-    ]
+def _new_pods(cluster: Cluster, name: str, old: Collection[str]) -> list[Pod]:
+    return [pod for pod in cluster.all(Pod, labels={NAME: name}) if label(pod, _HASH) not in old]
 
 
 def compare(cluster: Cluster, name: str, old: Collection[str]) -> str:
@@ -103,11 +102,11 @@ def compare(cluster: Cluster, name: str, old: Collection[str]) -> str:
     requests = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=10))
     pods = _new_pods(cluster, name, ())
     sides = {
-        "old": [pod for pod in pods if dig(pod, *_HASH) in old],
-        "new": [pod for pod in pods if dig(pod, *_HASH) not in old],
+        "old": [pod for pod in pods if label(pod, _HASH) in old],
+        "new": [pod for pod in pods if label(pod, _HASH) not in old],
     }
     rows = [_row(side, traffic.answered_by(sides[side], requests)) for side in sides]
-    return table(("Pods", "Requests", "Errors", "Half within", "95 % within"), rows)
+    return table(("Pods", "Requests", "Errors", "p50", "p95"), rows)
 
 
 def _row(side: str, requests: Sequence[traffic.Request]) -> tuple[str, ...]:

@@ -5,7 +5,7 @@ To add one, write a function that yields findings, and name it in a table at the
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
@@ -19,11 +19,11 @@ from honeydue.clients.diagnosis import (
     Finding,
     diagnose,
     is_one_off,
-    is_ours,
 )
 from honeydue.clients.durations import ago
-from honeydue.clients.kubernetes import NAME, NAMESPACE, dig, name_of
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
+from honeydue.clients.objects import created, is_terminating, label, name_of, status_of
 from honeydue.config import messages, settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import end_of_life_warning, minor, numbers
@@ -91,8 +91,8 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
         newest = history.records[0]
         age = ago(datetime.fromisoformat(newest.time))
         yield Fact("release", f"{newest.number}, recorded {age} by {newest.who}")
-    if snapshot.operation and not snapshot.operation.killed:
-        yield Fact("under way", str(snapshot.operation))
+    if snapshot.running_command:
+        yield Fact("under way", str(snapshot.running_command))
     elif history.has_left_a_record:
         yield _unfinished_release(snapshot)
     elif finding := _unfinished_run(snapshot):
@@ -136,10 +136,10 @@ def _secrets(snapshot: Snapshot) -> Iterator[Line]:
 
 def _database(snapshot: Snapshot) -> Iterator[Line]:
     try:
-        saved, findings = backups.check(snapshot.stack, dig(snapshot.state, "resources") or ())
+        saved, findings = backups.check(snapshot.stack, snapshot.resources)
     except NoAnswerError as error:
-        jobs = [job for job in snapshot.objects["CronJob"] if name_of(job) == "database-backup"]
-        is_recent = any(map(backups.is_recent, filter(is_ours, jobs)))
+        jobs = [job for job in snapshot.objects.cron_jobs if name_of(job) == "database-backup"]
+        is_recent = any(map(backups.is_recent, jobs))
         yield no_answer("the database's backups", error, critical=not is_recent)
         return
     if saved:
@@ -177,8 +177,8 @@ def _is_the_release_new(history: History) -> bool:
 # With the cluster
 
 
-def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    plan, losses = snapshot.maintenance, snapshot.losses
+def _maintenance(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    plan = snapshot.maintenance
     if error := snapshot.forged:
         yield Finding("ConfigMap node-maintenance", "invalid", "", error.what, error.fix, False)
     if plan and not at_work(snapshot):
@@ -186,8 +186,13 @@ def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         yield Finding(
             f"`nodes {plan.command}`", "unfinished", "", cause, f"ops nodes {plan.command}"
         )
+
+
+def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    losses = snapshot.losses
+    in_maintenance = snapshot.maintenance.steps if snapshot.maintenance else ()
     for node in snapshot.nodes:
-        if node.name in (plan.steps if plan else ()):
+        if node.name in in_maintenance:
             continue
         if node.problem and not losses:
             cause = "Hetzner does not say whether its server exists"
@@ -203,21 +208,24 @@ def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 def at_work(snapshot: Snapshot) -> bool:
     """True while `ops nodes` takes nodes away on purpose: for an hour at most."""
-    operation = snapshot.operation
-    if not snapshot.maintenance or not operation or operation.killed:
+    operation = snapshot.running_command
+    if not snapshot.maintenance or not operation:
         return False
     return datetime.now(UTC) - operation.since < timedelta(hours=1)
 
 
-def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
-    for pod in filter(is_one_off, snapshot.objects["Pod"]):
-        if dig(pod, "status", "phase") in ("Pending", "Running"):
-            began = datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
+def _one_off_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    for pod in filter(is_one_off, snapshot.objects.pods):
+        if status_of(pod).phase in ("Pending", "Running"):
+            began = created(pod)
             yield Fact("under way", f"the pod {name_of(pod)}, begun {ago(began)}")
             if datetime.now(UTC) - began > timedelta(hours=12):
                 cause = "its terminal may be gone, and its node cannot be drained meanwhile"
                 fix = f"kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
                 yield Finding(name_of(pod), "still runs", "", cause, fix, critical=False)
+
+
+def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     findings = diagnose(snapshot.objects)
     mask = masking(cluster) if findings else str
     for finding in findings:
@@ -235,13 +243,17 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """An application can be broken behind its health check."""
     logged = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
-    at_least = "+" * (len(logged) >= traffic.MOST)
+    at_least = "+" if len(logged) >= traffic.MOST else ""
     for row, own in traffic.by_row(logged, snapshot.table).items():
         errors = sum(request.failed for request in own)
         yield Traffic(row, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
-    living = [pod for pod in snapshot.objects["Pod"] if "deletionTimestamp" not in pod["metadata"]]
+    yield from _failing_rows(snapshot, logged)
+
+
+def _failing_rows(snapshot: Snapshot, logged: Sequence[traffic.Request]) -> Iterator[Line]:
+    living = [pod for pod in snapshot.objects.pods if not is_terminating(pod)]
     for service in (name for name, row in snapshot.table.items() if row.hosts):
-        pods = [pod for pod in living if dig(pod, "metadata", "labels", NAME) == service]
+        pods = [pod for pod in living if label(pod) == service]
         requests = traffic.answered_by(pods, logged)
         failed = sum(request.failed for request in requests)
         if failed >= max(5, len(requests) / 20):
@@ -250,27 +262,36 @@ def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    operation = snapshot.operation
-    runs = operation if operation and not operation.killed else None
-    if runs and runs.is_local:
+    running = snapshot.running_command
+    if running and running.is_local:
         return
-    fix = "wait; if it was killed, run it again with --break-lock" if runs else "pulumi up"
-    if snapshot.history.has_left_a_record and not runs:
-        fix = ROLL_BACK
+    fix = _fix_for_drift(snapshot)
     # Nobody here knows whether another machine's command, or a run of Pulumi, still works on it.
-    is_unsure = bool(runs or (pending_types(snapshot.state) and not operation))
+    is_unsure = bool(running or (pending_types(snapshot.state) and not snapshot.operation))
     # A paused Deployment has a finding of its own.
     drifts = [drift for drift in snapshot.drifts if drift.fields != ["spec.paused"]]
     for drift in drifts[:_MOST_DRIFTS]:
-        symptom = _symptom(drift)
-        critical = symptom != "scaled by hand" or not drift.live["spec"]["replicas"]
-        cause = str(drift)
-        if symptom == "changed by hand" and drift.kind == "Deployment":
-            cause += ". If you have undone a bad release, run `rollback` instead"
-        yield Finding(drift.name, symptom, "", cause, fix, critical, unknown=is_unsure)
-        fix = "" if critical else fix
+        finding = _drifted(drift)
+        yield replace(finding, fix=fix, unknown=is_unsure)
+        if finding.critical:
+            fix = ""
     if more := drifts[_MOST_DRIFTS:]:
         yield Finding(f"{len(more)} more objects", "not as declared", "", "", "", unknown=is_unsure)
+
+
+def _fix_for_drift(snapshot: Snapshot) -> str:
+    if snapshot.running_command:
+        return "wait; if it was killed, run it again with --break-lock"
+    return ROLL_BACK if snapshot.history.has_left_a_record else "pulumi up"
+
+
+def _drifted(drift: Drift) -> Finding:
+    symptom = _symptom(drift)
+    critical = symptom != "scaled by hand" or not drift.live["spec"]["replicas"]
+    cause = str(drift)
+    if symptom == "changed by hand" and drift.kind == "Deployment":
+        cause += ". If you have undone a bad release, run `rollback` instead"
+    return Finding(drift.name, symptom, "", cause, "", critical)
 
 
 def _symptom(drift: Drift) -> str:
@@ -286,9 +307,7 @@ def _symptom(drift: Drift) -> str:
 
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """`nodes` and `move` rename records. An error may have left some with their waiting names."""
-    planned = [
-        entry for entry in dig(snapshot.state, "resources") if entry["type"].endswith("DnsRecord")
-    ]
+    planned = [entry for entry in snapshot.resources if entry["type"].endswith("DnsRecord")]
     if not planned or snapshot.maintenance or progress.unfinished(snapshot.stack):
         return
     zone = PartialSettings(snapshot.stack).cloudflare(optional=True)
@@ -328,9 +347,9 @@ def _old_k3s(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """Its DaemonSet replaces no pod by itself (honeydue/kubernetes/traefik_values.py)."""
-    for daemon_set in snapshot.objects["DaemonSet"]:
-        status = daemon_set.get("status") or {}
-        old = status.get("desiredNumberScheduled", 0) - status.get("updatedNumberScheduled", 0)
+    for daemon_set in snapshot.objects.daemon_sets:
+        status = daemon_set.status
+        old = status.desiredNumberScheduled - (status.updatedNumberScheduled or 0) if status else 0
         if name_of(daemon_set) == "traefik" and old > 0:
             cause = f"{old} nodes get the new ones while Cloudflare sends users to the others"
             fix = "ops nodes upgrade"
@@ -347,15 +366,17 @@ STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the database's backups": _database,
 }
 CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
+    "the maintenance": _maintenance,
     "nodes": _nodes,
     "DNS": _records,
     "objects": _drift,
+    "the pods of ops run": _one_off_pods,
     "pods": _pods,
     "jobs": lambda snapshot, cluster: schedules.check(snapshot.table, snapshot.objects, cluster),
     "requests": _requests,
     "disks and memory": _usage,
-    "evicted pods": lambda snapshot, _: usage.evictions(snapshot.objects["Pod"]),
-    "Redis' file": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects["Pod"]),
+    "evicted pods": lambda snapshot, _: usage.evictions(snapshot.objects.pods),
+    "Redis' file": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects.pods),
     "certificates": lambda _, cluster: certificates.check(cluster),
     "images": _missing_images,
     "K3s": _old_k3s,

@@ -9,10 +9,13 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
 
+from lightkube.resources.apps_v1 import DaemonSet, Deployment
+
 from honeydue.clients import urls
-from honeydue.clients.diagnosis import Fact, Finding, is_ours
-from honeydue.clients.kubernetes import TAG_ANNOTATION, Object, dig, name_of
+from honeydue.clients.diagnosis import Fact, Finding
+from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.objects import annotation, filled, is_ours, name_of
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
@@ -81,13 +84,7 @@ def _urgency(finding: Finding) -> tuple[bool, bool]:
 def _one_fix(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
     """Errors of pods and URLs follow from a broken node or service, and then get no fix of their
     own. Nor does an unfinished `up`: to complete it could complete a bad release."""
-    services = {
-        *_services(snapshot),
-        *(name for name, row in snapshot.table.items() if not row.schedule),
-    }
-    effects = {*services, *(answer.url for answer in snapshot.answers)}
-    causes = {"DNS", *services, *(node.name for node in snapshot.nodes)}
-    causes |= {drift.name for drift in snapshot.drifts}
+    effects, causes = _effects_and_causes(snapshot)
     explained = not snapshot.cluster or any(node.problem for node in snapshot.nodes)
     result = []
     for finding in findings:
@@ -99,6 +96,15 @@ def _one_fix(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
         )
         explained |= finding.critical and finding.about in causes
     return result
+
+
+def _effects_and_causes(snapshot: Snapshot) -> tuple[set[str], set[str]]:
+    """Return the subjects whose findings may follow from another, and those that explain them."""
+    rows = (name for name, row in snapshot.table.items() if not row.schedule)
+    services = {*_services(snapshot), *rows}
+    effects = services | {answer.url for answer in snapshot.answers}
+    causes = services | {"DNS"} | {node.name for node in snapshot.nodes}
+    return effects, causes | {drift.name for drift in snapshot.drifts}
 
 
 def _overview(snapshot: Snapshot) -> list[Fact]:
@@ -113,24 +119,31 @@ def _overview(snapshot: Snapshot) -> list[Fact]:
     ]
 
 
-def _services(snapshot: Snapshot) -> dict[str, Object]:
+def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
     """Name → Deployment or DaemonSet, in the order of the table."""
+    listed: list[Deployment | DaemonSet] = [*snapshot.objects.deployments]
+    listed += snapshot.objects.daemon_sets
     workloads = {
         name_of(workload): workload
-        for workload in (*snapshot.objects["Deployment"], *snapshot.objects["DaemonSet"])
+        for workload in listed
         if name_of(workload) == "traefik" or is_ours(workload)
     }
     order = [*snapshot.table, *sorted(workloads.keys() - {*_BESIDE_THE_TABLE}), *_BESIDE_THE_TABLE]
     return {name: workloads[name] for name in order if name in workloads}
 
 
-def _pods(service: Object) -> str:
+def _ready_and_wanted(service: Deployment | DaemonSet) -> tuple[int, int]:
+    if isinstance(service, DaemonSet):
+        status = filled(service.status)
+        return status.numberReady, status.desiredNumberScheduled
+    return filled(service.status).readyReplicas or 0, filled(service.spec).replicas or 0
+
+
+def _pods(service: Deployment | DaemonSet) -> str:
     """`3 of 3 ready, commit 237c6b8`"""
-    status = service.get("status") or {}
-    ready = status.get("readyReplicas") or status.get("numberReady") or 0
-    wanted = dig(service, "spec", "replicas") or status.get("desiredNumberScheduled") or 0
+    ready, wanted = _ready_and_wanted(service)
     pods = f"{ready} of {wanted} ready"
-    commit = dig(service, "metadata", "annotations", TAG_ANNOTATION) or ""
+    commit = annotation(service, TAG_ANNOTATION)
     text = f"{pods}, commit {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods
     return text if ready >= wanted else paint(text, "red")
 
@@ -141,7 +154,7 @@ def screen(status: Status) -> str:
     parts += map(explain, status.findings)
     parts.append("\n".join(aligned(status.facts)))
     if status.traffic:
-        parts.append(table(("Last 5 min", "Requests", "Errors", "95 % within"), status.traffic))
+        parts.append(table(("Last 5 min", "Requests", "Errors", "p95"), status.traffic))
     parts.append(url_table(status.urls))
     return "\n\n".join(filter(None, parts))
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -10,10 +9,14 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from lightkube.resources import core_v1
+from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
+from lightkube.resources.batch_v1 import CronJob, Job
+
 from honeydue.clients import urls
 from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.diagnosis import KINDS
-from honeydue.clients.kubernetes import Object
+from honeydue.clients.diagnosis import Objects
+from honeydue.clients.kubernetes import ALL_NAMESPACES
 from honeydue.clients.lock import Operation, current
 from honeydue.config import services
 from honeydue.errors import OpsError
@@ -38,12 +41,22 @@ class Snapshot:
     answers: Sequence[urls.UrlAnswer] = ()
     losses: Losses | None = None
     cluster: Cluster | None = None
-    objects: Mapping[str, Sequence[Object]] = field(default_factory=lambda: defaultdict(list))
+    objects: Objects = field(default_factory=Objects)
     drifts: Sequence[drift.Drift] = ()
     nodes: Sequence[Node] = ()
     operation: Operation | None = None
     maintenance: MaintenancePlan | None = None
     forged: ForgedPlanError | None = None
+
+    @property
+    def resources(self) -> Sequence[dict[str, Any]]:
+        """The entries of Pulumi's state."""
+        return self.state["resources"] if self.state else ()
+
+    @property
+    def running_command(self) -> Operation | None:
+        """The holder of the lock, unless it was killed."""
+        return self.operation if self.operation and not self.operation.killed else None
 
     @cached_property
     def history(self) -> History:
@@ -87,7 +100,7 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
         for name in snapshot.stack.outputs()["nodes"]
     }
     snapshot.nodes = [*(missing | cluster.nodes()).values()]
-    snapshot.objects = cluster.get(*KINDS, "DaemonSet", "CronJob", "Job", namespace="")
+    snapshot.objects = _read_objects(cluster)
     snapshot.operation = current(cluster)
     try:
         snapshot.maintenance = unfinished(cluster)
@@ -97,3 +110,16 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     with snapshot.asking("the comparison with the cluster"):
         expected = progress.scaling(snapshot.stack, cluster).expected
         snapshot.drifts = drift.compare(cluster, snapshot.stack.state()["resources"], expected)
+
+
+def _read_objects(cluster: Cluster) -> Objects:
+    return Objects(
+        nodes=cluster.all(core_v1.Node),
+        pods=cluster.all(core_v1.Pod, ALL_NAMESPACES),
+        events=cluster.all(core_v1.Event, ALL_NAMESPACES),
+        deployments=cluster.all(Deployment, ALL_NAMESPACES),
+        replica_sets=cluster.all(ReplicaSet, ALL_NAMESPACES),
+        daemon_sets=cluster.all(DaemonSet, ALL_NAMESPACES),
+        cron_jobs=cluster.all(CronJob),
+        jobs=cluster.all(Job),
+    )

@@ -12,13 +12,15 @@ from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
+from lightkube.resources.core_v1 import Pod, Service
+
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.diagnosis import Finding, is_ours, moment
+from honeydue.clients.diagnosis import Finding
 from honeydue.clients.durations import ago
-from honeydue.clients.jobs import label_of
-from honeydue.clients.kubernetes import NAME, NAMESPACE, Object, dig, name_of
+from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.objects import created, is_ours, label, main_state, name_of, status_of
 
 # Where a node evicts pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85
@@ -42,18 +44,17 @@ def check(
 
 
 def _node(name: str, summary: Any) -> Iterator[Finding]:
-    free, size = (
-        dig(summary, "node", "fs", f"{field}Bytes") for field in ("available", "capacity")
-    )
-    if size:
+    node = summary.get("node", {})
+    if size := node.get("fs", {}).get("capacityBytes"):
+        free = node["fs"]["availableBytes"]
         cause = "when it is full, Kubernetes deletes images and evicts pods there"
         fix = f"ops nodes replace {name}"
         yield from _warning(f"{name}'s disk", size - free, DISK * size, cause, fix)
-    used, free = _memory(dig(summary, "node"))
+    used, free = _memory(node)
     cause = "when it is full, Kubernetes evicts pods there"
     fix = "add a node: docs/book/02-nodes-and-network.md#more-room"
     yield from _warning(f"{name}'s memory", used, used + free - FREE_MEMORY, cause, fix)
-    for pod in dig(summary, "pods") or ():
+    for pod in summary.get("pods") or ():
         for container in pod.get("containers") or ():
             if container["name"] == REDIS.name:
                 used, free = _memory(container)
@@ -62,13 +63,13 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
                 yield from _warning("Redis", used, (used + free) / REDIS.overhead, cause, fix)
 
 
-def lost_keys(cluster: Cluster, pods: Iterable[Object]) -> Iterator[Finding]:
+def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
     """For a day after a start at which redis.sh has repaired its file, or has found none."""
     fix = "nothing brings those writes back; look for tasks that are missing"
     for pod in pods:
-        state = dig(pod, "status", "containerStatuses", 0, "state")
-        started = moment(dig(state, "running", "startedAt"))
-        is_redis = is_ours(pod) and dig(pod, "metadata", "labels", NAME) == REDIS.name
+        running = main_state(pod).running
+        started = running.startedAt if running else None
+        is_redis = is_ours(pod) and label(pod) == REDIS.name
         if is_redis and started and datetime.now(UTC) - started < timedelta(days=1):
             log = cluster.log(name_of(pod), limitBytes=200_000)
             for line in re.findall(r"(?m)^damaged file: (.*)", log):
@@ -80,17 +81,16 @@ def lost_keys(cluster: Cluster, pods: Iterable[Object]) -> Iterator[Finding]:
                 yield Finding("Redis", "started empty", "", cause, fix, critical=False)
 
 
-def _is_the_first_pod(cluster: Cluster, pod: Object) -> bool:
+def _is_the_first_pod(cluster: Cluster, pod: Pod) -> bool:
     """The program creates the Service when the first pod is ready."""
-    service = cluster.find("Service", REDIS.name)
-    created = ("metadata", "creationTimestamp")
-    return not service or dig(pod, *created) <= dig(service, *created)
+    service = cluster.find(Service, REDIS.name)
+    return not service or created(pod) <= created(service)
 
 
 def _memory(of: Any) -> tuple[int, int]:
     """Used and free bytes."""
-    used, free = (dig(of, "memory", f"{field}Bytes") for field in ("workingSet", "available"))
-    return used or 0, free or 0
+    memory = of.get("memory", {})
+    return memory.get("workingSetBytes", 0), memory.get("availableBytes", 0)
 
 
 def _warning(
@@ -101,12 +101,12 @@ def _warning(
         yield Finding(about, f"{used / limit:.0%} full", "", cause, fix, critical=False)
 
 
-def evictions(pods: Iterable[Object]) -> Iterator[Finding]:
+def evictions(pods: Iterable[Pod]) -> Iterator[Finding]:
     """Report the pods that their node has killed. A new pod hides that from every other check."""
     for pod in filter(is_ours, pods):
-        if dig(pod, "status", "reason") == "Evicted":
-            cause = sanitize(dig(pod, "status", "message") or "its node has killed it")
+        if status_of(pod).reason == "Evicted":
+            cause = sanitize(status_of(pod).message or "its node has killed it")
             fix = (
                 f"raise its disk or memory, then: kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
             )
-            yield Finding(label_of(pod), "a pod was evicted", "", cause, fix, critical=False)
+            yield Finding(label(pod), "a pod was evicted", "", cause, fix, critical=False)

@@ -12,12 +12,13 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 import httpx
+from lightkube.resources.batch_v1 import CronJob
 
 from honeydue.application.database_runs import BOOK
 from honeydue.clients.diagnosis import Finding
 from honeydue.clients.durations import ago
-from honeydue.clients.kubernetes import Object, dig
 from honeydue.clients.log_lines import sanitize
+from honeydue.clients.objects import created, filled
 from honeydue.clients.tools import environment, install
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
@@ -95,12 +96,10 @@ def _silence() -> NoAnswerError:
     return NoAnswerError(what, "look at its vendor's status page, and at honeydue:database.backups")
 
 
-def is_recent(cron_job: Object) -> bool:
+def is_recent(cron_job: CronJob) -> bool:
     """True when the cluster says that the last backup has succeeded, or none was due yet."""
-    last = dig(cron_job, "status", "lastSuccessfulTime") or dig(
-        cron_job, "metadata", "creationTimestamp"
-    )
-    return bool(last) and datetime.now(UTC) - datetime.fromisoformat(last) < BACKUP_LIMIT
+    last = filled(cron_job.status).lastSuccessfulTime or created(cron_job)
+    return datetime.now(UTC) - last < BACKUP_LIMIT
 
 
 def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:

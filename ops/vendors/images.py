@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import re
 from dataclasses import replace
 from typing import Final
 
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.batch_v1 import CronJob
+
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import path
 from honeydue.clients.registry import RegistryError
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError
@@ -22,7 +25,7 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
     if not (credentials := PartialSettings(stack).registry()):
         return []
     credentials = replace(credentials, timeout=OPTIONAL_SECONDS)
-    workloads = json.dumps(cluster.get("Deployment", "CronJob"))
+    workloads = "".join(cluster.must("GET", path(kind)).text for kind in (Deployment, CronJob))
     ours = {
         image for image in _IMAGE.findall(workloads) if image.startswith(f"{credentials.server}/")
     }

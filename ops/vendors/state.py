@@ -12,7 +12,6 @@ import uuid
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.clients.kubernetes import dig
 from honeydue.clients.state import SECRET
 from honeydue.config.changes import Change, applied
 from honeydue.errors import OpsError
@@ -62,7 +61,8 @@ def complete_state(stack: Stack) -> None:
 
 def pending_types(state: Mapping[str, Any] | None) -> list[str]:
     """The types of the resources that a run of Pulumi is changing, or was when it was killed."""
-    return [pending["resource"]["type"] for pending in dig(state, "pending_operations") or ()]
+    operations = (state or {}).get("pending_operations") or ()
+    return [pending["resource"]["type"] for pending in operations]
 
 
 def _interrupted(state: Exported) -> Resources:

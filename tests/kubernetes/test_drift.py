@@ -9,9 +9,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.core_v1 import Service
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import name_of
+from honeydue.clients.kubernetes import name_in
+from honeydue.clients.objects import metadata
 from honeydue.release import drift
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
@@ -127,7 +130,7 @@ def test_drift_includes_pods_with_another_secret(production: Production, undo: b
 
 
 def _wait_for_its_replicaset(production: Production) -> None:
-    generation = production.cluster.find("Deployment", "api")["metadata"]["generation"]
+    generation = metadata(production.cluster.get(Deployment, "api")).generation
     seen = f"jsonpath={{.status.observedGeneration}}={generation}"
     production.shell(f"kubectl wait deploy/api --timeout=120s '--for={seen}'")
 
@@ -148,12 +151,12 @@ def test_objects_left_by_a_killed_release_are_deleted(production: Production) ->
         "an unfinished run has left it over"
     ]
     production.restore()
-    assert production.cluster.find("Service", "new-row") is None
+    assert production.cluster.find(Service, "new-row") is None
 
 
 def test_an_immutable_object_that_was_made_anew_is_restored(production: Production) -> None:
     (name,) = (
-        name_of(e["inputs"]) for e in production.entries if "config-api" in name_of(e["inputs"])
+        name_in(e["inputs"]) for e in production.entries if "config-api" in name_in(e["inputs"])
     )
     production.shell(f"kubectl delete cm {name}; kubectl create cm {name} --from-literal=A=b")
     production.shell(patch(f"cm/{name}", {"immutable": True}))

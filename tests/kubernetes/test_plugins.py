@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import pytest
+from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.clients.kubernetes import Kubernetes
 from rehearsal.home import Home
@@ -71,7 +72,7 @@ class Project:
         return text
 
     def live(self) -> Any:
-        return self.cluster.find("Deployment", "trial", "default")
+        return self.cluster.find(Deployment, "trial", "default")
 
     def recorded(self) -> Any:
         resources = json.loads(self.run("stack", "export", "--show-secrets"))["deployment"][
@@ -99,7 +100,7 @@ def project(
     project.declare("first")
     project.run(*UP)
     yield project
-    project.cluster.delete("Deployment", "trial", "default")
+    project.cluster.delete(Deployment, "trial", "default")
     imitation.stop()
 
 
@@ -120,7 +121,7 @@ def test_a_diff_shows_only_what_changes(project: Project) -> None:
 def test_a_rolling_update_is_awaited_and_ctrl_c_records_nothing_of_it(project: Project) -> None:
     project.declare("interrupted", starts=False)
     with project.start(*UP) as process:
-        while "interrupted" not in str(project.live()["spec"]):
+        while "interrupted" not in str(project.live().spec):
             assert process.poll() is None
             time.sleep(0.1)
         time.sleep(2)
@@ -137,7 +138,7 @@ def test_skip_await_succeeds_although_no_pod_starts(project: Project) -> None:
 
 
 def test_an_update_of_a_missing_object_fails_already_in_the_preview(project: Project) -> None:
-    project.cluster.delete("Deployment", "trial", "default")
+    project.cluster.delete(Deployment, "trial", "default")
     project.declare("missing")
     assert "not found" in project.run("preview", succeeds=False)
     assert "not found" in project.run(*UP, succeeds=False)

@@ -9,11 +9,15 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 import pytest
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.batch_v1 import CronJob, CronJobStatus, Job
+from lightkube.resources.core_v1 import Namespace, Node, Pod
 
 from honeydue.application import rollout
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.jobs import label_of
 from honeydue.clients.kubernetes import NAME, NAMESPACE, path
+from honeydue.clients.objects import filled, label
 from honeydue.clients.waiting import no_report
 from honeydue.config import table
 from honeydue.config.versions import DATABASE_IMAGES
@@ -36,9 +40,9 @@ SECURITY: Final = {
 @pytest.fixture
 def cluster(kubeconfig: str) -> Iterator[Cluster]:
     cluster = Cluster(kubeconfig)
-    cluster.must("POST", path("Namespace"), {"metadata": {"name": NAMESPACE}}, also_ok=(409,))
+    cluster.must("POST", path(Namespace), {"metadata": {"name": NAMESPACE}}, also_ok=(409,))
     yield cluster
-    for kind in ("Deployment", "CronJob", "Job", "Pod"):
+    for kind in (Deployment, CronJob, Job, Pod):
         cluster.must("DELETE", f"{path(kind)}?labelSelector=succession&gracePeriodSeconds=0")
 
 
@@ -53,8 +57,8 @@ def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
         spec = {"schedule": schedule, "timeZone": "Etc/UTC", "jobTemplate": job}
     else:
         spec |= {"selector": {"matchLabels": {NAME: name}}, "strategy": {"type": "Recreate"}}
-    kind = "CronJob" if schedule else "Deployment"
-    cluster.create(kind, name, metadata={**about, "name": name}, spec=spec)
+    manifest = {"metadata": {**about, "name": name}, "spec": spec}
+    cluster.must("POST", path(CronJob if schedule else Deployment), manifest)
 
 
 def make_room(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None:
@@ -63,8 +67,9 @@ def make_room(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None
     succession.make_room(cluster, rows[name], old, no_report)
 
 
-def names(cluster: Cluster, kind: str) -> set[str]:
-    return {label_of(item) for item in cluster.all(kind, labelSelector="succession")}
+def names(cluster: Cluster, kind: type[Pod | Job]) -> set[str]:
+    items: list[Any] = cluster.all(kind, labels={"succession": None})
+    return {label(item) for item in items}
 
 
 def test_a_renamed_singleton_has_ended_before_the_new_one_may_start(cluster: Cluster) -> None:
@@ -72,27 +77,27 @@ def test_a_renamed_singleton_has_ended_before_the_new_one_may_start(cluster: Clu
         create(cluster, name)
         rollout.wait(cluster, name, no_report)
     make_room(cluster, "clock", singleton=True)
-    assert names(cluster, "Pod") == {"mailer", "clock"}, "one that runs replaces no other"
+    assert names(cluster, Pod) == {"mailer", "clock"}, "one that runs replaces no other"
     make_room(cluster, "sender", "clock", singleton=True)
-    running = cluster.all("Pod", labelSelector="succession", fieldSelector="status.phase=Running")
-    assert [*map(label_of, running)] == ["clock"]
+    running = cluster.all(Pod, labels={"succession": None}, fields={"status.phase": "Running"})
+    assert [*map(label, running)] == ["clock"]
 
 
 def test_a_singleton_on_a_lost_node_gets_no_successor(cluster: Cluster) -> None:
-    cluster.create("Node", "lost")
+    cluster.create(Node(metadata=ObjectMeta(name="lost")))
     try:
         create(cluster, "stranded", nodeName="lost")
-        until(lambda: "stranded" in names(cluster, "Pod"))
+        until(lambda: "stranded" in names(cluster, Pod))
         for _ in range(2):
             with pytest.raises(OpsError, match="lost is not Ready and still has a pod of stranded"):
                 make_room(cluster, "sender", singleton=True)
     finally:
-        cluster.delete("Node", "lost")
+        cluster.delete(Node, "lost")
 
 
 def test_a_rollout_without_progress_ends_at_its_deadline(cluster: Cluster) -> None:
     create(cluster, "unplaced", schedulerName="nobody", terminationGracePeriodSeconds=1)
-    cluster.patch("Deployment", "unplaced", spec={"progressDeadlineSeconds": 1})
+    cluster.patch(Deployment, "unplaced", spec={"progressDeadlineSeconds": 1})
     with pytest.raises(OpsError, match="no progress for 2 seconds"):
         rollout.wait(cluster, "unplaced", no_report)
 
@@ -103,40 +108,41 @@ def test_a_job_that_has_run_does_not_run_again_for_another_time(cluster: Cluster
     for name in ("digest", "unguarded"):
         create(cluster, name, f"{ran:%M %H} * * *")
         status = {"lastScheduleTime": f"{ran:%Y-%m-%dT%H:%M:00Z}"}
-        cluster.must("PATCH", f"{path('CronJob', name)}/status", {"status": status})
+        cluster.patch(CronJobStatus, name, status=status)
     make_room(cluster, "digest", schedule=schedule)
     for name in ("digest", "unguarded"):
-        cluster.patch("CronJob", name, spec={"schedule": schedule})
-        cluster.patch("CronJob", name, metadata={"annotations": {"any": "later deploy"}})
-    until(lambda: "unguarded" in names(cluster, "Job"))
+        cluster.patch(CronJob, name, spec={"schedule": schedule})
+        cluster.patch(CronJob, name, metadata={"annotations": {"any": "later deploy"}})
+    until(lambda: "unguarded" in names(cluster, Job))
     time.sleep(1)
-    assert "digest" not in names(cluster, "Job")
+    assert "digest" not in names(cluster, Job)
 
     make_room(cluster, "renamed", "unguarded", schedule=schedule)
-    assert cluster.find("CronJob", "digest")["spec"]["suspend"]
-    assert not cluster.find("CronJob", "unguarded")["spec"]["suspend"]
+    assert filled(cluster.get(CronJob, "digest").spec).suspend
+    assert not filled(cluster.get(CronJob, "unguarded").spec).suspend
 
 
 def test_a_policy_and_a_callee_stay_until_the_last_old_pod_has_ended(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     create(cluster, "callee")
-    going = [rollout.wait(cluster, "callee", no_report)]
+    rollout.wait(cluster, "callee", no_report)
+    going = [cluster.must("GET", path(Deployment, "callee")).json]
     about = {"namespace": NAMESPACE, "labels": labels("caller")}
     going.append({"kind": "NetworkPolicy", "metadata": about})
     # A pretended job ends at once, so this one is only in the answers.
-    (job,) = jobs = cluster.all("Pod", labelSelector=f"{NAME}=callee")
-    job["metadata"] |= {"uid": "job", "labels": labels("caller.run")}
-    job["spec"]["restartPolicy"] = "Never"
+    (job,) = jobs = cluster.all(Pod, labels={NAME: "callee"})
+    job.metadata = ObjectMeta(name="job", uid="job", labels=labels("caller.run"))
+    filled(job.spec).restartPolicy = "Never"
     listed = cluster.all
     monkeypatch.setattr(
-        cluster, "all", lambda kind, **by: listed(kind, **by) + (jobs if kind == "Pod" else [])
+        cluster, "all", lambda kind, **by: listed(kind, **by) + (jobs if kind is Pod else [])
     )
     lines: list[str] = []
     with ThreadPoolExecutor() as pool:
         retired = pool.submit(succession.retire, cluster, going, {}, lines.append)
         until(lambda: bool(lines))
-        replicas = cluster.find("Deployment", "callee")["spec"]["replicas"]
+        replicas = filled(cluster.get(Deployment, "callee").spec).replicas
         jobs.clear()
         retired.result()
-    assert (replicas, cluster.find("Deployment", "callee")["spec"]["replicas"]) == (1, 0)
+    assert (replicas, filled(cluster.get(Deployment, "callee").spec).replicas) == (1, 0)

@@ -12,12 +12,13 @@ from unittest import mock
 import pytest
 import yaml
 
-from honeydue.clients.cluster import Cluster
+from honeydue.clients.kubernetes import Kubernetes
 from honeydue.clients.waiting import wait_until
 from honeydue.config.settings import Settings, parse
 from honeydue.config.variables import fingerprint
 from ops.moving import images
 from ops.moving.application import OldApplication
+from ops.moving.json_cluster import Cluster
 from ops.moving.pods import RunningContainer
 from ops.moving.subtraction import Subtraction
 from ops.moving.take_over import TakeOver
@@ -60,7 +61,7 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
         mock.patch.object(images, "ask", return_value=""),
         mock.patch.object(RunningContainer, "variables", return_value={}),  # There is no `cat`.
     ):
-        old = OldApplication(Cluster(kubeconfig), [HOST], tls=False)
+        old = OldApplication(Cluster(Kubernetes(kubeconfig)), [HOST], tls=False)
         imported = TakeOver(
             old, images.ImageSources(old, folder / "infra", ""), [HOST], config, "prod"
         )

@@ -53,7 +53,8 @@ class Production:
             (folder / name).write_text(text)
         (folder / "bin").mkdir(exist_ok=True)
         self.cluster = FakeCluster(listed={})
-        self.cluster.servers = {"honeydue-1": "https://127.0.0.1:6443"}
+        self.cluster.servers.clear()
+        self.cluster.servers["honeydue-1"] = "https://127.0.0.1:6443"
 
     @property
     def stack(self) -> Stack:

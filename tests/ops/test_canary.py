@@ -5,12 +5,14 @@ from __future__ import annotations
 import json
 
 import pytest
+from lightkube.resources.core_v1 import Pod
 
 from honeydue.errors import OpsError
 from ops.cluster import traffic
 from ops.commands.deploy import deploy
 from ops.release import canary
 from tests.ops.production import Production
+from tests.program.fake_cluster import typed
 
 
 def test_canary_statistics_count_only_the_pods_own_requests() -> None:
@@ -20,7 +22,7 @@ def test_canary_statistics_count_only_the_pods_own_requests() -> None:
 
     log = ["another line", request("old", 200, 2), request("new", 200, 0), request("new", 500, 2)]
     pod = {"metadata": {"creationTimestamp": "2026-12-01T03:01:00Z"}, "status": {"podIP": "new"}}
-    requests = traffic.answered_by([pod], traffic.read("\n".join(log)))
+    requests = traffic.answered_by([typed(Pod, pod)], traffic.read("\n".join(log)))
     assert canary._row("new", requests) == ("new", "1", "100.0%", "1 ms", "1 ms")
 
 

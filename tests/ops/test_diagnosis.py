@@ -10,9 +10,10 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
-from honeydue.clients.diagnosis import diagnose
+from honeydue.clients.diagnosis import Objects, diagnose
 from ops.status.health import explain
 from tests.golden import agrees
+from tests.program.fake_cluster import KINDS, typed
 
 GOLDEN = Path(__file__).with_name("diagnosis.txt")
 NOW = datetime(2026, 11, 22, 3, tzinfo=UTC)
@@ -148,10 +149,11 @@ CASES: dict[str, list[Json]] = {
 def test_each_failure_reads_as_the_golden_file_says() -> None:
     parts = []
     for name, objects in CASES.items():
-        kinds: dict[str, list[Json]] = {}
+        kinds: dict[str, list[Any]] = {}
         for item in objects:
-            kinds.setdefault(item.get("kind", "Pod"), []).append(item)
-        findings = diagnose(kinds, NOW)
+            plural = f"{item['kind'].lower()}s"
+            kinds.setdefault(plural.replace("sets", "_sets"), []).append(typed(KINDS[plural], item))
+        findings = diagnose(Objects(**kinds), NOW)
         texts = [explain(finding) + finding.permanent * "\n    for good" for finding in findings]
         parts.append(f"# {name}\n" + ("\n".join(texts) or "nothing") + "\n")
     agrees(GOLDEN, "\n".join(parts))

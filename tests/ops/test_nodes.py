@@ -10,6 +10,7 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from lightkube.resources.core_v1 import ConfigMap
 
 from honeydue.clients.kubernetes import NAME
 from honeydue.errors import OpsError
@@ -155,8 +156,8 @@ def test_a_resumed_restart_terminates_no_traefik_that_has_users(
 ) -> None:
     patch = lab.fake_cluster.patch
 
-    def killed_at_the_plan(kind: str, *args: Any, **fields: Any) -> None:
-        if kind == "ConfigMap":
+    def killed_at_the_plan(kind: Any, *args: Any, **fields: Any) -> None:
+        if kind is ConfigMap:
             raise KeyboardInterrupt
         patch(kind, *args, **fields)
 
@@ -165,7 +166,7 @@ def test_a_resumed_restart_terminates_no_traefik_that_has_users(
         with pytest.raises(KeyboardInterrupt):
             restart(lab.stack, "honeydue-1", yes=True)
     lab.events.clear()
-    monkeypatch.setattr(lab.fake_cluster, "terminate_traefik", lab.events.append, raising=False)
+    monkeypatch.setattr(lab.fake_cluster, "terminate_traefik", lab.events.append)
     assert restart(lab.stack, "honeydue-1", yes=True)
     assert lab.events == ["honeydue-1 loses its users", "honeydue-1", *BACK]
 

@@ -1,4 +1,4 @@
-"""What a rehearsal cannot show at will: a connection that breaks off, or a late terminal."""
+"""What a rehearsal cannot show at will: a connection that breaks off, or a lost pod."""
 
 from __future__ import annotations
 
@@ -10,16 +10,18 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from lightkube.resources.core_v1 import Pod
 
 from honeydue.errors import NoAnswerError, OpsError
 from ops import cli
 from ops.cluster.container_log import ContainerLog
-from ops.cluster.one_off import OneOff, without_overlap
+from ops.cluster.one_off import OneOff
 from ops.commands.run import pod_for
 from tests.ops.production import Production
 from tests.program.cluster_program import pod, workloads
 from tests.program.conftest import _vendors, cloudflare, hetzner
 from tests.program.fake_cluster import pod as running_pod
+from tests.program.fake_cluster import typed
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 
@@ -38,7 +40,7 @@ def test_a_log_that_breaks_off_goes_on_without_a_line_lost_or_repeated() -> None
         yield from lines[:3]
         raise NoAnswerError("the connection was reset")
 
-    log, read = ContainerLog(mock.Mock(lines=answer), running_pod("api", ""), "api"), []
+    log, read = ContainerLog(mock.Mock(lines=answer), typed(Pod, running_pod("api", "")), "api"), []
     for _ in range(3):
         with suppress(NoAnswerError):
             for log_line in log.read():
@@ -70,17 +72,7 @@ def test_logs_are_sorted_and_masked_and_a_missing_one_is_named(
     assert "The log of api-2 is missing: failed to create" in err
 
 
-@pytest.mark.parametrize(
-    ("logged", "attached", "gap"),
-    [(b"a\nb\n", b"b\n> ", b"a\n"), (b"a\nb\n", b"> ", b"a\nb\n"), (b"a\nb\nc\n", b"b", b"a\n")],
-)
-def test_a_terminal_gets_the_lines_from_before_it_was_attached(
-    logged: bytes, attached: bytes, gap: bytes
-) -> None:
-    assert without_overlap(logged, attached) == gap
-
-
-@pytest.mark.parametrize("listed", [None, {"metadata": {}, "status": {"phase": "Failed"}}])
+@pytest.mark.parametrize("listed", [None, typed(Pod, {"status": {"phase": "Failed"}})])
 def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> None:
     cluster = mock.Mock(find=lambda *_: listed)
     with pytest.raises(OpsError, match="look at what the command has done"):
@@ -91,7 +83,7 @@ def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> 
 def one_off(*states: str) -> OneOff:
     """Its pod goes through these states, and no log of it can be read."""
     pods = [
-        {"metadata": {}, "status": {"containerStatuses": [{"state": {state: {"exitCode": 7}}}]}}
+        typed(Pod, {"status": {"containerStatuses": [{"state": {state: {"exitCode": 7}}}]}})
         for state in states
     ]
     cluster = mock.Mock(**{"find.side_effect": chain(pods, repeat(pods[-1]))})
@@ -125,7 +117,7 @@ def test_input_that_breaks_off_is_no_success(output: bytes, is_broken: bool) -> 
 
 def test_run_pod_is_the_rows_pod_without_ports_probes_and_sidecars() -> None:
     declared = pod(next(workload for name, workload in workloads().items() if name.endswith("api")))
-    spec = pod_for(declared, ["sh", "-c", "echo $(date) $$"])
+    spec = pod_for(declared, ["sh", "-c", "echo $(date) $$"]).to_dict()
     (container,), (own,) = spec["containers"], declared["containers"]
     assert container.pop("args") == ["sh", "-c", "echo $$(date) $$$$"]
     assert container.items() <= own.items()

@@ -7,10 +7,12 @@ from typing import Any
 
 import pytest
 import yaml
+from lightkube.resources.batch_v1 import CronJob, Job
 
+from honeydue.clients.diagnosis import Objects
 from ops.setup import staging
 from ops.status import schedules
-from tests.program.fake_cluster import FakeCluster
+from tests.program.fake_cluster import FakeCluster, typed
 from tests.settings import sample
 
 
@@ -44,7 +46,8 @@ def test_a_job_that_fails_or_has_stopped_is_a_finding(
         "status": {"lastScheduleTime": before(last_run)},
     }
     table = sample.settings(sample.GROWN).services
-    findings = schedules.check(table, {"CronJob": [cron_job], "Job": jobs}, FakeCluster())
+    objects = Objects(cron_jobs=[typed(CronJob, cron_job)], jobs=[typed(Job, job) for job in jobs])
+    findings = schedules.check(table, objects, FakeCluster())
     for finding, cause in zip(findings, causes, strict=True):
         assert cause in finding.cause
 

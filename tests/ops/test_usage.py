@@ -6,9 +6,12 @@ import json
 from types import SimpleNamespace
 from typing import Any
 
+from lightkube.resources.core_v1 import Pod
+
 from honeydue.kubernetes.manifests import labels
 from ops.status import usage
 from tests.program.boots import boot
+from tests.program.fake_cluster import typed
 from tests.program.test_cloud_init import k3s
 
 GB, MIB = 10**9, 2**20
@@ -67,5 +70,6 @@ def test_usage_warning_matches_the_kubelets_eviction_thresholds() -> None:
 def test_an_evicted_pod_is_reported_with_the_kubelets_words() -> None:
     status = {"reason": "Evicted", "message": 'Usage of EmptyDir volume "tmp" exceeds the limit'}
     about = {"name": "api-1", "namespace": "honeydue", "labels": labels("api")}
-    (finding,) = usage.evictions([{"metadata": about, "status": status}, {"metadata": about}])
+    pods = [typed(Pod, {"metadata": about, "status": one}) for one in (status, {})]
+    (finding,) = usage.evictions(pods)
     assert (finding.about, finding.cause) == ("api", status["message"])

@@ -129,7 +129,7 @@ def test_a_migration_that_never_ends_shows_its_last_line_until_its_job_is_delete
     with operator.terminal(*UP) as terminal:
         terminal.wait_for("runs | this container is pretended")
         operator.must(*KUBECTL, "delete", "job", "-l", "app.kubernetes.io/name=api-pre-deploy")
-        terminal.wait_for("was deleted, and the rollout was stopped")
+        terminal.wait_for("the Job of preDeploy of api was deleted")
         assert terminal.process.wait() == 1
     assert templates(operator) == pods
 

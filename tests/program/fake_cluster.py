@@ -6,18 +6,57 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 from urllib.parse import parse_qs, urlsplit
 
+import httpx2
+import msgspec
 import pytest
+from lightkube.resources import apps_v1, batch_v1, core_v1
 
 from honeydue.clients import waiting
 from honeydue.clients.cluster import ETCD, Cluster
-from honeydue.clients.kubernetes import Answer, dig
+from honeydue.clients.kubernetes import Answer, path
 from honeydue.k3s.releases import CARRIED
 
 HEALTHY = Answer(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
 SILENT = Answer(0, "no answer")
+Model = TypeVar("Model", bound=msgspec.Struct)
+KINDS: dict[str, Any] = {
+    path(kind).rpartition("/")[2]: kind
+    for kind in (
+        *(core_v1.Node, core_v1.Pod, core_v1.Event, core_v1.ConfigMap, core_v1.Secret),
+        *(
+            apps_v1.Deployment,
+            apps_v1.ReplicaSet,
+            apps_v1.DaemonSet,
+            batch_v1.Job,
+            batch_v1.CronJob,
+        ),
+    )
+}
+
+
+def typed(kind: type[Model], given: dict[str, Any]) -> Model:
+    """Make an object of the fields that a test cares about. The others that an API server always
+    sends are blank."""
+    return msgspec.convert(_completed(kind, given), kind)
+
+
+def _completed(kind: Any, given: Any) -> Any:
+    if get_origin(kind) is list:
+        return [_completed(get_args(kind)[0], item) for item in given or ()]
+    if get_origin(kind) not in (None, dict):  # It is optional.
+        return _completed(get_args(kind)[0], given)
+    if not (isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
+        return kind() if given is None else given
+    completed = dict(given or {})
+    hints = get_type_hints(kind)
+    for one in msgspec.structs.fields(kind):
+        is_always_there = one.required or (one.name in ("spec", "status") and "kind" in hints)
+        if completed.get(one.encode_name) is not None or is_always_there:
+            completed[one.encode_name] = _completed(hints[one.name], completed.get(one.encode_name))
+    return completed
 
 
 def node(name: str, *, manager: bool = True) -> dict[str, Any]:
@@ -65,8 +104,12 @@ class FakeCluster(Cluster):
     later: dict[float, Callable[[], object]] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.servers = {f"honeydue-{i}": f"https://203.0.113.{i}:6443" for i in (1, 2, 3)}
-        self.answering = "honeydue-1"
+        servers = {f"honeydue-{i}": f"https://203.0.113.{i}:6443" for i in (1, 2, 3)}
+        kubeconfig = {
+            "clusters": [{"name": name, "cluster": {"server": servers[name]}} for name in servers],
+            "users": [{"user": {}}],
+        }
+        super().__init__(json.dumps(kubeconfig), httpx2.MockTransport(self._respond))
         self.others: dict[str, Any] = {}
         """All other objects, by kind and name: `configmaps/operation`. A text is a page."""
 
@@ -80,8 +123,21 @@ class FakeCluster(Cluster):
         for moment in sorted(m for m in self.later if m <= self.clock):
             self.later.pop(moment)()
 
-    def ask_one(self, server: str, method: str, where: str, body: Any = None) -> Answer:
-        own = self.health.get(f"honeydue-{server.removesuffix(':6443')[-1]}", HEALTHY)
+    def _respond(self, request: httpx2.Request) -> httpx2.Response:
+        own = self.health.get(f"honeydue-{request.url.host[-1]}", HEALTHY)
+        body = json.loads(request.content or "null")
+        answer = self._answer(own, request.method, request.url.raw_path.decode(), body)
+        if not answer.status:
+            raise httpx2.ConnectTimeout(answer.text)
+        kinds = [KINDS[part] for part in request.url.path.split("/")[-2:] if part in KINDS]
+        if not (kinds and answer.ok and answer.text.startswith("{")):
+            return httpx2.Response(answer.status, text=answer.text)
+        if "items" not in answer.json:
+            return httpx2.Response(200, json=_completed(kinds[-1], answer.json))
+        items = [_completed(kinds[-1], item) for item in answer.json["items"]]
+        return httpx2.Response(200, json={"items": items})
+
+    def _answer(self, own: Answer, method: str, where: str, body: Any) -> Answer:
         if where.startswith("/readyz") or not own.ok:
             return own
         if method != "GET":
@@ -97,7 +153,7 @@ class FakeCluster(Cluster):
         if name == "pods":
             return self._listed_pods(parse_qs(url.query))
         if kind != "pods" and name != "eviction":
-            return self._other(method, kind, name, body, listed=where.endswith("?"))
+            return self._other(method, kind, name, body, listed=method == "GET" and name in KINDS)
         gone = name if method == "DELETE" else kind if self.evictable(kind) else ""
         self.pods = [pod for pod in self.pods if pod["metadata"]["name"] != gone]
         return _ok()
@@ -110,8 +166,10 @@ class FakeCluster(Cluster):
             body["metadata"]["uid"] = str(len(self.asked))
             there = self.others.setdefault(f"{name}/{body['metadata']['name']}", body)
             return _ok(**body) if there is body else Answer(409, '{"message": "already exists"}')
-        uid = dig(self.others, f"{kind}/{name}", "metadata", "uid")
-        if (dig(body, "preconditions", "uid") or dig(body, "metadata", "uid")) not in (None, uid):
+        wanted = (body or {}).get("preconditions")
+        if wanted and wanted["uid"] != self.others.get(f"{kind}/{name}", {}).get(
+            "metadata", {}
+        ).get("uid"):
             return Answer(409, '{"message": "Precondition failed"}')
         stored = (self.others.pop if method == "DELETE" else self.others.get)(
             f"{kind}/{name}", None

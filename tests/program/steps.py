@@ -5,8 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.errors import OpsError
+from tests.program.fake_cluster import typed
 
 
 class Steps:
@@ -22,11 +24,16 @@ class Steps:
         self.done.append(step)
         return []
 
+    def _roll_out(self, name: str) -> Deployment:
+        self.note(f"{name} is ready")
+        return typed(Deployment, {})
+
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
         replacements = {
             "application.database_runs.run": lambda *_, **__: self.note("backup"),
             "application.pre_deploy.run": lambda _, job, __: self.note(job.name),
-            "application.rollout.wait": lambda _, name, __: self.note(f"{name} is ready"),
+            "application.rollout.wait": lambda _, name, __: self._roll_out(name),
+            "application.rollout.observed": lambda *_: typed(Deployment, {}),
             "release.smoke_test.run": lambda *_: self.note("smoke test"),
             "release.succession.make_room": lambda _, row, *__: self.note(f"room for {row.name}"),
             "release.succession.retire": lambda *_: self.note("retirement"),
@@ -36,7 +43,6 @@ class Steps:
             monkeypatch.setattr(f"honeydue.{name}", replacement)
         for name in (
             "application.pre_deploy.is_done",
-            "application.rollout.observed",
             "application.rollout.require_no_singleton_on_lost_node",
             "clients.jobs.wait_for_pre_deploy",
             "release.smoke_test.failing_urls",

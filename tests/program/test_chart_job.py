@@ -2,41 +2,24 @@
 
 from __future__ import annotations
 
-import json
-from dataclasses import dataclass, field
-from typing import Any, cast
-from unittest import mock
+from typing import Any
 
 import pulumi
 import pytest
 
 from honeydue.clients import waiting
-from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import Answer
 from honeydue.kubernetes import chart_job
+from tests.program.fake_cluster import FakeCluster, pod
 
 WORDS = "UPGRADE FAILED: requests must be less than or equal to memory limit of 256Mi"
 
 
-@dataclass
-class FakeApi:
-    """`said`: what the API server answers, by path. `later`: what it answers after 20 seconds."""
-
-    answers: dict[str, Any]
-    later: dict[str, Any] = field(default_factory=dict)
-    clock: float = 0.0
-
-    def ask(self, _method: str, path: str) -> Answer:
-        answers = (self.answers | self.later if self.clock >= 20 else self.answers).get(path)
-        text = answers if isinstance(answers, str) else json.dumps(answers)
-        return Answer(200 if answers else 404, text)
-
-    def sleep(self, seconds: float) -> None:
-        self.clock += seconds
-
-    def wait(self, values: str) -> None:
-        with mock.patch.multiple(waiting, sleep=self.sleep, monotonic=lambda: self.clock):
-            chart_job.wait_for_values(cast("Cluster", self), values, 180, waiting.no_report)
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> FakeCluster:
+    cluster = FakeCluster()
+    cluster.own_the_clock(monkeypatch)
+    cluster.others["daemonsets/traefik"] = daemon_set("old")
+    return cluster
 
 
 def daemon_set(values: str, *, updated: int = 3) -> Any:
@@ -45,30 +28,24 @@ def daemon_set(values: str, *, updated: int = 3) -> Any:
     return {"metadata": metadata, "status": {**status, "updatedNumberScheduled": updated}}
 
 
-def test_refused_chart_value_fails_with_the_chart_jobs_message() -> None:
-    created = {"old": "2026-12-22T10:00:00Z", "new": "2026-12-22T10:00:09Z"}
-    pods = [{"metadata": {"name": k, "creationTimestamp": v}} for k, v in created.items()]
-    log = f"{chart_job.SYSTEM}/pods/{{}}/log?tailLines=20"
-    api = FakeApi(
-        {
-            chart_job.TRAEFIK: daemon_set("old"),
-            chart_job.PODS: {"items": pods},
-            log.format("old"): "Error: another one",
-            log.format("new"): f"+ helm upgrade\nError: {WORDS}\n+ exit\n",
-        }
-    )
+def test_refused_chart_value_fails_with_the_chart_jobs_message(cluster: FakeCluster) -> None:
+    logs = {"old": "Error: another one", "new": f"+ helm upgrade\nError: {WORDS}\n+ exit\n"}
+    for second, name in enumerate(logs):
+        cluster.pods.append(pod(name, "honeydue-1", **{"job-name": "helm-install-traefik"}))
+        cluster.pods[-1]["metadata"]["creationTimestamp"] = f"2026-12-22T10:00:0{second}Z"
+        cluster.others[f"{name}/log"] = logs[name]
     with pytest.raises(pulumi.RunError, match=f"chart job says: {WORDS}\n  fix: correct"):
-        api.wait("new")
+        chart_job.wait_for_values(cluster, "new", 180, waiting.no_report)
 
 
 @pytest.mark.parametrize(("updated", "count"), [(3, 0), (1, 1)])
 def test_new_settings_wait_for_the_maintenance_of_nodes_that_run(
-    monkeypatch: pytest.MonkeyPatch, updated: int, count: int
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch, updated: int, count: int
 ) -> None:
     lines: list[str] = []
     monkeypatch.setattr(pulumi.log, "info", lines.append)
-    new = {chart_job.TRAEFIK: daemon_set("new", updated=updated)}
-    api = FakeApi({chart_job.TRAEFIK: daemon_set("old")}, new)
-    api.wait("new")
-    assert 20 <= api.clock < 25
+    new = {"daemonsets/traefik": daemon_set("new", updated=updated)}
+    cluster.later = {20.0: lambda: cluster.others.update(new)}
+    chart_job.wait_for_values(cluster, "new", 180, waiting.no_report)
+    assert 20 <= cluster.clock < 25
     assert len([line for line in lines if "ops nodes upgrade" in line]) == count

@@ -169,7 +169,9 @@ def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     text = kubeconfig(servers={"honeydue-1": "127.0.0.1"}, server_ca=ours, **credentials)
     answer = Cluster(text.replace(":6443", f":{listener.port}")).ask("GET", "/api/v1/nodes")
     listener.stop()
-    assert answer == Answer(0, "honeydue-1: its certificate is another cluster's")
+    assert answer == Answer(
+        0, "no API server answers (honeydue-1: its certificate is another cluster's)"
+    )
 
 
 def test_a_kubeconfig_quotes_a_name_that_kubectl_would_read_as_a_number() -> None:

@@ -9,8 +9,9 @@ import pulumi
 import pytest
 from cryptography import x509
 
-from honeydue.clients.kubernetes import FIELD_OWNER, dig
+from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.cloudflare.zone import ORIGIN_PULL_CA
+from honeydue.config.changes import value
 from honeydue.config.versions import TRAEFIK_CHART
 from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import admission
@@ -72,7 +73,7 @@ def test_traefiks_values_avoid_what_differs_between_the_charts_40_and_41(path: s
     values = traefik_values(
         namespace="honeydue", trusted_ips=["173.245.48.0/20"], k3s=CARRIED.version
     )
-    assert dig(values, *path.split(".")) is None
+    assert value(values, path) is None
 
 
 def test_origin_pull_ca_is_renewed_half_a_year_before_it_expires() -> None:

@@ -11,9 +11,10 @@ from typing import Any, Final
 
 import pytest
 import yaml
+from lightkube.resources.core_v1 import Event, Pod
 
-from honeydue.clients.diagnosis import diagnose
-from honeydue.clients.kubernetes import PULL_SECRET
+from honeydue.clients.diagnosis import Objects, diagnose
+from honeydue.clients.kubernetes import PULL_SECRET, Kubernetes
 from honeydue.clients.registry import Credentials
 from honeydue.kubernetes.manifests import PRIORITIES, encoded
 from rehearsal.cluster.clients import Api
@@ -112,12 +113,11 @@ def test_a_wrong_pull_token_is_recognized_by_what_a_real_kubelet_says(
     forge: Forge, home: Home
 ) -> None:
     api = Api.of(home.kubeconfig.read_text())
+    cluster = Kubernetes(home.kubeconfig.read_text())
     start(forge, api, "bad", "wrong")
 
     def causes() -> str:
-        kinds = {"Pod": "pods", "Event": "events"}
-        lists = {kind: api.get(f"/api/v1/namespaces/bad/{path}") for kind, path in kinds.items()}
-        objects = {kind: (items or {})["items"] for kind, items in lists.items()}
+        objects = Objects(pods=cluster.all(Pod, "bad"), events=cluster.all(Event, "bad"))
         return " ".join(finding.cause for finding in diagnose(objects))
 
     soon(lambda: "the registry refuses the nodes' credentials" in causes())

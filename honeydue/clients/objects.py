@@ -1,0 +1,133 @@
+"""Reads Kubernetes' objects, nearly all of whose fields are optional."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Protocol, TypeVar
+
+from lightkube.models.core_v1 import ContainerState, ContainerStatus, PodStatus
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.core_v1 import Pod
+
+from honeydue.clients.kubernetes import NAME, NAMESPACE
+
+Value = TypeVar("Value")
+
+
+class Object(Protocol):
+    """An object of any kind."""
+
+    @property
+    def metadata(self) -> ObjectMeta | None: ...
+
+
+class Condition(Protocol):
+    """An entry of `status.conditions`."""
+
+    @property
+    def type(self) -> str | None: ...
+
+    @property
+    def status(self) -> str | None: ...
+
+    @property
+    def message(self) -> str | None: ...
+
+
+class _Status(Protocol):
+    @property
+    def conditions(self) -> Sequence[Condition] | None: ...
+
+
+class _HasStatus(Protocol):
+    @property
+    def status(self) -> _Status | None: ...
+
+
+def filled(field: Value | None) -> Value:
+    """Return a field that the API server always fills, although its schema does not say so."""
+    assert field is not None
+    return field
+
+
+def metadata(item: Object) -> ObjectMeta:
+    return item.metadata or ObjectMeta()
+
+
+def name_of(item: Object) -> str:
+    return metadata(item).name or ""
+
+
+def namespace_of(item: Object) -> str:
+    return metadata(item).namespace or NAMESPACE
+
+
+def is_ours(item: Object) -> bool:
+    """Return True for an object in the application's namespace."""
+    return namespace_of(item) == NAMESPACE
+
+
+def uid_of(item: Object) -> str:
+    return metadata(item).uid or ""
+
+
+def label(item: Object, key: str = NAME) -> str:
+    """Return a label's value, or "". The default label names the object's workload."""
+    return str((metadata(item).labels or {}).get(key, ""))
+
+
+def annotation(item: Object, key: str) -> str:
+    """Return an annotation's value, or ""."""
+    return str((metadata(item).annotations or {}).get(key, ""))
+
+
+def created(item: Object) -> datetime:
+    return filled(metadata(item).creationTimestamp)
+
+
+def is_terminating(item: Object) -> bool:
+    return metadata(item).deletionTimestamp is not None
+
+
+def condition(item: _HasStatus, type_: str) -> Condition | None:
+    conditions = item.status.conditions if item.status else None
+    return next((entry for entry in conditions or () if entry.type == type_), None)
+
+
+def is_true(item: _HasStatus, type_: str) -> bool:
+    """Return True when the condition of that type holds, such as `Ready` or `EtcdIsVoter`."""
+    entry = condition(item, type_)
+    return entry is not None and entry.status == "True"
+
+
+# Pods
+
+
+def status_of(pod: Pod) -> PodStatus:
+    return pod.status or PodStatus()
+
+
+def has_ended(pod: Pod) -> bool:
+    return status_of(pod).phase in ("Succeeded", "Failed")
+
+
+def node_of(pod: Pod) -> str:
+    """Return the name of its node, or "" while it has none."""
+    return filled(pod.spec).nodeName or ""
+
+
+def container_statuses(pod: Pod) -> list[ContainerStatus]:
+    """Return those of all its containers, in the order in which they start."""
+    status = status_of(pod)
+    return [*(status.initContainerStatuses or ()), *(status.containerStatuses or ())]
+
+
+def state_of(container: ContainerStatus) -> ContainerState:
+    return container.state or ContainerState()
+
+
+def main_state(pod: Pod) -> ContainerState:
+    """Return the state of its first container that is no init container."""
+    containers = status_of(pod).containerStatuses
+    return state_of(containers[0]) if containers else ContainerState()

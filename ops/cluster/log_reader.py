@@ -1,0 +1,171 @@
+"""Reads the logs of all pods of a service, in the order of time, with secrets masked."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+import time
+from collections.abc import Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import datetime
+from queue import SimpleQueue
+from threading import Thread
+from typing import Final, NamedTuple
+
+from lightkube.models.core_v1 import ContainerState, ContainerStatus
+from lightkube.resources.core_v1 import Pod
+
+from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, Kubernetes
+from honeydue.clients.log_lines import masking
+from honeydue.clients.objects import container_statuses, has_ended, label, name_of, state_of
+from honeydue.config.services import PRE_DEPLOY
+from honeydue.errors import NoAnswerError, OpsError
+from ops.cluster.container_log import ContainerLog, LogLine
+from ops.terminal import note, paint
+
+TRAEFIK: Final = "traefik"
+_EVERY: Final = 0.5  # seconds, for which new lines wait to be sorted
+
+
+class Container(NamedTuple):
+    pod: str
+    name: str
+    label: str  # before each of its lines
+    log: ContainerLog
+
+
+Entry = tuple[Container, LogLine]
+
+
+class Reader:
+    """Reads and prints the logs of a service's containers. The service "" stands for all."""
+
+    def __init__(
+        self,
+        cluster: Kubernetes,
+        service: str,
+        since: datetime | None,
+        grep: re.Pattern[str] | None,
+    ) -> None:
+        self._cluster = cluster
+        self._service = service
+        self._since = since
+        self._grep = grep
+        self._mask = masking(cluster)
+        self._pods: dict[str, Pod] = {}
+        self._known: set[tuple[str, str]] = set()
+        self._width = 0
+        self.is_complete = True
+        """False when a log could not be read."""
+
+    def new_containers(self, *, previous: bool = False) -> list[Container]:
+        """Those that have a log by now, and that no earlier call has returned."""
+        namespace = SYSTEM if self._service == TRAEFIK else NAMESPACE
+        self._pods = {
+            name_of(pod): pod
+            for pod in self._cluster.all(Pod, namespace)
+            if self._service in ("", *_names(pod))
+        }
+        return [
+            self._add(pod, status.name)
+            for name, pod in self._pods.items()
+            for status in container_statuses(pod)
+            if _has_a_log(status, previous=previous) and (name, status.name) not in self._known
+        ]
+
+    def _add(self, pod: Pod, container: str) -> Container:
+        name = name_of(pod)
+        is_the_row = container in _names(pod) or len(container_statuses(pod)) == 1
+        prefix = name if is_the_row else f"{name}/{container}"
+        self._known.add((name, container))
+        self._width = max(self._width, len(prefix))
+        log = ContainerLog(self._cluster, pod, container, self._since)
+        return Container(name, container, prefix, log)
+
+    def read(self, containers: Sequence[Container], options: dict[str, object]) -> list[Entry]:
+        """Return their lines, oldest first. `options` are Kubernetes' own."""
+        with ThreadPoolExecutor(8) as pool:
+            logs = pool.map(lambda container: self._read(container, options), containers)
+            return sorted((entry for log in logs for entry in log), key=_at)
+
+    def _read(self, container: Container, options: dict[str, object]) -> list[Entry]:
+        entries: list[Entry] = []
+        try:
+            entries.extend((container, line) for line in container.log.read(**options))
+        except OpsError as error:
+            self.is_complete = False
+            note(self._mask(f"The log of {container.label} is missing: {error.what}"))
+        return entries
+
+    def show(self, entries: Iterable[Entry]) -> int:
+        """Returns the number of lines that were printed."""
+        count = 0
+        for container, line in entries:
+            text = line.text.decode(errors="replace").rstrip("\n")
+            text = self._mask(_as_request(text) if self._service == TRAEFIK else text)
+            if not self._grep or self._grep.search(text):
+                about = f"{line.at.astimezone():%d %b %H:%M:%S}  {container.label:<{self._width}}"
+                print(f"{paint(about, 'dim')}  {text}")
+                count += 1
+        sys.stdout.flush()
+        return count
+
+    def follow(self, containers: list[Container]) -> None:
+        """Until Ctrl-C."""
+        arrived: SimpleQueue[Entry] = SimpleQueue()
+        is_silent = False
+        looked = time.monotonic()
+        while True:
+            for container in containers:
+                Thread(target=self._follow, args=(container, arrived), daemon=True).start()
+            time.sleep(_EVERY)
+            containers = []
+            if time.monotonic() - looked > 4 * _EVERY:
+                try:
+                    self._mask = masking(self._cluster)  # A new pod may have a new secret.
+                    containers = self.new_containers()
+                    is_silent = False
+                except NoAnswerError:
+                    if not is_silent:
+                        note("The cluster does not answer. The lines come when it does.")
+                    is_silent = True
+                looked = time.monotonic()
+            self.show(sorted((arrived.get() for _ in range(arrived.qsize())), key=_at))
+
+    def _follow(self, container: Container, arrived: SimpleQueue[Entry]) -> None:
+        """Through restarts of the container, until its pod has terminated."""
+        while pod := self._pods.get(container.pod):
+            with suppress(OpsError):
+                for line in container.log.read(follow="true"):
+                    arrived.put((container, line))
+                if has_ended(pod):
+                    return
+            time.sleep(4 * _EVERY)
+
+
+def _has_a_log(status: ContainerStatus, *, previous: bool) -> bool:
+    has_restarted = (status.lastState or ContainerState()).terminated
+    return bool(has_restarted) or not (previous or state_of(status).waiting)
+
+
+def _names(pod: Pod) -> tuple[str, str]:
+    """A row includes its `preDeploy`."""
+    name = label(pod)
+    return name, name.removesuffix(PRE_DEPLOY)
+
+
+def _at(entry: Entry) -> datetime:
+    return entry[1].at
+
+
+def _as_request(text: str) -> str:
+    """`200  12 ms  192.0.2.7  GET api.example.com/path`. Traefik's other lines stay."""
+    with suppress(ValueError, LookupError, TypeError):
+        entry = json.loads(text)
+        user = entry["ClientHost"].rpartition(",")[2].strip()  # Cloudflare adds the last one.
+        url = entry["RequestHost"] + entry.get("RequestPath", "")
+        answer = f"{entry['DownstreamStatus']} {entry['Duration'] / 1e6:5.0f} ms"
+        return f"{answer}  {user:<15}  {entry['RequestMethod']} {url}"
+    return text

@@ -1,0 +1,69 @@
+"""A cluster whose objects are JSON. The move reads whatever was set up by hand, of any kind."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from typing import Any, Final
+
+from honeydue.clients.kubernetes import NAMESPACE, Kubernetes
+
+_GROUPS: Final = {
+    **dict.fromkeys(("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet"), "apis/apps"),
+    **dict.fromkeys(("Job", "CronJob"), "apis/batch"),
+    **dict.fromkeys(("Ingress", "NetworkPolicy"), "apis/networking.k8s.io"),
+    **dict.fromkeys(("Role", "RoleBinding"), "apis/rbac.authorization.k8s.io"),
+    **dict.fromkeys(("ClusterRole", "ClusterRoleBinding"), "apis/rbac.authorization.k8s.io"),
+}
+
+Object = Any  # a Kubernetes object as JSON
+
+
+class Cluster:
+    """Methods raise NoAnswerError when no manager answers, and OpsError for a refusal."""
+
+    def __init__(self, client: Kubernetes) -> None:
+        self.client = client
+        self.ask = client.ask
+        self.must = client.must
+
+    def get(self, *kinds: str, namespace: str = NAMESPACE) -> dict[str, list[Object]]:
+        return defaultdict(list, {kind: self.all(kind, namespace) for kind in kinds})
+
+    def all(self, kind: str, namespace: str = NAMESPACE) -> list[Object]:
+        return list(self.must("GET", path(kind, "", namespace)).json["items"])
+
+    def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
+        """Returns None when there is no such object."""
+        answer = self.must("GET", path(kind, name, namespace), also_ok=(404,))
+        return answer.json if answer.ok else None
+
+    def patch(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> None:
+        self.must("PATCH", path(kind, name, namespace), fields)
+
+
+def path(kind: str, name: str = "", namespace: str = NAMESPACE) -> str:
+    """The path of an object, or of its list. The namespace "" stands for all."""
+    inside = f"/namespaces/{namespace}" if namespace and kind not in ("Node", "Namespace") else ""
+    plural = re.sub("y$", "ie", kind.lower()) + ("es" if kind.endswith("s") else "s")
+    return f"/{_GROUPS.get(kind, 'api')}/v1{inside}/{plural}/{name}".rstrip("/")
+
+
+def dig(value: Any, *keys: str | int) -> Any:
+    """`value[a][b]…`, or None where there is no such thing."""
+    for key in keys:
+        try:
+            value = value[key]
+        except (LookupError, TypeError):
+            return None
+    return value
+
+
+def name_of(item: Object) -> str:
+    return str(dig(item, "metadata", "name"))
+
+
+def is_true(item: Object, kind: str) -> bool:
+    """True when the object's condition of that type, such as `Ready`, holds."""
+    conditions = dig(item, "status", "conditions") or ()
+    return any((entry["type"], entry["status"]) == (kind, "True") for entry in conditions)
