@@ -54,17 +54,14 @@ def test_a_part_uses_only_what_is_installed_for_it(part: str, may: set[str]) -> 
     assert [use for use in imports(part) if use[1] not in allowed] == []
 
 
-@pytest.mark.parametrize("part", ["honeydue", "ops"])
-def test_a_program_that_is_started_does_not_get_all_secrets_of_the_shell(part: str) -> None:
-    """honeydue/clients/tools.py chooses its variables."""
-    calls = [
-        (f"{file}:{node.lineno}", {word.arg for word in node.keywords})
-        for file, node in nodes(part)
+def test_one_file_starts_programs_so_that_none_gets_all_secrets_of_the_shell() -> None:
+    starts = [
+        (file, "env" in {word.arg for word in node.keywords})
+        for file, node in (*nodes("honeydue"), *nodes("ops"))
         if isinstance(node, ast.Call)
         and re.match(r"subprocess\.(?!CompletedProcess)", ast.unparse(node.func))
     ]
-    assert calls
-    assert [where for where, words in calls if "env" not in words] == []
+    assert {*starts} == {("honeydue/clients/processes.py", True)}
 
 
 @pytest.mark.parametrize("name", ["ops", "rehearsal"])

@@ -19,7 +19,6 @@ import json
 import os
 import re
 import signal
-import subprocess
 import sys
 import tempfile
 import time
@@ -32,11 +31,13 @@ from pathlib import Path
 from textwrap import shorten
 from typing import Any, Final
 
+from honeydue.clients import processes
 from honeydue.clients.registry import Credentials, CredentialsError, RegistryError
-from honeydue.clients.tools import environment, install
+from honeydue.clients.tools import install
 from honeydue.config.base import INHERITED
 from honeydue.config.mode import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
+from honeydue.errors import OpsError
 from honeydue.images import dockerfile
 
 BUILDER: Final = "honeydue-builder"
@@ -463,16 +464,15 @@ def run(*command: str, **secret: str) -> str:
 
 
 def run_binary(
-    command: Sequence[str], secret: Mapping[str, str] | None = None, stdin: bytes | None = None
+    command: Sequence[str], secret: Mapping[str, str] | None = None, stdin: bytes = b""
 ) -> bytes:
     """As `run`, with bytes. The output in an error has `secret` masked."""
     try:
-        variables = environment(command[0], **secret or {})
-        done = subprocess.run(command, input=stdin, env=variables, capture_output=True, check=False)
-    except FileNotFoundError:
-        raise BuildError(f"{command[0]} is not on the PATH", install(command[0])) from None
+        done = processes.run(*command, stdin=stdin, variables=secret)
+    except OpsError as error:
+        raise BuildError(error.what, error.fix) from None
     if done.returncode == 0:
-        return done.stdout
+        return bytes(done.stdout)
     output = masked((done.stdout + done.stderr).decode(errors="replace"), secret or {})
     if command[0] == "trivy" and done.returncode == VULNERABLE:
         raise BuildError(

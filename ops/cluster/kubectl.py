@@ -11,8 +11,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from honeydue.clients.kubernetes import Kubernetes
-from honeydue.clients.processes import require
-from honeydue.clients.tools import environment
+from honeydue.clients.processes import started
 
 
 def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.CompletedProcess[bytes]:
@@ -28,8 +27,8 @@ def started_kubectl(
 ) -> Iterator[subprocess.Popen[bytes]]:
     """It ends with the block. The key is passed in an environment variable, because a killed
     command would leave a file behind."""
-    require("kubectl")
-    (user,), version = cluster.config["users"], {"apiVersion": "client.authentication.k8s.io/v1"}
+    (user,) = cluster.config["users"]
+    version = {"apiVersion": "client.authentication.k8s.io/v1"}
     pair = {
         f"client{part.title()}Data": b64decode(user["user"][f"client-{part}-data"]).decode()
         for part in ("certificate", "key")
@@ -39,10 +38,9 @@ def started_kubectl(
     with tempfile.NamedTemporaryFile("w") as file:
         json.dump({**cluster.config, "users": [{**user, "user": {"exec": plugin}}]}, file)
         file.flush()
-        command = ["kubectl", f"--kubeconfig={file.name}", f"--cluster={cluster.answering}", *words]
-        variables = environment("kubectl", LOGIN=credential)
-        with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, **streams) as process:
-            try:
-                yield process
-            finally:
-                process.terminate()
+        options = (f"--kubeconfig={file.name}", f"--cluster={cluster.answering}")
+        login = {"LOGIN": credential}
+        with started(
+            "kubectl", *options, *words, variables=login, stderr=subprocess.PIPE, **streams
+        ) as process:
+            yield process

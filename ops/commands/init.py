@@ -12,7 +12,6 @@ import os
 import re
 import secrets
 import shlex
-import subprocess
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -24,7 +23,7 @@ import httpx
 import typer
 from pydantic import TypeAdapter, ValidationError
 
-from honeydue.clients import registry, tools
+from honeydue.clients import processes, registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
 from honeydue.config import messages, services, settings, stacks, validators
@@ -468,8 +467,8 @@ def ssh_key(stack: Stack) -> str:
                 return public_key
     if public_key:
         new = Path.home() / ".ssh" / stack.cluster
-        make = ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", stack.cluster, "-f", str(new)]
-        subprocess.run(make, env=tools.environment("ssh-keygen"), check=True)
+        options = ("-q", "-t", "ed25519", "-N", "", "-C", stack.cluster, "-f", str(new))
+        processes.run("ssh-keygen", *options, stdin="").check_returncode()
         print(f"  Hetzner has your other ssh key already, so this is a new one: {new}")
         return check(f"{new}.pub")
     question = "The file of your public ssh key; `ssh-keygen -t ed25519` makes one"

@@ -38,9 +38,9 @@ from ruamel.yaml import YAML
 from ruamel.yaml.comments import CommentedMap, CommentedSeq
 from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString
 
+from honeydue.clients import processes
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.state import ROOT, SECRET
-from honeydue.clients.tools import environment
 from honeydue.config import stacks
 from honeydue.config.messages import SettingsError
 from honeydue.config.settings import Settings, parse
@@ -583,16 +583,7 @@ def _selected(folder: Path) -> str:
 def _pulumi(
     folder: Path, *arguments: str, stdin: str | None = None
 ) -> subprocess.CompletedProcess[str]:
-    with explained(DEFAULT):
-        return subprocess.run(
-            ["pulumi", *arguments, "--non-interactive"],
-            env=environment("pulumi"),
-            input=stdin,
-            cwd=folder,
-            capture_output=True,
-            text=True,
-            check=False,
-        )
+    return processes.run("pulumi", *arguments, "--non-interactive", stdin=stdin, folder=folder)
 
 
 @contextmanager

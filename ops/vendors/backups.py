@@ -6,7 +6,7 @@ import json
 import os
 import re
 import subprocess
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -19,17 +19,20 @@ from honeydue.clients.diagnosis import Finding
 from honeydue.clients.durations import ago
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import created, filled
-from honeydue.clients.tools import environment, install
+from honeydue.clients.processes import run
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 TIMEOUT_SECONDS: Final = 20  # seconds until the bucket answers
-BACKUP, TEST = "/database", "/rows"  # what restic calls them (database.sh)
+# What restic calls them (database.sh).
+BACKUP: Final = "/database"
+TEST: Final = "/rows"
 _PURPOSE: Final = "purpose="
 # The limits expire at noon UTC, so that no alert comes at night.
-BACKUP_LIMIT, TEST_LIMIT = timedelta(hours=34), timedelta(hours=200)
+BACKUP_LIMIT: Final = timedelta(hours=34)
+TEST_LIMIT: Final = timedelta(hours=200)
 
 
 @dataclass(frozen=True)
@@ -53,32 +56,33 @@ def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
         credentials["RESTIC_REPOSITORY"] = re.sub(
             "https://[^/]+", s3, credentials["RESTIC_REPOSITORY"]
         )
-    fix = "check honeydue:database.backups"
+    by_path: dict[str, list[ResticSnapshot]] = {BACKUP: [], TEST: []}
+    for entry in reversed(_ask_restic(credentials)):
+        by_path.setdefault(entry["paths"][0], []).append(_snapshot(entry))
+    return by_path
+
+
+def _ask_restic(credentials: Mapping[str, str]) -> list[Any]:
     _must_answer(credentials["RESTIC_REPOSITORY"].removeprefix("s3:"))
+    words = ("snapshots", "--json", "--no-lock")
     try:
-        done = subprocess.run(
-            ["restic", "snapshots", "--json", "--no-lock"],
-            env=environment("restic", **credentials), timeout=TIMEOUT_SECONDS,
-            capture_output=True, text=True, check=False,
-        )  # fmt: skip
-    except FileNotFoundError:
-        raise OpsError("the program `restic` is not on the PATH", install("restic")) from None
+        done = run("restic", *words, variables=credentials, timeout=TIMEOUT_SECONDS)
     except subprocess.TimeoutExpired:
         raise _silence() from None
     if done.returncode not in (0, 10):  # 10: nothing has been saved yet
-        raise OpsError(f"restic: {done.stderr.strip()}", fix)
-    by_path: dict[str, list[ResticSnapshot]] = {BACKUP: [], TEST: []}
-    for entry in reversed(json.loads(done.stdout or "[]")):
-        tags = [sanitize(tag) for tag in entry.get("tags") or ()]
-        note = ", ".join(tag for tag in tags if not tag.startswith(_PURPOSE))
-        purpose = next(
-            (t.removeprefix(_PURPOSE) for t in tags if t.startswith(_PURPOSE)), "unknown"
-        )
-        at = datetime.fromisoformat(entry["time"])
-        by_path.setdefault(entry["paths"][0], []).append(
-            ResticSnapshot(entry["short_id"], at, note, purpose)
-        )
-    return by_path
+        raise OpsError(f"restic: {done.stderr.strip()}", "check honeydue:database.backups")
+    return list(json.loads(done.stdout or "[]"))
+
+
+def _snapshot(entry: Mapping[str, Any]) -> ResticSnapshot:
+    tags = [sanitize(tag) for tag in entry.get("tags") or ()]
+    purposes = (tag.removeprefix(_PURPOSE) for tag in tags if tag.startswith(_PURPOSE))
+    return ResticSnapshot(
+        id=entry["short_id"],
+        at=datetime.fromisoformat(entry["time"]),
+        note=", ".join(tag for tag in tags if not tag.startswith(_PURPOSE)),
+        purpose=next(purposes, "unknown"),
+    )
 
 
 def _must_answer(url: str) -> None:
@@ -108,21 +112,27 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
     jobs = [entry for entry in resources if "::database-backup" in entry["urn"]]
     if not jobs:
         return "", []
-    now, since = datetime.now(UTC), datetime.fromisoformat(jobs[0]["created"])
+    since = datetime.fromisoformat(jobs[0]["created"])
     by_path = snapshots(stack)
-    findings, line = [], []
+    findings = []
+    line = []
     for kind, action, limit in ((BACKUP, "backup", BACKUP_LIMIT), (TEST, "verify", TEST_LIMIT)):
         last = by_path[kind][0].at if by_path[kind] else None
         line.append(f"{action} {ago(last)}" if last else f"no {action} yet")
-        if now - (last or since) > limit:
+        if datetime.now(UTC) - (last or since) > limit:
             fix = f"ops database {action}"
             findings.append(Finding(f"the database's {action}", "late", "", line[-1], fix))
+    return ", ".join(line), [*findings, *_losses(by_path, since)]
+
+
+def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) -> Iterator[Finding]:
+    """Report deleted backups and lost rows. `since`: when the backups were set up."""
+    now = datetime.now(UTC)
     oldest = by_path[BACKUP][-1].at if by_path[BACKUP] else now
     if oldest - since > timedelta(days=2) and now - oldest < timedelta(days=12):
         cause = f"they are kept for 14 days, and the oldest is of {oldest:%d %b}: was one deleted?"
         fix = f"bring deleted files of the bucket back: {BOOK}#deleted-backups"
-        findings.append(Finding("the database's backups", "missing", "", cause, fix))
+        yield Finding("the database's backups", "missing", "", cause, fix)
     if by_path[TEST] and (lost := by_path[TEST][0].note):
         fix = f"restore a backup: {BOOK}; if you deleted the rows: ops database verify"
-        findings.append(Finding("the database", "lost rows", lost, "the last test had them", fix))
-    return ", ".join(line), findings
+        yield Finding("the database", "lost rows", lost, "the last test had them", fix)

@@ -13,6 +13,8 @@ from typing import Any, Final
 from unittest import mock
 
 import pytest
+from lightkube.models.meta_v1 import ObjectMeta
+from lightkube.resources.batch_v1 import Job
 
 from honeydue.config.database import DatabaseBackups
 from honeydue.errors import OpsError
@@ -20,6 +22,7 @@ from ops.commands import database
 from ops.vendors import backups
 from rehearsal.cluster.processes import Supervised, listens
 from rehearsal.tools import binaries, cache
+from tests.program.fake_cluster import typed
 
 SETTINGS: Final = {
     **{"endpoint": "s3.vendor.net", "region": "eu", "bucket": "honeydue"},
@@ -108,12 +111,14 @@ def test_restore_says_how_much_room_it_needs_before_it_writes(
     assert "about 12 GB to pg2.vendor.net" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("then", [None, {"metadata": {"uid": "of a colleague"}}])
+@pytest.mark.parametrize("then", [None, Job(metadata=ObjectMeta(uid="of a colleague"))])
 def test_a_job_that_disappears_ends_the_wait(monkeypatch: pytest.MonkeyPatch, then: Any) -> None:
-    stack, running = mock.Mock(), {"metadata": {"name": "job", "uid": "ours"}, "status": {}}
-    stack.connect().find.side_effect = [{"kind": "CronJob"}, running, then]
+    stack = mock.Mock()
+    spec = {"template": {"spec": {"containers": [{"name": "save"}]}}}
+    running = typed(Job, {"metadata": {"name": "job", "uid": "ours"}, "spec": spec})
+    stack.connect().find.side_effect = [mock.Mock(), running, then]
     monkeypatch.setattr(
         "honeydue.application.database_runs.job_credentials", lambda _: {"database": {}}
     )
-    with pytest.raises(OpsError, match="deleted or replaced"):
+    with pytest.raises(OpsError, match="was deleted"):
         database.run(stack, "backup")
