@@ -32,7 +32,7 @@ warn_of_a_newer_cli()
 plan = read_plan()
 settings = plan.settings
 on_standby = standby.read(settings)
-release = ReleaseRun(plan, on_standby.hosts, on_standby.scaling.expected)
+release = ReleaseRun(plan, on_standby.hosts, on_standby.expected)
 cluster, labels, protect = settings.cluster, settings.labels, settings.protect
 
 # Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.

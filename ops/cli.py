@@ -29,8 +29,12 @@ COMMANDS: Final = {
     "rebuild": "Bring production back after servers, keys or the state are lost.",
     "watch": "For cron: report to Healthchecks whether production is well.",
     "init": "Set production up, from nothing or from the cluster of today.",
-    "move": "Bring users here from the cluster that runs today, or back.",
 }
+_MOVE: Final = "ops.moving.entry"
+_KNOW_THE_MOVE: Final[set[str]] = set()
+if (Path(__file__).parent / "moving/entry.py").exists():  # It may be deleted after the move.
+    COMMANDS["move"] = "Bring users here from the cluster that runs today, or back."
+    _KNOW_THE_MOVE.update(("init", "move", "repair", "status", "watch"))
 EXIT_CODES: Final = """\b
 Exit codes:
   0    done, or nothing to do
@@ -44,7 +48,10 @@ Exit codes:
 
 def command(name: str) -> Any:
     """Imports the command with this name."""
-    return typer.main.get_command(import_module(f"ops.commands.{name}").app)
+    if name in _KNOW_THE_MOVE:
+        import_module(_MOVE).install()
+    module = import_module(_MOVE if name == "move" else f"ops.commands.{name}")
+    return typer.main.get_command(module.app)
 
 
 class _LazyGroup(TyperGroup):

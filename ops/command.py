@@ -18,7 +18,7 @@ from honeydue.cloudflare.resources import OTHER_CREDENTIALS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
-from ops.terminal import report
+from ops.terminal import report, waiting
 
 
 def prepare_this_process() -> None:
@@ -43,10 +43,11 @@ def _refuse_a_stopped_rehearsal() -> None:
 
 def check(stack: Stack) -> None:
     """The stack's file, Pulumi, its backend, the stack in it, and the passphrase."""
-    stack.config()
-    with ThreadPoolExecutor() as pool:  # Each takes half a second, and most commands need both.
-        pool.submit(stack.state)
-        stack.config(secrets=True)
+    stack.settings.written()
+    # Each takes half a second, and most commands need both.
+    with waiting("Pulumi reads the state and the settings"), ThreadPoolExecutor() as pool:
+        pool.submit(stack.backend.state)
+        stack.settings.decrypted()
 
 
 def check_this_machine(stack: Stack) -> None:

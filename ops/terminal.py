@@ -1,30 +1,47 @@
-"""What the operator sees: one table, one way to print a duration, one question."""
+"""What the operator sees: tables, colors, waits and questions. No text is ever markup."""
 
 from __future__ import annotations
 
 import getpass
+import io
 import os
+import re
 import sys
 import time
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from threading import Timer
 from typing import Final
 
+from rich.console import Console
+from rich.live import Live
+from rich.progress_bar import ProgressBar
+from rich.spinner import Spinner
+from rich.style import Style
+from rich.table import Table
+from rich.text import Text
+
 from honeydue.clients.durations import duration
-from honeydue.clients.log_lines import plain, sanitize
+from honeydue.clients.log_lines import sanitize
 from honeydue.clients.urls import UrlAnswer
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
 
-_COLORS: Final = {"red": 31, "green": 32, "yellow": 33, "bold": 1, "dim": 2}
+PATIENCE_SECONDS: Final = 2
+"""Without a terminal, a wait that is shorter prints nothing."""
+_console: Final = Console(markup=False, emoji=False, highlight=False, soft_wrap=True)
+_waits: Final[list[Live]] = []
 
 
-def paint(text: str, color: str) -> str:
-    """Colored on a terminal, plain elsewhere (https://no-color.org)."""
-    if not sys.stdout.isatty() or "NO_COLOR" in os.environ:
-        return text
-    return f"\x1b[{_COLORS[color]}m{text}\x1b[0m"
+def has_colors() -> bool:
+    """Return True on a terminal, unless NO_COLOR is set (https://no-color.org)."""
+    return sys.stdout.isatty() and "NO_COLOR" not in os.environ
+
+
+def paint(text: str, style: str) -> str:
+    """Return the text in one of rich's styles, such as `red` or `bold`."""
+    return Style.parse(style).render(text) if has_colors() else text
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
@@ -32,23 +49,77 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
-    """A line for each row, its cells in columns."""
-    widths = [max(len(plain(cell)) for cell in column) for column in zip(*rows, strict=True)]
-    return [
-        "  ".join(
-            cell + " " * (width - len(plain(cell))) for cell, width in zip(row, widths, strict=True)
-        ).rstrip()
-        for row in rows
-    ]
+    """Return a line for each row, with its cells in columns. No line is wrapped or cut."""
+    grid = Table.grid(padding=(0, 2))
+    for row in rows:
+        grid.add_row(*map(Text.from_ansi, row))
+    page = io.StringIO()
+    colors: Final = "standard" if has_colors() else None
+    Console(file=page, width=10_000, color_system=colors).print(grid)
+    return [line.rstrip() for line in page.getvalue().splitlines()] if rows else []
 
 
 def say(text: str, color: str = "") -> None:
-    """Prints at once. A terminal that was closed is no error: a rollback has to go on."""
+    """Print at once. A terminal that was closed is no error: a rollback has to go on."""
+    painted = paint(text, color) if color else text
     try:
-        print(paint(text, color) if color else text, flush=True)
+        if _waits:
+            _console.print(Text.from_ansi(painted))
+        else:
+            print(painted, flush=True)
     except OSError:
         for stream in (1, 2):
             os.dup2(os.open(os.devnull, os.O_WRONLY), stream)
+
+
+@contextmanager
+def waiting(what: str) -> Iterator[Callable[[str], None]]:
+    """Show what the command waits for. Meanwhile it must print by `say`.
+
+    A terminal shows that in its last line, and the yielded function changes the line. Elsewhere
+    one plain line goes to standard error.
+    """
+    if not (sys.stdout.isatty() and _console.is_interactive):
+        timer = Timer(PATIENCE_SECONDS, note, [f"{what} …"])
+        timer.start()
+        try:
+            yield lambda _: None
+        finally:
+            timer.cancel()
+        return
+    live = Live(
+        _last_line(what),
+        console=_console,
+        transient=True,
+        redirect_stdout=False,
+        redirect_stderr=False,
+    )
+    _waits.append(live)
+    try:
+        with suppress(OSError):
+            live.start(refresh=True)
+        yield lambda line: live.update(_last_line(line))
+    finally:
+        _waits.remove(live)
+        with suppress(OSError):
+            live.stop()
+
+
+def _last_line(line: str) -> Table:
+    """Return a spinner and the line, with a bar if it has a count such as `2 of 3`."""
+    grid = Table.grid(padding=(0, 1))
+    text = Text(line, style="dim", no_wrap=True, overflow="ellipsis")
+    count = re.search(r"\b(\d+) of (\d+)\b", line)
+    bar = [ProgressBar(total=int(count[2]), completed=int(count[1]), width=12)] if count else []
+    grid.add_row("     ", Spinner("line"), *bar, text)
+    return grid
+
+
+def read_line(prompt: str) -> str:
+    """Ask during a wait, whose line would draw over the question."""
+    for live in _waits:
+        live.stop()
+    return input(prompt)
 
 
 def note(text: str) -> None:
@@ -76,8 +147,9 @@ def confirmed(question: str, *, yes: bool) -> bool:
 def ask(question: str, check: Check, default: str = "", *, hidden: bool = False) -> str:
     """Asks until `check` takes the answer."""
     print(f"\n{question}")
-    usual = f"[{default}] " * bool(default)
-    prompt = f"{'(nothing is shown) ' * hidden}{usual}> "
+    prompt = f"[{default}] > " if default else "> "
+    if hidden:
+        prompt = f"(nothing is shown) {prompt}"
     while True:
         try:
             if sys.stdin.isatty():

@@ -6,8 +6,7 @@ settings disagree with that ConfigMap or with DNS: they come from a clone that h
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Mapping
 from typing import Any, Final
 
 import pulumi
@@ -21,6 +20,7 @@ from honeydue.config.services import Service, Table
 from honeydue.config.settings import Move, Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.moving.records import parked, side_of, users_of
+from honeydue.release.standby import Standby
 
 PROGRESS: Final = "move"
 """The ConfigMap in the new cluster."""
@@ -49,17 +49,6 @@ class Scaling:
         return {**manifest, "spec": {**manifest["spec"], field: value}}
 
 
-@dataclass(frozen=True)
-class Standby:
-    """What the old cluster still does."""
-
-    hosts: Mapping[str, str] = field(default_factory=dict)
-    """Host → the name of our records meanwhile."""
-    rows: Sequence[str] = ()
-    """They have no pods here, and no schedule."""
-    scaling: Scaling = field(default_factory=lambda: Scaling(None, {}, {}))
-
-
 def read(settings: Settings) -> Standby:
     """Raises OpsError when this run would move users or workers. Call it before any resource."""
     move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
@@ -86,7 +75,9 @@ def read(settings: Settings) -> Standby:
         pulumi.log.warn(f"{', '.join(waiting)} stays at the old cluster until the next `ops move`")
     rows = [] if move.worker == "new" else [row.name for row in workers(move, settings.services)]
     return Standby(
-        {host: names[host] for host in waiting}, rows, Scaling(move, settings.services, written)
+        {host: names[host] for host in waiting},
+        rows,
+        Scaling(move, settings.services, written).expected,
     )
 
 

@@ -44,6 +44,10 @@ Expected = Callable[[Manifest, Manifest], Manifest]
 """Takes a declared manifest and the live object. Returns what counts as declared, during a move."""
 
 
+def as_declared(manifest: Manifest, _live: Manifest) -> Manifest:
+    return manifest
+
+
 @dataclass(frozen=True)
 class Drift:
     """An object that is not as declared. `manifest` is empty for one that a killed run has left

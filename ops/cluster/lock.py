@@ -16,7 +16,7 @@ import re
 import socket
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 
 from lightkube.models.meta_v1 import ObjectMeta
@@ -33,10 +33,8 @@ from ops.terminal import confirmed
 
 
 def _holder(title: str) -> str:
-    machine, process = socket.gethostname(), os.getpid()
-    return json.dumps(
-        {"title": title, "user": getpass.getuser(), "machine": machine, "process": process}
-    )
+    who = {"user": getpass.getuser(), "machine": socket.gethostname(), "process": os.getpid()}
+    return json.dumps({"title": title, **who})
 
 
 @contextmanager
@@ -97,21 +95,25 @@ def break_cluster_lock(stack: Stack, *, force: bool) -> None:
 def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
     """Waits for a run of Pulumi on this machine."""
     dead = None
-    while locked := stack.locked():
+    while locked := stack.backend.locked():
         # Pulumi Cloud names only the user, so the time tells two of their runs apart.
-        holder = (locked.holders, [update.start_time for update in stack.history(1)])
+        holder = (locked.holders, [update.start_time for update in stack.backend.history(1)])
         if holder == dead:
-            stack.unlock()
+            stack.backend.unlock()
             return
         processes = [_local_pid(name) for name in locked.holders]
         if processes and all(processes):
-            if any(map(is_alive, processes)):
-                print(f"{sanitize(locked.what)}\nWaiting until it has ended …", flush=True)
-            while any(map(is_alive, processes)):
-                time.sleep(1)
+            _wait_for_processes(processes, locked)
         elif not (force and dead is None) and not _was_killed(locked):
             raise locked
         dead = holder
+
+
+def _wait_for_processes(processes: Sequence[str], locked: OpsError) -> None:
+    if any(map(is_alive, processes)):
+        print(f"{sanitize(locked.what)}\nWaiting until it has ended …", flush=True)
+    while any(map(is_alive, processes)):
+        time.sleep(1)
 
 
 def _was_killed(held: OpsError) -> bool:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.hetzner import Resource
 from honeydue.errors import OpsError
-from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 KEYS: Final = ("tls:", "random:")
@@ -30,23 +31,17 @@ class Losses:
     @staticmethod
     def of(stack: Stack) -> Losses:
         """Raises OpsError when Hetzner does not tell."""
-        hetzner = PartialSettings(stack).hetzner(optional=True)
+        hetzner = stack.settings.hetzner(optional=True)
         project = {server["name"]: server for server in hetzner.all("servers")}
-        labels = {"cluster": stack.cluster, "stack": stack.name}.items()
-        servers = sorted(name for name in project if labels <= project[name]["labels"].items())
+        servers = _own_servers(stack, project)
         if not stack.outputs():
-            keys = any(entry["type"].startswith(KEYS) for entry in stack.export()["resources"])
+            keys = any(e["type"].startswith(KEYS) for e in stack.backend.export()["resources"])
             return Losses(servers, keys_missing=not keys)
         cluster = stack.connect()
-        managers, nodes = cluster.servers.keys(), stack.outputs()["nodes"]
+        managers = cluster.servers.keys()
+        nodes = stack.outputs()["nodes"]
         lost = [name for name in nodes if name not in project]
-        gone = {name: url for name, url in cluster.servers.items() if name in lost}
-        if alive := [name for name in gone if cluster.ask_one(gone[name], "/readyz").ok]:
-            raise OpsError(
-                f"{alive[0]} answers, but Hetzner shows no server with that name: it was "
-                "renamed, or the token is for another project",
-                "give it its name again, or: pulumi config set --secret honeydue:hcloudToken",
-            )
+        _require_silence(cluster, lost)
         off = [name for name in servers if name in nodes and project[name]["status"] == "off"]
         return Losses(servers, lost, off, majority_lost=2 * len(managers - lost) <= len(managers))
 
@@ -65,3 +60,18 @@ class Losses:
         if self.majority_lost and self.servers:
             parts.append("the cluster cannot go on without a majority of its managers")
         return "; ".join(parts) or "no server is lost"
+
+
+def _own_servers(stack: Stack, project: Mapping[str, Resource]) -> list[str]:
+    labels = {"cluster": stack.settings.cluster_name, "stack": stack.name}.items()
+    return sorted(name for name in project if labels <= project[name]["labels"].items())
+
+
+def _require_silence(cluster: Cluster, lost: Sequence[str]) -> None:
+    for name, url in cluster.servers.items():
+        if name in lost and cluster.ask_one(url, "/readyz").ok:
+            raise OpsError(
+                f"{name} answers, but Hetzner shows no server with that name: it was renamed, or "
+                "the token is for another project",
+                "give it its name again, or: pulumi config set --secret honeydue:hcloudToken",
+            )

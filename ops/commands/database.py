@@ -24,7 +24,6 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption, Yes
-from ops.pulumi.changes import database_setting
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, confirmed, table
 from ops.vendors.backups import BACKUP, snapshots
@@ -52,9 +51,9 @@ def psql(
     options: Annotated[list[str] | None, typer.Argument(metavar="[-- OPTIONS OF PSQL]")] = None,
 ) -> int:
     """Open psql as the application's user, in a pod of its own."""
-    settings = stack.settings()
+    settings = stack.settings.checked()
     if missing := [part for part in PARTS if part not in settings.connection]:
-        what = f"the database is not declared: {database_setting(settings.config, missing[0])}"
+        what = f"the database is not declared: {stack.settings.database_path(missing[0])}"
         raise OpsError(f"{what} is missing", "docs/book/06-services.md#the-database")
     script = 'cd && printf %s "$CA" > ca.pem && exec psql "$@"'
     container = {
@@ -131,7 +130,7 @@ def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
     host, _, port = server.partition(":")
     for part, new in (("host", host), ("port", port), ("name", name)):
         if new:
-            setting = database_setting(stack.config(), part)
+            setting = stack.settings.database_path(part)
             line = f"  pulumi config set --path {setting} {shlex.quote(new)}"
             print(stack.addressed(line))
     print(stack.addressed("  pulumi up"))
@@ -140,5 +139,5 @@ def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
 def run(stack: Stack, action: str, **variables: str) -> str:
     """Run this job with progress on the terminal. Return what its steps said."""
     return database_runs.run(
-        stack.connect(), stack.settings(), action, Clock().say_once, **variables
+        stack.connect(), stack.settings.checked(), action, Clock().say_once, **variables
     )

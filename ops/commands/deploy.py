@@ -7,13 +7,14 @@ from typing import Annotated
 import typer
 
 from honeydue.config import mode
-from honeydue.config.changes import IMAGES
+from honeydue.config.changes import IMAGES, Change
 from honeydue.errors import OpsError
 from honeydue.release.record import History
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
-from ops.pulumi.changes import write
+from ops.pulumi.dangers import dangers_of, require_consent
+from ops.pulumi.engine import variables
 from ops.pulumi.failures import UpdateError
-from ops.pulumi.stack import Stack, variables
+from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.apply import Outcome
 from ops.release.canary import choose_primary, with_canary
@@ -54,37 +55,49 @@ def deploy(
     title = f"deploy {next(iter(commits.values()), 'the settings')}"
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
+        _require_a_way_back(stack.releases(), no_rollback=no_rollback)
     history = stack.releases()
-    if not (history.past or no_rollback or dry_run):
-        what = "no release is recorded yet, so a failed deploy could not go back"
-        raise OpsError(what, "record what runs: pulumi up; or run the same with --no-rollback")
 
     say(f"{title}, on the stack {stack.name}", "bold")
-    options = {mode.NO_BACKUP: "1"} if no_backup else {}
-    with stack.draft() as draft, variables(**options):
-        write(draft, commits)
+    with stack.draft() as draft, variables(**{mode.NO_BACKUP: "1"} if no_backup else {}):
+        draft.settings.write(commits)
         steps = show_preview(draft)
-        dangers = [*apply.dangers_of(draft), *losses(steps)]
-        apply.require_consent(dangers, allowed=allow_danger or dry_run)
+        require_consent([*dangers_of(draft), *losses(steps)], allowed=allow_danger or dry_run)
         if dry_run or not confirmed(f"{title}?", yes=yes):
-            say("Nothing was changed.")
-            return Outcome.DONE if dry_run else Outcome.UNCHANGED
+            return apply.decline(dry_run=dry_run)
         require_vendors(draft, [step.type for step in steps])
 
         with apply.locked(draft, title, history):
-            if pending_types(draft.state()):
-                complete_state(draft)
-            clock = Clock()
-            try:
-                with with_canary(draft.connect(), primary):
-                    apply.run_up(draft, title, clock)
-            except UpdateError as error:
-                if no_rollback or not _has_a_way_back(draft.releases()):
-                    raise
-                return _go_back(draft, error, clock)
-            outcome = apply.conclude(draft, clock, Outcome.DONE)
-            write(stack, {**commits, IMAGES: draft.releases().past[0].release.digests or None})
+            outcome = _release(draft, title, primary, no_rollback=no_rollback)
+            _write_settings(stack, commits, outcome)
             return outcome
+
+
+def _require_a_way_back(history: History, *, no_rollback: bool) -> None:
+    if not history.past and not no_rollback:
+        what = "no release is recorded yet, so a failed deploy could not go back"
+        raise OpsError(what, "record what runs: pulumi up; or run the same with --no-rollback")
+
+
+def _release(draft: Stack, title: str, canary: str, *, no_rollback: bool) -> Outcome:
+    """Run `up`, and go back after a failure. `canary`: the row that gets one, or ""."""
+    if pending_types(draft.backend.state()):
+        complete_state(draft)
+    clock = Clock()
+    try:
+        with with_canary(draft.connect(), canary):
+            apply.run_up(draft, title, clock)
+    except UpdateError as error:
+        if no_rollback or not _has_a_way_back(draft.releases()):
+            raise
+        return _go_back(draft, error, clock)
+    return apply.conclude(draft, clock, Outcome.DONE)
+
+
+def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
+    """Write the commits and the images into the operator's file, if they run."""
+    if outcome in (Outcome.DONE, Outcome.STILL_FAILING):
+        stack.settings.write({**commits, IMAGES: stack.releases().past[0].release.digests or None})
 
 
 def _has_a_way_back(history: History) -> bool:

@@ -16,7 +16,6 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 from ops.cluster.log_reader import TRAEFIK, Entry, Reader
 from ops.command import Commands, StackOption
-from ops.pulumi.changes import table_of
 from ops.pulumi.stack import Stack
 from ops.terminal import note
 
@@ -97,7 +96,7 @@ def logs(
 
 
 def _require_service(stack: Stack, service: str) -> None:
-    names = [*table_of(stack.config()), REDIS, DATABASE, TRAEFIK]
+    names = [*stack.settings.table, REDIS, DATABASE, TRAEFIK]
     if service and service not in names:
         raise OpsError(f"there is no service {service}", f"take one of {', '.join(names)}")
 

@@ -6,13 +6,13 @@ It completes Pulumi's state (ops/vendors/state.py), and runs `pulumi up`.
 from __future__ import annotations
 
 from honeydue.errors import OpsError
+from ops.cluster import old_cluster
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.command import AllowDanger, BreakLock, Commands, StackOption, Yes
-from ops.moving import progress
+from ops.pulumi.dangers import dangers_of, require_consent
 from ops.pulumi.stack import Stack
-from ops.release.apply import dangers_of, require_consent
 from ops.terminal import confirmed
 from ops.vendors.state import complete_state
 
@@ -37,12 +37,12 @@ def repair(
     with acquire_lock_if_possible(stack, "repair"):
         complete_state(stack)
         _refuse_another_release(stack)
-        stack.preview()
+        stack.engine.preview()
         require_consent(dangers_of(stack), allowed=allow_danger)
         if not confirmed("Do the rest?", yes=yes):
             return False
-        stack.up(message="repair")
-    if fix := progress.unfinished(stack):
+        stack.engine.up(message="repair")
+    if fix := old_cluster.current.unfinished_move(stack):
         raise OpsError("Pulumi's part is repaired, but the worker has not followed the users", fix)
     return True
 
@@ -55,7 +55,7 @@ def _refuse_another_release(stack: Stack) -> None:
     attempt = history.attempt
     if attempt.rollback_to:
         raise OpsError("the state is repaired, but a rollback has not ended", "ops rollback")
-    if attempt.commit != (stack.settings().release or ""):
+    if attempt.commit != (stack.settings.checked().release or ""):
         raise OpsError(
             f"the state is repaired, but the release of {attempt.commit} has not ended",
             f"go on with it: ops deploy {attempt.commit}\n       Or take it back: ops rollback",

@@ -15,9 +15,10 @@ from honeydue.release.record import History, Record
 from honeydue.release.rollback import choose_record, plan_rollback, with_people
 from honeydue.release.summary import summarize
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
-from ops.pulumi.changes import write
+from ops.local_files import save_file
+from ops.pulumi.dangers import require_consent
 from ops.pulumi.failures import UpdateError
-from ops.pulumi.stack import Stack, keep
+from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.apply import Outcome
 from ops.terminal import Clock, confirmed, say
@@ -51,30 +52,39 @@ def rollback(
     if history.is_unfinished and not release:  # A rollback goes on as it began.
         code_only = code_only or history.attempt.code_only
     plan = plan_rollback(stack.name, history, record, code_only=code_only)
-    if code_only and not plan.is_an_attempt:
-        raise OpsError(f"the images of {record} run already", _code_only(history, record))
 
-    title = f"roll back to the images of {record}" if code_only else f"roll back to {record}"
-    say(f"{title}, on the stack {stack.name}", "bold")
-    summary = summarize(plan)
-    say(indent(str(summary), "  "))
-    whole = f"the whole release all the same: ops rollback {record.number} --allow-danger"
-    ways = f"{whole}\n       {_code_only(history, record)}"
-    apply.require_consent(summary.dangers, allowed=allow_danger or dry_run, fix=ways)
+    title = _show_plan(plan, record, code_only=code_only, allowed=allow_danger or dry_run)
     _require_cloudflare_for_hosts(plan, record)
     if dry_run or not confirmed(f"{title}?", yes=yes):
-        say("Nothing was changed.")
-        return Outcome.DONE if dry_run else Outcome.UNCHANGED
+        return apply.decline(dry_run=dry_run)
 
     with apply.locked(stack, f"rollback {record.number}", history):
         clock = Clock()
-        try:
-            apply.apply_record(stack, record, clock, code_only=code_only)
-        except UpdateError as error:
-            other = "To take another release, name its number: ops releases"
-            raise OpsError(error.what, f"{error.fix or 'ops status'}\n       {other}") from None
+        _apply(stack, record, clock, code_only=code_only)
         _write_settings(stack, plan)
         return apply.conclude(stack, clock, Outcome.DONE)
+
+
+def _show_plan(plan: Plan, record: Record, *, code_only: bool, allowed: bool) -> str:
+    """Print its summary, and return its title. Refuse a danger that is not `allowed`."""
+    other_way = _code_only(plan.history, record)
+    if code_only and not plan.is_an_attempt:
+        raise OpsError(f"the images of {record} run already", other_way)
+    title = f"roll back to the images of {record}" if code_only else f"roll back to {record}"
+    say(f"{title}, on the stack {plan.settings.stack}", "bold")
+    summary = summarize(plan)
+    say(indent(str(summary), "  "))
+    whole = f"the whole release all the same: ops rollback {record.number} --allow-danger"
+    require_consent(summary.dangers, allowed=allowed, fix=f"{whole}\n       {other_way}")
+    return title
+
+
+def _apply(stack: Stack, record: Record, clock: Clock, *, code_only: bool) -> None:
+    try:
+        apply.apply_record(stack, record, clock, code_only=code_only)
+    except UpdateError as error:
+        other = "To take another release, name its number: ops releases"
+        raise OpsError(error.what, f"{error.fix or 'ops status'}\n       {other}") from None
 
 
 def _code_only(history: History, target: Record) -> str:
@@ -100,17 +110,18 @@ def _require_cloudflare_for_hosts(plan: Plan, record: Record) -> None:
 
 def _write_settings(stack: Stack, plan: Plan) -> None:
     """Write the release into the operator's file, or else the next `up` would undo the rollback."""
+    file = stack.settings.file
     try:
-        written = stack.config(secrets=True)
+        written = stack.settings.decrypted()
         wanted = changes.with_release(written, plan.release.settings)
         change = changes.difference(written, with_people(wanted, plan.release.admin_emails))
         if change:
-            copy = keep(stack.file.name, stack.file.read_text())
-            say(f"{stack.file.name} gets this release. Commit it. Your old version is {copy}")
-        write(stack, {**change, changes.IMAGES: plan.release.digests or None})
+            copy = save_file(file.name, file.read_text())
+            say(f"{file.name} gets this release. Commit it. Your old version is {copy}")
+        stack.settings.write({**change, changes.IMAGES: plan.release.digests or None})
     except OpsError as error:
         fix = stack.addressed(f"ops rollback {stack.releases().past[0].number}")
         say(
-            f"{stack.file.name} was not written: {error.what}\n  fix: correct it, then: {fix}",
+            f"{file.name} was not written: {error.what}\n  fix: correct it, then: {fix}",
             "red",
         )

@@ -14,7 +14,6 @@ from honeydue.kubernetes.manifests import SERVING
 from honeydue.release.drift import WORKLOADS
 from ops.cluster.one_off import run_once, verbatim
 from ops.command import Commands, StackOption
-from ops.pulumi.changes import table_of
 from ops.pulumi.stack import Stack
 
 app = Commands()
@@ -45,14 +44,14 @@ def _declared(stack: Stack, service: str) -> Manifest:
     """The spec of its pods, as the last release has declared it."""
     specs = {
         name_in(manifest): manifest["spec"].get("jobTemplate", manifest)
-        for entry in stack.state()["resources"]
+        for entry in stack.backend.state()["resources"]
         if (manifest := entry.get("inputs") or {}).get("kind") in WORKLOADS
         and "Workloads$" in entry["urn"]
         and not entry.get("delete")
     }
     if service in specs:
         return dict(specs[service]["spec"]["template"]["spec"])
-    if service in table_of(stack.config()):
+    if service in stack.settings.table:
         raise OpsError(f"{service} has not been deployed yet", "ops deploy")
     raise OpsError(f"there is no service {service}", f"take one of {', '.join(sorted(specs))}")
 

@@ -20,7 +20,8 @@ import typer
 from honeydue.clients.log_lines import plain
 from honeydue.errors import OpsError
 from ops.command import Commands
-from ops.pulumi.stack import Stack, local_folder
+from ops.local_files import local_folder
+from ops.pulumi.stack import Stack
 from ops.status.health import read, screen
 from ops.terminal import confirmed
 
@@ -114,8 +115,8 @@ def _report(address: str, signal: str, text: str) -> None:
         ) from None
     # healthchecks.io also answers 200 to a report that it drops: `OK (not found)`.
     if not answer.is_success or answer.text.strip() != "OK":
+        reason = " (not found)" if "not found" in answer.text else ""
         raise OpsError(
-            f"Healthchecks refuses the report: HTTP {answer.status_code}"
-            + " (not found)" * ("not found" in answer.text),
+            f"Healthchecks refuses the report: HTTP {answer.status_code}{reason}",
             f"copy the ping URL of your check into {PING_URL}",
         )

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Fact, Finding
+from honeydue.config.services import Table
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.moving import progress
 from ops.moving.sides import ClusterSide, NewSide, OldSide
-from ops.status.snapshot import Snapshot
+from ops.pulumi.stack import Stack
 
 
-def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
-    if not (move := progress.of(snapshot.stack)):
+def check(stack: Stack, cluster: Cluster | None, table: Table) -> Iterator[Fact | Finding]:
+    if not (move := progress.of(stack)):
         return
-    written = standby.progress(snapshot.cluster) if snapshot.cluster else {}
+    written = standby.progress(cluster) if cluster else {}
     users, worker = written.get("users", move.users), written.get("worker", move.worker)
     yield Fact("move", f"users: {users} cluster, worker: {worker}")
     try:
@@ -30,12 +32,12 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
             "unfinished",
             "",
             cause,
-            progress.unfinished(snapshot.stack) or standby.command(users),
+            progress.unfinished(stack) or standby.command(users),
         )
-    elif snapshot.cluster:
+    elif cluster:
         old, new = (
-            OldSide(snapshot.stack, move, snapshot.table),
-            NewSide(snapshot.stack, move, snapshot.table),
+            OldSide(stack, move, table),
+            NewSide(stack, move, table),
         )
         if not old.identity:
             fix = "if its servers are deleted, end the move: docs/moving-in.md"

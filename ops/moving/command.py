@@ -59,7 +59,7 @@ def move(
     break_lock: BreakLock = False,
 ) -> Outcome:
     """Bring users, workers and Redis here from the old cluster, if both answer alike."""
-    settings = stack.settings()
+    settings = stack.settings.checked()
     if not settings.move:
         raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
     mover = Mover(stack, settings, settings.move, kubeconfig, back=back)
@@ -174,7 +174,7 @@ class Mover:
                 differences = behaviour.compare(replies, ask, self._accepted, seconds=3)
         if accepted := [str(difference) for difference in differences if difference.id in ids]:
             self._accepted += accepted
-            self._stack.set(f"{MOVE}.accepted", self._accepted)
+            self._stack.settings.set(f"{MOVE}.accepted", self._accepted)
         if differences := [difference for difference in differences if difference.id not in ids]:
             raise OpsError(
                 "\n    ".join(
@@ -183,8 +183,8 @@ class Mover:
                         *behaviour.as_lines(differences),
                     ]
                 ),
-                f"correct {self._stack.file.name}, then pulumi up. To accept some or all of them: "
-                f"ops move --accept {','.join(difference.id for difference in differences)}",
+                f"correct {self._stack.settings.file.name}, then pulumi up. To accept some or all "
+                f"of them: ops move --accept {','.join(difference.id for difference in differences)}",
             )
         self._replies |= replies
         print(f"\n{len(replies)} paths answer alike{', or as you accept' * bool(self._accepted)}.")
@@ -268,7 +268,9 @@ class Mover:
             return
         workers = tuple(f"::workloads-{row}" for row in self._new.workers)
         with phase("Pulumi's state follows"):
-            steps = [step for step in self._stack.preview(quiet=True) if step.op.value != "same"]
+            steps = [
+                step for step in self._stack.engine.preview(quiet=True) if step.op.value != "same"
+            ]
             if all(
                 step.op.value == "update"
                 and (
@@ -278,7 +280,7 @@ class Mover:
                 )
                 for step in steps
             ):
-                self._stack.up(message="move", quiet=True)
+                self._stack.engine.up(message="move", quiet=True)
                 return
         print("Your settings have other changes too. To see and apply them: pulumi up")
 
@@ -299,7 +301,7 @@ class Mover:
             print(paint(f"Not copied; Redis has them or cannot take them: {keys}", "yellow"))
         print(
             f"Users and workers are at the {self.target.name} cluster. "
-            f"Commit and push {self._stack.file.name}."
+            f"Commit and push {self._stack.settings.file.name}."
         )
         if differences:
             what = "\n    ".join(

@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
+
+from pydantic import ValidationError
 
 from honeydue.clients.kubernetes import APPLY, Kubernetes
 from honeydue.config.settings import Move
 from honeydue.moving import standby
 from ops.moving.json_cluster import Cluster, path
-from ops.pulumi.changes import table_of
-from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 MOVE: Final = "honeydue:move"
@@ -17,7 +18,9 @@ MOVE: Final = "honeydue:move"
 
 def of(stack: Stack) -> Move | None:
     """None without an old cluster. A wrong setting has its error in every preview."""
-    return PartialSettings(stack).move
+    with suppress(ValidationError):
+        return Move.model_validate(stack.settings.get(MOVE))
+    return None
 
 
 def unfinished(stack: Stack) -> str:
@@ -28,7 +31,7 @@ def unfinished(stack: Stack) -> str:
 
 def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replies: str) -> None:
     """Into the settings, and into the new cluster unless that is lost."""
-    stack.set(MOVE, {**stack.config()[MOVE], "users": users, "worker": worker})
+    stack.settings.set(MOVE, {**stack.settings.written()[MOVE], "users": users, "worker": worker})
     if cluster:
         about = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": standby.PROGRESS}}
         data = {"users": users, "worker": worker, "replies": replies}
@@ -38,6 +41,4 @@ def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replie
 
 def scaling(stack: Stack, cluster: Kubernetes) -> standby.Scaling:
     move = of(stack)
-    return standby.Scaling(
-        move, table_of(stack.config()), standby.progress(cluster) if move else {}
-    )
+    return standby.Scaling(move, stack.settings.table, standby.progress(cluster) if move else {})

@@ -20,18 +20,17 @@ from ops.moving.pods import old_cluster
 from ops.moving.progress import MOVE
 from ops.moving.subtraction import Subtraction, as_text
 from ops.moving.take_over import TakeOver
-from ops.pulumi.changes import READING_TOKEN, WRITING_TOKEN
-from ops.pulumi.settings import PartialSettings
+from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
 from ops.pulumi.stack import Stack
 from ops.terminal import aligned, choose
 
 
 def take_over(stack: Stack, kubeconfig: str) -> None:
     """Does nothing when an earlier `init` has done it."""
-    config = stack.config(secrets=True)
+    config = stack.settings.decrypted()
     if MOVE in config:
         return
-    cluster, known = old_cluster(kubeconfig), PartialSettings(stack)
+    cluster, known = old_cluster(kubeconfig), stack.settings
     zone = known.zone
     served = {
         rule.host for rule in routes.rules_of(cluster) if f".{rule.host}".endswith(f".{zone}")
@@ -83,7 +82,7 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
         plain["docker:registryAuth"] = None
     print()
     for path, setting in (plain | secret).items():
-        stack.set(path, setting, secret=path in secret)
+        stack.settings.set(path, setting, secret=path in secret)
         if setting is not None:
             shown = (
                 ", ".join(setting)
@@ -96,7 +95,7 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     if not kubeconfig.startswith(("~", "/")):  # `move` may run in another folder.
         kubeconfig = os.path.relpath(kubeconfig, stack.folder)
     # Last, because it says that all others are there.
-    stack.set(
+    stack.settings.set(
         MOVE,
         {"users": "old", "worker": "old", "kubeconfig": kubeconfig, "workers": imported.workers},
     )

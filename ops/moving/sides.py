@@ -18,7 +18,6 @@ from ops.moving.application import OldApplication
 from ops.moving.json_cluster import Cluster, dig, is_true, name_of, path
 from ops.moving.pods import old_cluster, pods_of
 from ops.moving.redis import RedisServer
-from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 
@@ -128,7 +127,7 @@ class OldSide(ClusterSide):
         super().__init__(move, table, move.workers)
         self.kubeconfig = kubeconfig or str(stack.folder / Path(move.kubeconfig).expanduser())
         self.application: OldApplication | None = None
-        tls = PartialSettings(stack).origin_has_tls
+        tls = stack.settings.origin_has_tls
         with self._looking():
             self.cluster = old_cluster(self.kubeconfig)
             self.application = OldApplication(self.cluster, services.hosts(table.values()), tls=tls)

@@ -17,6 +17,7 @@ from honeydue.config import digests, preset, stacks, variables
 from honeydue.config.changes import SERVICES, Config
 from honeydue.config.preset import SECRETS
 from honeydue.config.services import ALL, REDIS, Build, Row
+from honeydue.config.settings import read_table
 from honeydue.config.validators import VARIABLE
 from honeydue.config.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes
@@ -27,7 +28,6 @@ from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
 from ops.moving.values import KNOWN_AS_PLAIN, RowValues, SecretNames, holds_a_secret
 from ops.moving.workloads import Workload, data_of, repository_of
-from ops.pulumi.changes import table_of
 
 Fields = dict[str, Any]
 
@@ -247,7 +247,7 @@ class TakeOver:
             }
             for row, fields in self.table.items()
         }
-        table = table_of({**self._config, SERVICES: rows}, stack)
+        table = read_table(stack, {**self._config, SERVICES: rows})[0]
         shared = {
             name: text
             for name, text in self._values[self._primary].plain.items()

@@ -1,33 +1,55 @@
-"""Single settings of a stack, with their types."""
+"""A stack's settings, as every command reads them: `stack.settings`."""
 
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any
+from typing import Any, Final
 
 from pydantic import ValidationError
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
-from honeydue.config import versions
-from honeydue.config.changes import value
+from honeydue.config import preset, stacks, versions
+from honeydue.config.changes import INHERITED_VALUES, value
 from honeydue.config.database import DatabaseBackups
-from honeydue.config.settings import ClusterSettings, Move, RedisSettings
+from honeydue.config.messages import SettingsError
+from honeydue.config.services import Table
+from honeydue.config.settings import ClusterSettings, RedisSettings, Settings, parse, read_table
+from honeydue.errors import OpsError
 from honeydue.k3s.releases import K3s
-from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN, database_setting
-from ops.pulumi.stack import Stack
+from ops.pulumi.settings_file import SettingsFile
+
+K3S: Final = "honeydue:k3s"
+WRITING_TOKEN: Final = "honeydue:registry.token"
+READING_TOKEN: Final = "docker:registryAuth[0].password"
 
 
-class PartialSettings:
-    """`Stack.settings()` refuses when any setting is wrong or missing. `init`, `status` and a
-    rollback must work all the same, so they read only what they need, from here.
+class StackSettings(SettingsFile):
+    """`checked` refuses when any setting is wrong, as the program does.
 
-    Only a secret needs the passphrase and the backend. A missing text is "".
+    `init`, `status` and a rollback must work all the same, so each other member reads only its own
+    setting. Only a secret needs the passphrase and the backend. A missing text is "".
     """
 
-    def __init__(self, stack: Stack) -> None:
-        self._stack = stack
+    def checked(self) -> Settings:
+        """Return all settings, or raise OpsError with every problem."""
+        try:
+            return parse(self._cli.stack, self.decrypted())
+        except SettingsError as error:
+            raise OpsError(str(error)) from None
+
+    def get(self, path: str) -> Any:
+        """Return the setting at a path such as `honeydue:dns.zone` as it is written, or None."""
+        return value(self.written(), path)
+
+    def _secret(self, path: str) -> str:
+        return value(self.decrypted(), path) or ""
+
+    @property
+    def cluster_name(self) -> str:
+        """The name after which the servers and images are named."""
+        return str(self.get("honeydue:cluster.name") or stacks.cluster(self._cli.stack))
 
     # Hetzner
 
@@ -42,15 +64,15 @@ class PartialSettings:
     @property
     def location(self) -> str:
         default = ClusterSettings.model_fields["location"].default
-        return str(self._plain("honeydue:cluster.location") or default)
+        return str(self.get("honeydue:cluster.location") or default)
 
     @property
     def protect(self) -> bool:
-        return str(self._plain("honeydue:protect")).lower() != "false"
+        return str(self.get("honeydue:protect")).lower() != "false"
 
     @property
     def k3s(self) -> K3s:
-        return K3s.read(self._plain(K3S) or versions.K3S)
+        return K3s.read(self.get(K3S) or versions.K3S)
 
     # Cloudflare
 
@@ -64,65 +86,62 @@ class PartialSettings:
 
     @property
     def zone(self) -> str:
-        return self._plain("honeydue:dns.zone") or ""
+        return self.get("honeydue:dns.zone") or ""
 
     @property
     def zone_id(self) -> str:
-        return self._plain("honeydue:dns.zoneId") or ""
+        return self.get("honeydue:dns.zoneId") or ""
 
     @property
     def origin_has_tls(self) -> bool:
         """True when Cloudflare connects to port 443 of the nodes."""
-        return bool(self._plain("honeydue:dns.ssl") != "flexible")
+        return bool(self.get("honeydue:dns.ssl") != "flexible")
 
     # The registry
 
     def registry(self, *, write: bool = False) -> Credentials | None:
         """With the token that reads, or the one that writes. None without a registry."""
-        if not (auth := self._plain("docker:registryAuth[0]")):
+        if not (auth := self.get("docker:registryAuth[0]")):
             return None
         token = self._secret(WRITING_TOKEN if write else READING_TOKEN)
         return Credentials(auth.get("address"), auth.get("username"), token)
 
     @property
     def registry_namespace(self) -> str:
-        return self._plain("honeydue:registry.namespace") or ""
+        return self.get("honeydue:registry.namespace") or ""
 
     # The application
 
     @property
     def app_path(self) -> str:
-        return self._plain("honeydue:app.path") or ""
+        return self.get("honeydue:app.path") or ""
+
+    @property
+    def table(self) -> Table:
+        """The rows of honeydue:services, as far as they are right."""
+        return read_table(self._cli.stack, self.written())[0]
+
+    @property
+    def inherited(self) -> str:
+        """The fingerprints of the variables that ran in the old cluster."""
+        return self._secret(INHERITED_VALUES) if self.get(INHERITED_VALUES) else ""
+
+    def database_path(self, part: str) -> str:
+        """Return the path of the one setting that says this part of the database."""
+        return f"honeydue:{'.'.join(preset.database_place(part, self.table))}"
 
     @property
     def database_host(self) -> str:
-        return self._plain(database_setting(self._stack.config(), "host")) or ""
-
-    @property
-    def has_backups(self) -> bool:
-        return bool(self._plain("honeydue:database.backups"))
+        return self.get(self.database_path("host")) or ""
 
     @property
     def backups(self) -> DatabaseBackups | None:
-        section = value(self._stack.config(secrets=True), "honeydue:database.backups")
+        section = value(self.decrypted(), "honeydue:database.backups")
         return DatabaseBackups.model_validate(section) if section else None
 
     @property
     def redis(self) -> RedisSettings:
         """The defaults when the section is wrong. Every preview reports that."""
         with suppress(ValidationError):
-            return RedisSettings.model_validate(self._plain("honeydue:redis") or {})
+            return RedisSettings.model_validate(self.get("honeydue:redis") or {})
         return RedisSettings()
-
-    @property
-    def move(self) -> Move | None:
-        """None without an old cluster, and when the section is wrong."""
-        with suppress(ValidationError):
-            return Move.model_validate(self._plain("honeydue:move"))
-        return None
-
-    def _plain(self, path: str) -> Any:
-        return value(self._stack.config(), path)
-
-    def _secret(self, path: str) -> str:
-        return value(self._stack.config(secrets=True), path) or ""

@@ -12,18 +12,16 @@ from pulumi.automation.events import EngineEvent
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import mode
 from honeydue.errors import OpsError
-from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record
-from honeydue.release.summary import summarize
 from ops.cluster import traffic
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
+from ops.pulumi.engine import variables
 from ops.pulumi.failures import without_marks
-from ops.pulumi.stack import Stack, variables
-from ops.terminal import Clock, say
+from ops.pulumi.stack import Stack
+from ops.terminal import Clock, say, waiting
 from ops.vendors.inventory import VENDORS
 from ops.vendors.state import pending_types
 
-ALLOW_DANGER: Final = "if you mean it, run the same with --allow-danger"
 _HETZNER: Final = "**hcloud:index/**"
 
 
@@ -41,23 +39,14 @@ def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     """Raise OpsError while another command runs. Remove the locks of one that was killed."""
     stack.connect()
     break_cluster_lock(stack, force=break_lock)
-    if break_lock or stack.releases().is_unfinished or pending_types(stack.state()):
+    if break_lock or stack.releases().is_unfinished or pending_types(stack.backend.state()):
         break_pulumi_lock(stack, force=break_lock)
         stack.forget()  # It may have waited for a run.
 
 
-def dangers_of(stack: Stack) -> list[str]:
-    """Return what is dangerous about a `pulumi up` with this settings file."""
-    history = stack.releases()
-    return summarize(Plan(history, stack.settings())).dangers if history.current else []
-
-
-def require_consent(dangers: Sequence[str], *, allowed: bool, fix: str = ALLOW_DANGER) -> None:
-    """Print each danger, and raise OpsError unless the operator has allowed them."""
-    for danger in dangers:
-        say(f"DANGER: {danger}", "red")
-    if dangers and not allowed:
-        raise OpsError("nothing was changed: --yes does not cover the lines marked DANGER", fix)
+def decline(*, dry_run: bool) -> Outcome:
+    say("Nothing was changed.")
+    return Outcome.DONE if dry_run else Outcome.UNCHANGED
 
 
 @contextmanager
@@ -67,9 +56,11 @@ def locked(stack: Stack, title: str, seen: History) -> Iterator[None]:
         stack.forget()
         if stack.releases() != seen:
             raise OpsError("somebody else has changed production meanwhile", "run the same again")
-        pending = pending_types(stack.state())
+        pending = pending_types(stack.backend.state())
         if pending and not any(type_.startswith(VENDORS) for type_ in pending):
-            stack.replace_state(stack.export())  # The plugin takes over what they have left.
+            stack.backend.replace_state(
+                stack.backend.export()
+            )  # The plugin takes over what they have left.
         try:
             yield
         except KeyboardInterrupt:
@@ -79,21 +70,35 @@ def locked(stack: Stack, title: str, seen: History) -> Iterator[None]:
 
 def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) -> None:
     """Run `pulumi up`, and print the program's progress and its new warnings."""
-    shown = {*stack.warnings}
+    shown = {*stack.engine.warnings}
 
     def show(event: EngineEvent) -> None:
-        step = event.resource_pre_event.metadata if event.resource_pre_event else None
-        is_a_build = step and "Command::release" in step.urn and step.op.value.startswith("create")
-        if is_a_build and not mode.is_rollback():
-            clock.say_once("the images are built, unless the registry has them")
-        if diagnostic := event.diagnostic_event:
-            line = without_marks(diagnostic.message)
-            if diagnostic.severity == "info" and diagnostic.ephemeral and not diagnostic.urn:
-                clock.say_once(sanitize(line))
-            elif diagnostic.severity == "warning" and line not in shown and "DANGER" not in line:
-                clock.say_once(sanitize(line), "yellow")
+        if line := _progress_in(event):
+            clock.say_once(line)
+            describe(line)
+        elif (warning := _warning_in(event)) and warning not in shown:
+            clock.say_once(sanitize(warning), "yellow")
 
-    stack.up(message=title, exclude=exclude, on_event=show, quiet=True)
+    with waiting("Pulumi compares the settings with its state") as describe:
+        stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
+
+
+def _progress_in(event: EngineEvent) -> str:
+    """Return the line with which this event says what the program is doing, or ""."""
+    step = event.resource_pre_event.metadata if event.resource_pre_event else None
+    if step and "Command::release" in step.urn and step.op.value.startswith("create"):
+        return "" if mode.is_rollback() else "the images are built, unless the registry has them"
+    diagnostic = event.diagnostic_event
+    if diagnostic and diagnostic.severity == "info" and diagnostic.ephemeral and not diagnostic.urn:
+        return sanitize(without_marks(diagnostic.message))
+    return ""
+
+
+def _warning_in(event: EngineEvent) -> str:
+    diagnostic = event.diagnostic_event
+    if not diagnostic or diagnostic.severity != "warning" or "DANGER" in diagnostic.message:
+        return ""
+    return without_marks(diagnostic.message)
 
 
 def apply_record(stack: Stack, record: Record, clock: Clock, *, code_only: bool = False) -> None:
@@ -101,7 +106,6 @@ def apply_record(stack: Stack, record: Record, clock: Clock, *, code_only: bool 
     options = {mode.ROLLBACK: str(record.number), mode.CODE_ONLY: str(code_only)}
     with stack.draft(empty=True) as draft, variables(**options):
         run_up(draft, f"roll back to {record}", clock, exclude=[_HETZNER])
-    stack.forget()
 
 
 def conclude(stack: Stack, clock: Clock, outcome: Outcome) -> Outcome:

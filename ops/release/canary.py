@@ -22,9 +22,8 @@ from honeydue.clients.objects import filled, is_true, label
 from honeydue.config.changes import SERVICES
 from honeydue.errors import OpsError
 from ops.cluster import traffic
-from ops.pulumi.changes import table_of
 from ops.pulumi.stack import Stack
-from ops.terminal import say, table
+from ops.terminal import read_line, say, table
 
 _HASH: Final = "pod-template-hash"
 _QUESTION: Final = "\nEnter: look again   y: go on with all pods   n: back to the old release > "
@@ -35,7 +34,7 @@ def choose_primary(stack: Stack) -> str:
     if not sys.stdin.isatty():
         what = "--canary asks you whether to go on, and there is no terminal to ask on"
         raise OpsError(what, "run it in a terminal, or without --canary")
-    for row in table_of(stack.config()).values():
+    for row in stack.settings.table.values():
         if row.primary and not row.singleton:
             return row.name
     raise OpsError(
@@ -87,7 +86,7 @@ def _is_accepted(cluster: Cluster, name: str, old: Collection[str], over: Event)
     while answer not in ("y", "n") and not over.is_set():
         say(f"\n{compare(cluster, name, old)}")
         try:
-            answer = input(_QUESTION).strip().lower()
+            answer = read_line(_QUESTION).strip().lower()
         except (EOFError, OSError):  # The terminal is gone, so nobody will accept it.
             answer = "n"
     return answer == "y"

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from honeydue.config import services
 from honeydue.config.changes import SERVICES, value
 from honeydue.errors import OpsError
 from honeydue.images import build
 from honeydue.images.checkout import Checkout
-from ops.pulumi.changes import table_of
 from ops.pulumi.stack import Stack
 from ops.terminal import say
 
@@ -17,22 +18,26 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
 
     Without `wanted`, that is the checked-out commit. So it is for a new row that has none yet.
     """
-    config = stack.config()
-    table = table_of(config)
+    config = stack.settings.written()
+    table = stack.settings.table
     if service and service not in table:
         raise OpsError(f"{SERVICES} has no row {service}", f"take one of {', '.join(table)}")
     repository = table[service].repository if service else ""
     rows = services.built(table)
     own = [Checkout(stack.folder, config, row) for row in rows if row.repository == repository]
-    if wanted and not own:
-        what = f"there is nothing to build from {wanted}: no such row has a build"
-        raise OpsError(what, "run the same without a commit, or name a row with --service")
-    commits = {checkout.commit_setting: checkout.short(wanted or "HEAD") for checkout in own}
-    for row in rows:
-        checkout = Checkout(stack.folder, config, row)
+    commits = _chosen_commits(own, wanted)
+    for checkout in (Checkout(stack.folder, config, row) for row in rows):
         if checkout.commit_setting not in commits and not value(config, checkout.commit_setting):
             commits[checkout.commit_setting] = checkout.short("HEAD")
-    if own and not wanted:
-        for warning in build.left_out(str(own[0].folder)):
+    return commits
+
+
+def _chosen_commits(checkouts: Sequence[Checkout], wanted: str | None) -> dict[str, str]:
+    if wanted and not checkouts:
+        what = f"there is nothing to build from {wanted}: no such row has a build"
+        raise OpsError(what, "run the same without a commit, or name a row with --service")
+    commits = {checkout.commit_setting: checkout.short(wanted or "HEAD") for checkout in checkouts}
+    if checkouts and not wanted:
+        for warning in build.left_out(str(checkouts[0].folder)):
             say(warning, "yellow")
     return commits

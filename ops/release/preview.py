@@ -9,9 +9,10 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
+from ops.pulumi.engine import Step
 from ops.pulumi.failures import without_marks
-from ops.pulumi.stack import Stack, Step
-from ops.terminal import say
+from ops.pulumi.stack import Stack
+from ops.terminal import say, waiting
 from ops.vendors.inventory import VENDORS
 
 _OPERATIONS: Final = ("create", "update", "replace", "delete")
@@ -26,16 +27,21 @@ def show_preview(draft: Stack) -> list[Step]:
         if diagnostic and diagnostic.severity == "info" and not diagnostic.urn:
             say(indent(without_marks(diagnostic.message), "  "))
 
-    steps = [s for s in draft.preview(quiet=True, on_event=show) if s.op.value in _OPERATIONS]
-    visible = [step for step in steps if step.type.startswith((*VENDORS, "kubernetes:"))]
-    for operation in _OPERATIONS:
-        if kinds := Counter(_kind(step) for step in visible if step.op.value == operation):
-            say(f"  {operation:<11}{', '.join(f'{count} {kind}' for kind, count in kinds.items())}")
-    say(f"  {'details':<11}{draft.log}")
-    for warning in dict.fromkeys(draft.warnings):
+    with waiting("Pulumi's preview"):
+        planned = draft.engine.preview(quiet=True, on_event=show)
+    steps = [step for step in planned if step.op.value in _OPERATIONS]
+    _show_counts([step for step in steps if step.type.startswith((*VENDORS, "kubernetes:"))])
+    say(f"  {'details':<11}{draft.engine.log}")
+    for warning in dict.fromkeys(draft.engine.warnings):
         if not warning.startswith("DANGER"):  # `require_consent` prints those.
             say(warning, "yellow")
     return steps
+
+
+def _show_counts(steps: Sequence[Step]) -> None:
+    for operation in _OPERATIONS:
+        if kinds := Counter(_kind(step) for step in steps if step.op.value == operation):
+            say(f"  {operation:<11}{', '.join(f'{count} {kind}' for kind, count in kinds.items())}")
 
 
 def losses(steps: Sequence[Step]) -> list[str]:

@@ -9,9 +9,11 @@ from typing import Any, Final
 from honeydue.config import go_yaml, preset, services, stacks
 from honeydue.config.base import INHERITED
 from honeydue.config.changes import ENVIRONMENT, PRESET, RELEASE, SECRETS, SERVICES, Config, value
+from honeydue.config.services import Table
+from honeydue.config.settings import read_table
 from honeydue.config.validators import filled_in, matching
 from honeydue.errors import OpsError
-from ops.pulumi.changes import K3S, READING_TOKEN, WRITING_TOKEN, table_of
+from ops.pulumi.settings import K3S, READING_TOKEN, WRITING_TOKEN
 from ops.pulumi.stack import Stack
 from ops.terminal import aligned, ask
 
@@ -28,20 +30,21 @@ _GIVEN_TO_PODS: Final = (
 def begin(stack: Stack) -> Mapping[str, str]:
     """Writes its settings. Returns the secrets that it shares with production, by their paths."""
     production = Stack(stacks.PRODUCTION, stack.folder)
-    if not stack.file.exists():
-        copied = _settings(stack.name, production.config())
-        _review(stack.name, copied)
+    is_honeydue = preset.is_honeydue(production.settings.table)
+    if not stack.settings.file.exists():
+        copied = _settings(stack.name, production.settings.written())
+        _review(stack.name, copied, is_honeydue)
         text = go_yaml.dump({"config": copied})
-        stack.file.write_text(
+        stack.settings.file.write_text(
             f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
         )
         print(f"{stack.name} gets one node, and one pod of each service.")
     try:
-        config = production.config(secrets=True)
+        config = production.settings.decrypted()
     except OpsError:  # it has another passphrase
         return {}
     # An unknown secret, such as DATABASE_URL, may lead to production's data.
-    known = {secret.name for secret in preset.SECRETS if preset.is_honeydue(table_of(config))}
+    known = {secret.name for secret in preset.SECRETS if is_honeydue}
     if unknown := sorted((config.get(SECRETS) or {}).keys() - known):
         print(f"Not copied from {SECRETS} of production: {', '.join(unknown)}")
     paths = ["honeydue:cloudflareToken", "honeydue:inherited", WRITING_TOKEN, READING_TOKEN]
@@ -63,14 +66,14 @@ def _given_to_pods(section: Any, prefix: str) -> Iterator[tuple[str, Any, Any]]:
             yield path, section, key
 
 
-def _review(stack: str, copied: dict[str, Any]) -> None:
+def _review(stack: str, copied: dict[str, Any], is_honeydue: bool) -> None:
     """Show each copied value, and ask for others. No name says whether a value leads to data."""
     entries = {str(n): entry for n, entry in enumerate(_given_to_pods(copied, ""), start=1)}
     if entries:
         print(f"{stack} would share these with production:")
         lines = [(f"  {n}", path, repr(holder[key])) for n, (path, holder, key) in entries.items()]
         print("\n".join(aligned(lines)))
-    known = preset.ENVIRONMENT if preset.is_honeydue(table_of(copied)) else ()
+    known = preset.ENVIRONMENT if is_honeydue else ()
     harmless = {f"{ENVIRONMENT}.{variable.name}" for variable in known}
     if all(path in harmless for path, _, _ in entries.values()):
         return
@@ -82,30 +85,12 @@ def _review(stack: str, copied: dict[str, Any]) -> None:
 
 
 def _settings(stack: str, production: Config) -> dict[str, Any]:
-    """With one node. All names follow from the stack's name."""
+    """Return its settings, with one node. All names follow from the stack's name."""
+    table, _ = read_table(stacks.PRODUCTION, production)
     copied = _without_secrets({name: production[name] for name in _COPIED if production.get(name)})
-    for setting, names in (
-        ("honeydue:operator", ("sshPublicKey",)),
-        (ENVIRONMENT, preset.OF_ONE_STACK if preset.is_honeydue(table_of(production)) else ()),
-        ("honeydue:dns", ("suffix", "clientLimit")),  # a zone has one limit
-    ):
-        for name in names:
-            copied.get(setting, {}).pop(name, None)
-    if copied.get(RELEASE) == INHERITED:  # only production has those images
-        del copied[RELEASE]
-    dns = copied["honeydue:dns"]
-    zone, table = dns["zone"], table_of(production)
-    for name, row in copied.get(SERVICES, {}).items():
-        if row.get("replicas"):
-            del row["replicas"]
-        if row.get("hosts"):
-            row["hosts"] = [_short(entry, zone) for entry in table[name].hosts]
-    protected = [
-        stacks.host(entry, zone, value(production, "honeydue:dns.suffix") or "")
-        for entry in dns.get("adminHosts", ())
-    ]
-    if protected:
-        dns["adminHosts"] = [_short(entry, zone) for entry in protected]
+    _drop_what_only_production_has(copied, table)
+    _shorten_hosts(copied, table, value(production, "honeydue:dns.suffix") or "")
+    zone = copied["honeydue:dns"]["zone"]
     hosts = {
         host: stacks.host(_short(host, zone), zone, stacks.suffix(stack))
         for host in services.hosts(table.values())
@@ -119,6 +104,32 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
         "honeydue:cluster": {"name": cluster, "nodes": [{"name": f"{cluster}-1"}]},
         **copied,
     }
+
+
+def _drop_what_only_production_has(copied: dict[str, Any], table: Table) -> None:
+    for setting, names in (
+        ("honeydue:operator", ("sshPublicKey",)),
+        (ENVIRONMENT, preset.OF_ONE_STACK if preset.is_honeydue(table) else ()),
+        ("honeydue:dns", ("suffix", "clientLimit")),  # a zone has one limit
+    ):
+        for name in names:
+            copied.get(setting, {}).pop(name, None)
+    if copied.get(RELEASE) == INHERITED:  # only production has those images
+        del copied[RELEASE]
+    for row in copied.get(SERVICES, {}).values():
+        if row.get("replicas"):
+            del row["replicas"]
+
+
+def _shorten_hosts(copied: dict[str, Any], table: Table, suffix: str) -> None:
+    """A short name gets the stack's own suffix. `suffix` is that of production."""
+    dns = copied["honeydue:dns"]
+    zone = dns["zone"]
+    for name, row in copied.get(SERVICES, {}).items():
+        if row.get("hosts"):
+            row["hosts"] = [_short(entry, zone) for entry in table[name].hosts]
+    if protected := dns.get("adminHosts"):
+        dns["adminHosts"] = [_short(stacks.host(entry, zone, suffix), zone) for entry in protected]
 
 
 def _short(entry: str, zone: str) -> str:

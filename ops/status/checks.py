@@ -29,10 +29,7 @@ from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import end_of_life_warning, minor, numbers
 from honeydue.release.drift import Drift
 from honeydue.release.record import History
-from ops.cluster import traffic
-from ops.moving import checks as moving
-from ops.moving import progress
-from ops.pulumi.settings import PartialSettings
+from ops.cluster import old_cluster, traffic
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot
 from ops.vendors import backups, images
@@ -72,7 +69,7 @@ def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
     losses, silence = snapshot.losses, snapshot.silent.get("the cluster")
     if losses and losses.keys_missing and losses.servers:
-        cause = f"{losses}. It is in {snapshot.stack.backend()}"
+        cause = f"{losses}. It is in {snapshot.stack.backend.url()}"
         fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"
         yield Finding("Pulumi's state", "empty", "", cause, fix)
     elif losses and (gone := [*losses.lost, *losses.off]):
@@ -126,8 +123,12 @@ def _unfinished_run(snapshot: Snapshot) -> Finding | None:
     return None
 
 
+def _move(snapshot: Snapshot) -> Iterable[Line]:
+    return old_cluster.current.check(snapshot.stack, snapshot.cluster, snapshot.table)
+
+
 def _secrets(snapshot: Snapshot) -> Iterator[Line]:
-    for error in settings.wrongly_encrypted(snapshot.stack.config()):
+    for error in settings.wrongly_encrypted(snapshot.stack.settings.written()):
         problem = messages.explain(error, messages.fields(settings.Settings), snapshot.stack.name)
         yield Finding(
             problem.setting, "do not commit", "", f"it {problem.cause}", problem.fix, False
@@ -308,9 +309,9 @@ def _symptom(drift: Drift) -> str:
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """`nodes` and `move` rename records. An error may have left some with their waiting names."""
     planned = [entry for entry in snapshot.resources if entry["type"].endswith("DnsRecord")]
-    if not planned or snapshot.maintenance or progress.unfinished(snapshot.stack):
+    if not planned or snapshot.maintenance or old_cluster.current.unfinished_move(snapshot.stack):
         return
-    zone = PartialSettings(snapshot.stack).cloudflare(optional=True)
+    zone = snapshot.stack.settings.cloudflare(optional=True)
     try:
         names = {record["id"]: record["name"] for record in zone.records()}
     except OpsError as error:
@@ -322,7 +323,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 
 def _usage(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
-    policy = PartialSettings(snapshot.stack).redis.eviction_policy
+    policy = snapshot.stack.settings.redis.eviction_policy
     return usage.check(cluster, snapshot.nodes, redis_evicts=policy.startswith("allkeys"))
 
 
@@ -361,7 +362,7 @@ STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the vendors": _unreachable_sources,
     "the servers": _servers,
     "the release": _release,
-    "the move": moving.check,
+    "the move": _move,
     "the settings": _secrets,
     "the database's backups": _database,
 }

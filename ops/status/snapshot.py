@@ -19,14 +19,15 @@ from honeydue.clients.diagnosis import Objects
 from honeydue.clients.kubernetes import ALL_NAMESPACES
 from honeydue.clients.lock import Operation, current
 from honeydue.config import services
+from honeydue.config.settings import read_table
 from honeydue.errors import OpsError
 from honeydue.release import drift, smoke_test
 from honeydue.release.record import History
+from ops.cluster import old_cluster
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished
-from ops.moving import progress
-from ops.pulumi.changes import table_of
-from ops.pulumi.stack import Stack, Update
+from ops.pulumi.backend import Update
+from ops.pulumi.stack import Stack
 
 
 @dataclass
@@ -65,7 +66,7 @@ class Snapshot:
     @cached_property
     def table(self) -> services.Table:
         """That of the last release, or else that of the settings."""
-        return table_of(self.history.config or self.stack.config(), self.stack.name)
+        return read_table(self.stack.name, self.history.config or self.stack.settings.written())[0]
 
     @contextmanager
     def asking(self, whom: str) -> Iterator[None]:
@@ -80,8 +81,8 @@ def take_snapshot(stack: Stack) -> Snapshot:
     snapshot = Snapshot(stack)
     with ThreadPoolExecutor() as pool:
         with snapshot.asking("Pulumi's state"):
-            history = pool.submit(stack.history, 10)
-            snapshot.state, snapshot.updates = stack.state(), history.result()
+            history = pool.submit(stack.backend.history, 10)
+            snapshot.state, snapshot.updates = stack.backend.state(), history.result()
         hosts = services.hosts(snapshot.table.values())
         answers = pool.submit(smoke_test.ask, snapshot.table, hosts)
         if snapshot.state:
@@ -108,8 +109,10 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
         snapshot.forged = error
     snapshot.cluster = cluster
     with snapshot.asking("the comparison with the cluster"):
-        expected = progress.scaling(snapshot.stack, cluster).expected
-        snapshot.drifts = drift.compare(cluster, snapshot.stack.state()["resources"], expected)
+        expected = old_cluster.current.expected(snapshot.stack, cluster)
+        snapshot.drifts = drift.compare(
+            cluster, snapshot.stack.backend.state()["resources"], expected
+        )
 
 
 def _read_objects(cluster: Cluster) -> Objects:

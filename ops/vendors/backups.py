@@ -22,7 +22,6 @@ from honeydue.clients.objects import created, filled
 from honeydue.clients.processes import run
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
-from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 TIMEOUT_SECONDS: Final = 20  # seconds until the bucket answers
@@ -48,10 +47,10 @@ class ResticSnapshot:
 
 def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
     """BACKUP and TEST → their snapshots in the bucket, newest first."""
-    settings = PartialSettings(stack).backups
+    settings = stack.settings.backups
     if not settings:
         raise OpsError("no backups are set up", f"set honeydue:database.backups ({BOOK})")
-    credentials = settings.restic(f"{stack.cluster}-{stack.name}")
+    credentials = settings.restic(f"{stack.settings.cluster_name}-{stack.name}")
     if s3 := os.environ.get("HONEYDUE_S3"):  # another address of the vendor
         credentials["RESTIC_REPOSITORY"] = re.sub(
             "https://[^/]+", s3, credentials["RESTIC_REPOSITORY"]

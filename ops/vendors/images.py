@@ -14,7 +14,6 @@ from honeydue.clients.kubernetes import path
 from honeydue.clients.registry import RegistryError
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError
-from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
@@ -22,7 +21,7 @@ _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
 
 def missing(stack: Stack, cluster: Cluster) -> list[str]:
     """Images of the running release that a new node could not pull. Asks with the nodes' token."""
-    if not (credentials := PartialSettings(stack).registry()):
+    if not (credentials := stack.settings.registry()):
         return []
     credentials = replace(credentials, timeout=OPTIONAL_SECONDS)
     workloads = "".join(cluster.must("GET", path(kind)).text for kind in (Deployment, CronJob))

@@ -13,7 +13,6 @@ from typing import Any, Final
 from cryptography import x509
 
 from honeydue.errors import OpsError, RefusedError
-from ops.pulumi.settings import PartialSettings
 from ops.pulumi.stack import Stack
 
 HETZNER, CLOUDFLARE = VENDORS = ("hcloud:", "cloudflare:")
@@ -44,7 +43,7 @@ class Vendors:
     """Asks with the stack's own tokens, at the addresses that Pulumi's plugins use too."""
 
     def __init__(self, stack: Stack) -> None:
-        self._settings = PartialSettings(stack)
+        self._settings = stack.settings
         self._hetzner, self._cloudflare = self._settings.hetzner(), self._settings.cloudflare()
 
     def unavailable(self, types: Iterable[str] = VENDORS) -> dict[str, OpsError]:

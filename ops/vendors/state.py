@@ -16,7 +16,8 @@ from honeydue.clients.state import SECRET
 from honeydue.config.changes import Change, applied
 from honeydue.errors import OpsError
 from honeydue.release.store import STASH
-from ops.pulumi.stack import Exported, Stack
+from ops.pulumi.backend import Exported
+from ops.pulumi.stack import Stack
 from ops.terminal import say
 from ops.vendors.inventory import VENDORS, Existing, Vendors
 
@@ -37,7 +38,7 @@ def complete_state(stack: Stack) -> None:
     moment and run again. A vendor is needed only for what is created or was interrupted there."""
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
     vendors = Vendors(stack)
-    state = stack.export()
+    state = stack.backend.export()
     interrupted = _interrupted(state)
     unavailable = vendors.unavailable()
     for prefix, error in unavailable.items():
@@ -48,7 +49,10 @@ def complete_state(stack: Stack) -> None:
     _refresh(stack, state, asked)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
-        planned, state = {entry["urn"]: entry for entry in stack.planned()}, stack.export()
+        planned, state = (
+            {entry["urn"]: entry for entry in stack.engine.planned()},
+            stack.backend.export(),
+        )
         lost = list(_lost(planned, interrupted, vendors, state))
         if not lost:
             return
@@ -145,14 +149,16 @@ def note_applied(stack: Stack, change: Change) -> None:
     stack.forget()
     before = stack.releases().infrastructure
     after = applied(before, change)
-    if not before or after == before or pending_types(stack.state()):  # An import drops those.
+    if (
+        not before or after == before or pending_types(stack.backend.state())
+    ):  # An import drops those.
         return
-    state = stack.export()
+    state = stack.backend.export()
     for entry in state["resources"]:
         if entry["urn"].endswith(f"{STASH}::infrastructure"):
             for values in (entry["inputs"], entry["outputs"]):
                 values["input"] = _secret(json.dumps(after, sort_keys=True))
-    stack.replace_state(state)
+    stack.backend.replace_state(state)
 
 
 def drop_dead_links(state: Exported) -> None:
@@ -177,17 +183,17 @@ def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
     `pulumi refresh` asks with the tokens in the state. These can be revoked by now, so those of the
     settings take their place.
     """
-    settings = stack.config(secrets=True)
+    settings = stack.settings.decrypted()
     for provider in state["resources"]:
         if provider["type"] in TOKENS:
             name, setting = TOKENS[provider["type"]]
             for values in (provider["inputs"], provider["outputs"]):
                 values[name] = _secret(settings[setting])
     if state["resources"]:
-        stack.replace_state(state)
+        stack.backend.replace_state(state)
     at_vendors = [entry["urn"] for entry in state["resources"] if entry["type"].startswith(vendors)]
     if at_vendors:
-        stack.refresh(urns=at_vendors, quiet=True)
+        stack.engine.refresh(urns=at_vendors, quiet=True)
 
 
 def _secret(text: str) -> dict[str, str]:

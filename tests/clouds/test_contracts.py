@@ -8,7 +8,7 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
-from ops.commands.rebuild import forget
+from ops.cluster.rebuild import forget
 from ops.vendors.state import complete_state
 from rehearsal.standins import ZONES
 from tests.clouds.contract import Contract
@@ -24,13 +24,13 @@ def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) 
         program.write("edge.send_users(addresses, nodes.servers, after=nodes)\n")
     with lab.serving():
         stack = lab.stack
-        stack.set("honeydue:dns.adminEmails", ["me@honeydue.test"])
-        stack.set("honeydue:dns.adminHosts", ["admin"])
-        stack.preview()
-        stack.up(message="first")
-        state = stack.export()
+        stack.settings.set("honeydue:dns.adminEmails", ["me@honeydue.test"])
+        stack.settings.set("honeydue:dns.adminHosts", ["admin"])
+        stack.engine.preview()
+        stack.engine.up(message="first")
+        state = stack.backend.export()
         forget(state, "hcloud:", "cloudflare:")
-        stack.replace_state(state)
+        stack.backend.replace_state(state)
         complete_state(stack)
         assert not lab.differences()
 
@@ -43,10 +43,10 @@ def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) 
         hetzner.call("GET", f"/servers/{server['id']}/actions?sort=id:desc")
         cloudflare.rename([(cloudflare.records()[0], f"waiting.{min(cloudflare.zones())}")])
 
-        stack.set("honeydue:dns.adminEmails", ["you@honeydue.test"])
-        stack.set("honeydue:dns.clientLimit", 50)
-        stack.set("honeydue:operator.sshCidrs", [])
-        stack.set("honeydue:protect", "false")
+        stack.settings.set("honeydue:dns.adminEmails", ["you@honeydue.test"])
+        stack.settings.set("honeydue:dns.clientLimit", 50)
+        stack.settings.set("honeydue:operator.sshCidrs", [])
+        stack.settings.set("honeydue:protect", "false")
         for command in (("up", "--refresh"), ("destroy",)):
             code, output = lab.pulumi(*command, "--yes", "--skip-preview")
             assert code == 0, output

@@ -187,7 +187,9 @@ class Lab:
 
     def planned(self) -> list[str]:
         """What `up` would still change."""
-        return [f"{step.op} {step.urn}" for step in self.stack.preview() if step.op != "same"]
+        return [
+            f"{step.op} {step.urn}" for step in self.stack.engine.preview() if step.op != "same"
+        ]
 
     def differences(self) -> set[str]:
         """Ids that only a vendor has (orphans, duplicates), or only the state."""
@@ -203,7 +205,7 @@ class Lab:
         existing |= {id_ for kind in kinds for id_ in cloudflare.get(kind, ())}
         known = {
             resource["id"]
-            for resource in self.stack.export()["resources"]
+            for resource in self.stack.backend.export()["resources"]
             if resource["type"].startswith(("hcloud:", "cloudflare:"))
             and not resource.get("pendingReplacement")  # deleted already
             and not resource["type"].endswith(":ZoneSetting")  # a zone always has it

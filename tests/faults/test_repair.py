@@ -9,8 +9,8 @@ import httpx
 import pytest
 
 from honeydue.errors import OpsError
-from ops.commands.rebuild import forget
-from ops.pulumi.stack import Stack
+from ops.cluster.rebuild import forget
+from ops.pulumi.engine import Engine
 from ops.vendors.state import complete_state
 from rehearsal.environment import STACK
 from tests.faults.lab import FAILURES, Lab
@@ -30,7 +30,7 @@ def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
 
 @pytest.fixture
 def deployed(lab: Lab) -> Lab:
-    if not lab.stack.export()["resources"]:  # this test runs alone
+    if not lab.stack.backend.export()["resources"]:  # this test runs alone
         assert lab.up()[0] == 0
     return lab
 
@@ -42,7 +42,7 @@ def test_repair_does_not_adopt_a_foreign_resource_with_the_same_name(lab: Lab) -
     record = httpx.post(url, json=theirs, headers=credentials).raise_for_status().json()
     with pytest.raises(OpsError, match="PlacementGroup nodes-spread cannot be created"):
         complete_state(lab.stack)
-    assert not lab.stack.export()["resources"]
+    assert not lab.stack.backend.export()["resources"]
     httpx.delete(f"{url}/{record['placement_group']['id']}", headers=credentials).raise_for_status()
 
 
@@ -57,13 +57,13 @@ def test_repair_completes_what_a_kill_and_a_lost_answer_have_left(lab: Lab) -> N
 def test_repair_goes_on_wherever_it_was_killed(
     deployed: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    state = deployed.stack.export()
+    state = deployed.stack.backend.export()
     forget(state, "hcloud:")
-    deployed.stack.replace_state(state)
-    refresh = Stack.refresh
+    deployed.stack.backend.replace_state(state)
+    refresh = Engine.refresh
     for times in range(2):
         left = iter([refresh] * times)
-        monkeypatch.setattr(Stack, "refresh", lambda *a, left=left, **o: next(left)(*a, **o))
+        monkeypatch.setattr(Engine, "refresh", lambda *a, left=left, **o: next(left)(*a, **o))
         with pytest.raises(StopIteration):  # killed
             complete_state(deployed.stack)
     monkeypatch.undo()
@@ -78,8 +78,8 @@ def test_repair_asks_with_the_settings_tokens_when_the_old_ones_are_revoked(depl
         (deployed.cloudflare, "cloudflareToken"),
     ):
         key = f"honeydue:{setting}"
-        vendor.app.revoked.add(deployed.stack.config(secrets=True)[key])
-        deployed.stack.set(key, "n" * 64, secret=True)
+        vendor.app.revoked.add(deployed.stack.settings.decrypted()[key])
+        deployed.stack.settings.set(key, "n" * 64, secret=True)
     assert "unable to authenticate" in deployed.pulumi("refresh", "--yes", f"--stack={STACK}")[1]
     complete_state(deployed.stack)
     assert not deployed.differences()

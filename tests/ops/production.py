@@ -68,7 +68,7 @@ class Production:
     @property
     def release(self) -> str:
         """What the settings name."""
-        return str(self.stack.config()["honeydue:release"])
+        return str(self.stack.settings.written()["honeydue:release"])
 
     def objects(self, *objects: Any) -> None:
         """Puts them into the cluster."""

@@ -13,6 +13,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
+import yaml
 
 from honeydue.config import changes, go_yaml, mode
 from honeydue.errors import NoAnswerError, OpsError
@@ -20,7 +21,10 @@ from honeydue.release.record import History
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
+from ops.pulumi.cli import Cli
+from ops.pulumi.engine import Engine
 from ops.pulumi.failures import UpdateError
+from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
 from tests.program.fake_cluster import FakeCluster
 from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited
@@ -37,30 +41,18 @@ class Backend:
     meanwhile: Callable[[], object] = lambda: None
 
 
-class FakeStack(Stack):
-    def __init__(self, folder: Path) -> None:
-        super().__init__("prod", folder)
-        self.fake = Backend(Production().run(Production().plan(FIRST)))
-        self.api = FakeCluster()
-        self.file.write_text(go_yaml.dump({"config": FIRST}))
+class PlainSettings(StackSettings):
+    """Nothing is encrypted."""
 
-    def config(self, **_: bool) -> dict[str, Any]:  # Nothing is encrypted.
-        return super().config()
+    def decrypted(self) -> dict[str, Any]:
+        return self.written()
 
-    def set(self, path: str, value: Any, **_: bool) -> None:
-        super().set(path, value)
+    def set(self, path: str, new: Any, **_: bool) -> None:
+        super().set(path, new)
 
-    def state(self) -> dict[str, Any]:
-        return {"secrets_providers": {"type": "passphrase", "state": {"salt": ""}}}
 
-    def releases(self) -> History:
-        return self.fake.production.history
-
-    def connect(self) -> FakeCluster:
-        return self.api
-
-    def locked(self) -> None:
-        return None
+class FakeEngine(Engine):
+    fake: Backend
 
     def preview(self, *_: Any, **__: Any) -> list[Any]:
         return []
@@ -70,7 +62,7 @@ class FakeStack(Stack):
         if number := mode.rollback_target():
             plan = production.plan_rollback(str(number), code_only=mode.is_set(mode.CODE_ONLY))
         else:
-            plan = production.plan(self.config())
+            plan = production.plan(yaml.safe_load(self.settings_file.read_text())["config"])
         self.changes.append("api")
         self.fake.meanwhile()
         end = self.fake.ends.get(plan.release.commit, "passes")
@@ -78,8 +70,29 @@ class FakeStack(Stack):
         if end == "fails":
             raise UpdateError([("", "api: its new pod cannot start")])
 
+
+class FakeStack(Stack):
+    def __init__(self, folder: Path) -> None:
+        super().__init__("prod", folder)
+        cli = Cli("prod", folder)
+        state = {"secrets_providers": {"type": "passphrase", "state": {"salt": ""}}}
+        self.backend = mock.Mock(state=lambda: state, locked=lambda: None)
+        self.settings = PlainSettings(cli)
+        self.engine = engine = FakeEngine(cli, self.backend, self.settings.file, self.changes)
+        self.fake = engine.fake = Backend(Production().run(Production().plan(FIRST)))
+        self.api = FakeCluster()
+        self.settings.file.write_text(go_yaml.dump({"config": FIRST}))
+
+    def releases(self) -> History:
+        return self.fake.production.history
+
+    def connect(self) -> FakeCluster:
+        return self.api
+
     def edit(self, edits: dict[str, Any]) -> None:
-        self.file.write_text(go_yaml.dump({"config": edited(self.config(), edits)}))
+        self.settings.file.write_text(
+            go_yaml.dump({"config": edited(self.settings.written(), edits)})
+        )
 
     def release(self, commit: str, edits: dict[str, Any]) -> None:
         self.edit(edits)
@@ -89,7 +102,7 @@ class FakeStack(Stack):
         return changes.value(self.releases().config, f"honeydue:{path}")
 
     def is_as_its_file(self) -> bool:
-        return not self.fake.production.plan(self.config()).is_an_attempt
+        return not self.fake.production.plan(self.settings.written()).is_an_attempt
 
 
 @pytest.fixture
@@ -101,10 +114,10 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
 
 def refusal(stack: FakeStack, command: Callable[..., object], *words: str, **options: bool) -> str:
     """Return the error of a command that has changed nothing, in spite of --yes."""
-    before = (stack.releases(), stack.file.read_text())
+    before = (stack.releases(), stack.settings.file.read_text())
     with pytest.raises(OpsError) as refused:
         command(stack, *words, yes=True, **options)
-    assert (stack.releases(), stack.file.read_text()) == before
+    assert (stack.releases(), stack.settings.file.read_text()) == before
     return str(refused.value)
 
 
@@ -116,7 +129,9 @@ def test_a_deploy_leaves_the_same_history_as_pulumi_up(stack: FakeStack, capsys:
         before.plan(edited(FIRST, {**edits, "release": "bbbbbbb"}))
     )
     assert stack.is_as_its_file()
-    assert stack.config()["honeydue:images"] == stack.releases().records[0].release.digests
+    assert (
+        stack.settings.written()["honeydue:images"] == stack.releases().records[0].release.digests
+    )
     releases.show(stack)
     line = r"2 +2026-12-27 03:00 +anna@laptop +bbbbbbb +environment.EMAIL_PORT, commit"
     assert re.search(line, capsys.readouterr().out)
@@ -197,7 +212,7 @@ def test_an_older_settings_file_as_in_a_second_clone(stack: FakeStack, capsys: O
 
 def test_a_broken_settings_file_stops_no_rollback(stack: FakeStack, capsys: Output) -> None:
     stack.release("bbbbbbb", {})
-    stack.file.write_text("half an edit: {")
+    stack.settings.file.write_text("half an edit: {")
     rollback(stack, yes=True)
     assert stack.running() == "aaaaaaa"
     assert "was not written" in capsys.readouterr().out
@@ -216,11 +231,11 @@ def test_a_rollback_that_changes_hosts_is_refused_without_cloudflare(
 
 def test_a_failed_deploy_goes_back_and_leaves_the_file_alone(stack: FakeStack) -> None:
     stack.edit({"environment.EMAIL_PORT": "2525"})
-    text = stack.file.read_text()
+    text = stack.settings.file.read_text()
     assert deploy(stack, "badbad0", yes=True) == 3
     assert (stack.running(), stack.running("environment.EMAIL_PORT")) == ("aaaaaaa", None)
     assert not stack.releases().is_unfinished
-    assert stack.file.read_text() == text
+    assert stack.settings.file.read_text() == text
 
 
 def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
@@ -244,7 +259,7 @@ def test_an_edit_during_a_rollout_stays_and_is_not_deployed(stack: FakeStack) ->
     stack.fake.meanwhile = lambda: stack.edit({"environment.EMAIL_PORT": "2525"})
     stack.release("bbbbbbb", {})
     assert stack.running("environment.EMAIL_PORT") is None
-    assert "2525" in stack.file.read_text()
+    assert "2525" in stack.settings.file.read_text()
 
 
 @pytest.mark.parametrize("dry_run", [True, False])
@@ -253,7 +268,7 @@ def test_a_declined_deploy_changes_nothing(
 ) -> None:
     monkeypatch.setattr("ops.commands.deploy.confirmed", lambda *_, **__: False)
     assert deploy(stack, "bbbbbbb", dry_run=dry_run) == (0 if dry_run else 1)
-    assert (stack.running(), stack.config()) == ("aaaaaaa", FIRST)
+    assert (stack.running(), stack.settings.written()) == ("aaaaaaa", FIRST)
 
 
 def test_a_release_that_came_during_the_question_is_not_overwritten(
@@ -261,7 +276,7 @@ def test_a_release_that_came_during_the_question_is_not_overwritten(
 ) -> None:
     def yes_but_late(*_: object, **__: object) -> bool:
         stack.edit({"release": "ccccccc"})
-        stack.up()
+        stack.engine.up()
         return True
 
     monkeypatch.setattr("ops.commands.deploy.confirmed", yes_but_late)

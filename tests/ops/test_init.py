@@ -17,6 +17,7 @@ from honeydue.errors import OpsError
 from ops.commands import init
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
+from ops.setup import answers, questions
 from rehearsal import images
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.hetzner import HetznerStandIn
@@ -97,8 +98,8 @@ def test_a_new_stack_gets_the_newest_tried_k3s_although_stable_is_newer(
     monkeypatch.setenv("HONEYDUE_K3S", os.environ["HCLOUD_ENDPOINT"].replace("/v1", "/_rehearsal"))
     monkeypatch.setenv(passphrase.VALUE, "test")
     stack = Stack("prod", clone)
-    stack.create()
-    question = next(init._about_the_rest(stack))
+    stack.backend.create_stack()
+    question = next(questions.about_the_rest(stack))
     assert question.path == "honeydue:k3s"
     assert str(question.answer()).startswith("v1.36.6+k3s1@")
 
@@ -142,7 +143,7 @@ def test_hetzners_token_must_be_known_and_may_write(
     before = hetzner.app.store.snapshot()
     inject(hetzner.app, Fault("status", "POST", status=403, code="token_readonly"))
     answer("too short", HCLOUD, "H" * 64, HCLOUD)
-    assert init.hetzner_token() == HCLOUD
+    assert answers.hetzner_token() == HCLOUD
     output = capsys.readouterr().out
     assert output.count("Not taken") == 3
     assert "Read & Write" in output
@@ -156,7 +157,7 @@ def test_init_names_each_permission_that_the_cloudflare_token_lacks(
     for path in ("/zones/*/dns_records", "/certificates"):
         inject(cloudflare.app, Fault("status", path=path, status=403, code="10000"))
     answer("y" * 40, CLOUDFLARE, CLOUDFLARE)
-    assert init.cloudflare_token() == CLOUDFLARE
+    assert answers.cloudflare_token() == CLOUDFLARE
     output = capsys.readouterr().out
     assert "no token that Cloudflare knows" in output
     assert "lacks the permission DNS Edit, SSL and Certificates Edit" in output
@@ -166,14 +167,11 @@ def test_init_names_each_permission_that_the_cloudflare_token_lacks(
 def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
     answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    config = {
-        "docker:registryAuth": [{"address": "gitea.honeydue.test", "username": "admin"}],
-        "honeydue:registry": {"namespace": "admin"},
-    }
+    stack = Stack("prod", ROOT)  # The shipped settings name a registry.
     answer("unknown-token", "builds-token", "nodes-token", "nodes-token", "builds-token")
-    assert init.registry_token(config, "read") == "nodes-token"
+    assert answers.registry_token(stack, "read") == "nodes-token"
     assert "may also write" in capsys.readouterr().out
-    assert init.registry_token(config, "write") == "builds-token"
+    assert answers.registry_token(stack, "write") == "builds-token"
 
 
 @pytest.mark.usefixtures("hetzner", "cloudflare")
@@ -181,21 +179,23 @@ def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
     clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     stack = Stack("prod", clone)
-    stack.set("honeydue:services.api.database", {"DB_NAME": "name"})
-    stack.set("honeydue:services.api.environment", {"S3_BUCKET": "media", "LANGUAGE": "de"})
+    stack.settings.set("honeydue:services.api.database", {"DB_NAME": "name"})
+    stack.settings.set(
+        "honeydue:services.api.environment", {"S3_BUCKET": "media", "LANGUAGE": "de"}
+    )
     answer(
         *("notes", "no", "registry.acme.dev/acme", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
         *("builds-token", "nodes-token", "pg.vendor.net", "", "notes", "notes", "a-password"),
     )
     init.init(stack)
-    assert stack.settings().image_prefix == "registry.acme.dev/acme/notes"
-    assert not stack.settings().environment
+    assert stack.settings.checked().image_prefix == "registry.acme.dev/acme/notes"
+    assert not stack.settings.checked().environment
 
     staging = Stack("staging", clone)
     answer("", "1", "trial-media", HCLOUD, "pg.vendor.net", "", "trial", "trial", "b-password")
     init.init(staging)
     assert "LANGUAGE" in capsys.readouterr().out
-    settings = staging.settings()
+    settings = staging.settings.checked()
     values = settings.values_of(settings.services["api"])
     assert values == {"DB_NAME": "trial", "S3_BUCKET": "trial-media", "LANGUAGE": "de"}
     assert settings.cluster.name == "notes-staging"

@@ -18,7 +18,7 @@ from ops.cluster import lock
 from ops.cluster.lock import acquire_lock
 from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
-from ops.pulumi.stack import Stack
+from ops.pulumi.settings import StackSettings
 from tests.ops.production import Production
 
 
@@ -82,12 +82,12 @@ def test_pulumi_lock_acquired_during_the_question_is_not_broken(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     stack, names = mock.Mock(), ("anna", "ben")
-    stack.history.return_value = []
-    stack.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
+    stack.backend.history.return_value = []
+    stack.backend.locked = (LockedError("prod", [(name, "03:00")]) for name in names).__next__
     monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
     with pytest.raises(LockedError, match="ben"):
         lock.break_pulumi_lock(stack, force=False)
-    stack.unlock.assert_not_called()
+    stack.backend.unlock.assert_not_called()
 
 
 @pytest.mark.parametrize(("started", "removed"), [(("03:00", "03:00"), 1), (("03:00", "03:05"), 0)])
@@ -95,12 +95,12 @@ def test_pulumi_cloud_lock_is_recognized_although_its_relative_time_changes(
     monkeypatch: pytest.MonkeyPatch, started: tuple[str, str], removed: int
 ) -> None:
     stack, ages = mock.Mock(), ("10 seconds ago", "25 seconds ago")
-    stack.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
-    stack.locked = (LockedError("prod", [("anna", since)]) for since in ages).__next__
+    stack.backend.history.side_effect = [[mock.Mock(start_time=time)] for time in started]
+    stack.backend.locked = (LockedError("prod", [("anna", since)]) for since in ages).__next__
     monkeypatch.setattr(lock, "_was_killed", mock.Mock(side_effect=[True, False]))
     with suppress(LockedError):
         lock.break_pulumi_lock(stack, force=False)
-    assert stack.unlock.call_count == removed
+    assert stack.backend.unlock.call_count == removed
 
 
 @pytest.mark.parametrize("command", ["repair", "rebuild", "nodes restart"])
@@ -110,8 +110,8 @@ def test_yes_breaks_no_lock_of_another_machine(
     capsys: pytest.CaptureFixture[str],
     command: str,
 ) -> None:
-    monkeypatch.setattr(Stack, "settings", lambda _: mock.Mock())
-    monkeypatch.setattr("ops.commands.rebuild._show", mock.Mock())
+    monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
+    monkeypatch.setattr("ops.cluster.rebuild._show", mock.Mock())
     begun(production)
     assert cli.main([*command.split(), "--yes"]) == 1
     assert "by anna on laptop" in capsys.readouterr().err

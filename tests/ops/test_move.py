@@ -14,12 +14,12 @@ import pytest
 from honeydue.clients import cloudflare
 from honeydue.errors import OpsError
 from honeydue.moving import records
-from ops.commands import init
 from ops.moving import behaviour, command, routes
 from ops.moving.behaviour import Reply
 from ops.moving.egress import named_ports
 from ops.moving.redis import RedisCopy, RedisServer
 from ops.moving.values import is_harmless
+from ops.setup.location import describe_location
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.http import Listener
 from rehearsal.traffic.edge import find
@@ -216,10 +216,10 @@ def test_a_usual_argument_stays_readable(text: str) -> None:
 
 def test_init_says_that_a_database_in_america_is_far_from_nuremberg() -> None:
     known = mock.Mock(location="nbg1", database_host="ep-a-pooler.us-east-1.aws.neon.tech")
-    assert "Nuremberg" in init._location(known)
-    assert "honeydue:cluster.location ash" in init._location(known)
+    assert "Nuremberg" in describe_location(known)
+    assert "honeydue:cluster.location ash" in describe_location(known)
     known.location = "ash"
-    assert "pulumi" not in init._location(known)
+    assert "pulumi" not in describe_location(known)
 
 
 @pytest.mark.parametrize(

@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any, cast
+from typing import Any
+from unittest import mock
 
 import pytest
 from lightkube.resources.core_v1 import ConfigMap
@@ -15,13 +15,16 @@ from lightkube.resources.core_v1 import ConfigMap
 from honeydue.clients.kubernetes import NAME
 from honeydue.errors import OpsError
 from honeydue.k3s.releases import CARRIED
+from ops.cluster import node_steps
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import begin, unfinished
+from ops.cluster.node_steps import Maintenance
 from ops.commands import nodes
-from ops.commands.nodes import Maintenance, replace, restart, upgrade
-from ops.pulumi.stack import Stack
+from ops.commands.nodes import replace, restart, upgrade
+from ops.pulumi.settings import K3S, StackSettings
 from rehearsal.clouds.k3s import RELEASES
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
+from tests.ops.test_deploy import FakeStack
 from tests.program.fake_cluster import HEALTHY, SILENT, FakeCluster, node, pod
 
 NODES = ["honeydue-1", "honeydue-2", "honeydue-3"]
@@ -38,9 +41,7 @@ LOG = """\
 class Lab:
     """Three healthy managers. `events`: what happened to them, in order."""
 
-    stack: Stack
-
-    def __init__(self, hetzner: Running) -> None:
+    def __init__(self, hetzner: Running, folder: Path) -> None:
         self.events: list[str] = []
         self.applied: dict[str, Any] = {}
         """The infrastructure that a rollback would apply."""
@@ -49,19 +50,15 @@ class Lab:
             hetzner.ask("POST", "/servers", {"name": name, **BASE})
         hetzner.datacenter.reboot.side_effect = lambda machine: self.start("reboots", machine.name)
         hetzner.datacenter.rebuild.side_effect = lambda machine: self.start("is new", machine.name)
-        settings = {"honeydue:hcloudToken": TOKEN, "honeydue:k3s": str(CARRIED)}
-        self.stack = cast(
-            Stack,
-            SimpleNamespace(
-                changes=[],
-                config=lambda **_: settings,
-                planned_outputs=lambda _: {
-                    "userData": dict.fromkeys(NODES, settings["honeydue:k3s"])
-                },
-                set=settings.__setitem__,
-                connect=lambda: self.fake_cluster,
-                reveal=lambda text: text,
-            ),
+        self.stack = FakeStack(folder)
+        self.stack.settings.set("honeydue:hcloudToken", TOKEN)
+        self.stack.settings.set(K3S, str(CARRIED))
+        self.stack.settings.set("docker:registryAuth", None)
+        self.stack.api = self.fake_cluster
+        self.stack.engine = mock.Mock(
+            planned_outputs=lambda _: {
+                "userData": dict.fromkeys(NODES, self.stack.settings.get(K3S))
+            }
         )
 
     def start(self, how: str, name: str) -> None:
@@ -73,7 +70,7 @@ class Lab:
 @pytest.fixture
 def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
     with running(tmp_path) as hetzner:
-        fixture = Lab(hetzner)
+        fixture = Lab(hetzner, tmp_path)
         without_users: set[str] = set()
 
         def send_users(_: Maintenance, name: str, *, serves: bool) -> None:
@@ -85,6 +82,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
 
         monkeypatch.setenv("HCLOUD_ENDPOINT", hetzner.endpoint)
         monkeypatch.setenv("HONEYDUE_K3S", hetzner.endpoint.replace("/v1", "/_rehearsal"))
+        monkeypatch.setattr(StackSettings, "reveal", lambda _, text: text)
         monkeypatch.setattr(Losses, "of", lambda _: Losses(NODES))
         monkeypatch.setattr(nodes, "acquire_lock", lambda *_: nullcontext())
         monkeypatch.setattr(nodes, "break_cluster_lock", lambda *_, **__: None)
@@ -205,7 +203,7 @@ def test_an_upgrade_rebuilds_for_k3s_and_ubuntu_and_reboots_for_a_kernel(
         "honeydue-1": ("rebuild", f"K3s {CARRIED.version}"),
         "honeydue-2": ("reboot", "kernel 6.8.0-90"),
     }
-    monkeypatch.setattr(nodes, "NODE_IMAGE", "ubuntu-26.04")
+    monkeypatch.setattr(node_steps, "NODE_IMAGE", "ubuntu-26.04")
     assert at.behind(lab.fake_cluster.nodes())["honeydue-3"] == ("rebuild", "ubuntu-26.04")
 
 
@@ -215,8 +213,8 @@ def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
     assert upgrade(lab.stack, yes=True)
     assert lab.events == []
     assert upgrade(lab.stack, "v1.37", yes=True)
-    assert lab.stack.config()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'37' * 32}"
-    assert lab.applied == {"honeydue:k3s": lab.stack.config()["honeydue:k3s"]}
+    assert lab.stack.settings.written()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'37' * 32}"
+    assert lab.applied == {"honeydue:k3s": lab.stack.settings.written()["honeydue:k3s"]}
     assert lab.events == [event for name in NODES for event in one(name, "is new")]
     assert "not tried" in capsys.readouterr().out
 
@@ -229,7 +227,7 @@ def test_no_node_is_drained_for_a_k3s_that_it_could_not_install(
     for version, message in (("v1.38", "too far"), ("v1.37", "no release"), ("", "no checksum")):
         with pytest.raises(OpsError, match=message):
             upgrade(lab.stack, version, yes=True)
-    lab.stack.set("honeydue:k3s", f"v1.36.5+k3s1@sha256:{CARRIED.sha256}")
+    lab.stack.settings.set("honeydue:k3s", f"v1.36.5+k3s1@sha256:{CARRIED.sha256}")
     with pytest.raises(OpsError, match=RELEASES["v1.36.5+k3s1"]):
         replace(lab.stack, "honeydue-1", yes=True)
     assert lab.events == []
@@ -239,7 +237,9 @@ def test_no_node_is_drained_for_a_k3s_that_it_could_not_install(
 def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, away: str
 ) -> None:
-    lab.stack.set("docker:registryAuth", [{"address": "gitea", "username": "a", "password": "b"}])
+    lab.stack.settings.set(
+        "docker:registryAuth", [{"address": "gitea", "username": "a", "password": "b"}]
+    )
     lab.fake_cluster.others["deployments/api"] = {
         "image": f"gitea/a/honeydue-api@sha256:{'0' * 64}"
     }

@@ -12,7 +12,8 @@ import pytest
 from honeydue.errors import OpsError
 from ops.commands import rebuild
 from ops.commands.repair import repair
-from ops.pulumi.stack import Exported, Stack
+from ops.pulumi.backend import Exported
+from ops.pulumi.settings import StackSettings
 from ops.vendors.state import put
 from tests.ops.production import Production
 from tests.ops.test_lock import begun
@@ -44,8 +45,8 @@ def test_users_are_not_sent_to_a_node_that_is_just_replaced(production: Producti
 def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(Stack, "settings", lambda _: mock.Mock())
-    monkeypatch.setattr(rebuild, "_show", mock.Mock())
+    monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
+    monkeypatch.setattr("ops.cluster.rebuild._show", mock.Mock())
     begun(production, machine=socket.gethostname(), process=os.getppid())
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna"):
         rebuild.rebuild(production.stack, yes=True)

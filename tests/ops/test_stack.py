@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 
 from honeydue.errors import OpsError
-from ops.pulumi.stack import Stack, keep
+from ops.local_files import save_file
+from ops.pulumi.stack import Stack
 from ops.setup import staging
 from tests.ops.production import Production
 
@@ -24,13 +25,13 @@ config:
 
   honeydue:release: aaaaaaa   # the first
 """
-    production.stack.file.write_text(text)
-    production.stack.set("honeydue:release", "12e4567")  # YAML would read a number
-    assert production.stack.file.read_text() == text.replace("aaaaaaa  ", '"12e4567"')
+    production.stack.settings.file.write_text(text)
+    production.stack.settings.set("honeydue:release", "12e4567")  # YAML would read a number
+    assert production.stack.settings.file.read_text() == text.replace("aaaaaaa  ", '"12e4567"')
     assert production.release == "12e4567"
     pem = "-----BEGIN KEY-----\nabc\n-----END KEY-----\n"
-    production.stack.set("honeydue:secrets.KEY", pem, secret=True)
-    assert production.stack.config(secrets=True)["honeydue:secrets"] == {"KEY": pem}
+    production.stack.settings.set("honeydue:secrets.KEY", pem, secret=True)
+    assert production.stack.settings.decrypted()["honeydue:secrets"] == {"KEY": pem}
 
 
 @pytest.mark.parametrize(
@@ -43,22 +44,22 @@ config:
 )
 def test_a_file_in_another_form_is_right_afterwards(text: str, tmp_path: Path) -> None:
     stack = Stack("prod", tmp_path)
-    stack.file.write_text(text)
-    before = stack.config()
-    stack.set("honeydue:images", {"api": "1"})
-    stack.set("honeydue:dns.api", "0123")
+    stack.settings.file.write_text(text)
+    before = stack.settings.written()
+    stack.settings.set("honeydue:images", {"api": "1"})
+    stack.settings.set("honeydue:dns.api", "0123")
     changed = {"honeydue:images": {"api": "1"}, "honeydue:dns": {"api": "0123"}}
-    assert stack.config() == before | changed
+    assert stack.settings.written() == before | changed
 
 
 def test_a_full_disk_leaves_the_settings_whole(tmp_path: Path) -> None:
     stack, text = Stack("prod", tmp_path), "config:\n  honeydue:release: aaaaaaa\n"
-    stack.file.write_text(text)
+    stack.settings.file.write_text(text)
     usual = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (len(text) + 5, usual[1]))
     try:
         with pytest.raises(OpsError, match="is as before"):
-            stack.set("honeydue:images", {"api": "sha256:0"})
+            stack.settings.set("honeydue:images", {"api": "sha256:0"})
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, usual)
     assert [file.read_text() for file in tmp_path.iterdir()] == [text]
@@ -68,26 +69,26 @@ def test_pulumi_errors_name_their_fix(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(OpsError, match="has no stack other"):
-        Stack.open("other").history(1)
-    production.stack.set("honeydue:secrets.KEY", "value", secret=True)
+        Stack.open("other").backend.history(1)
+    production.stack.settings.set("honeydue:secrets.KEY", "value", secret=True)
     monkeypatch.setenv("PULUMI_CONFIG_PASSPHRASE", "wrong")
     with pytest.raises(OpsError, match="PULUMI_CONFIG_PASSPHRASE"):
-        production.stack.config(secrets=True)
+        production.stack.settings.decrypted()
     (production.folder / "bin" / "pulumi").write_text("#!/bin/sh\necho v3.100.0\n")
     (production.folder / "bin" / "pulumi").chmod(0o755)
     with pytest.raises(OpsError, match="too old"):
-        production.stack.preview()
+        production.stack.engine.preview()
 
 
 def test_state_import_refuses_after_a_concurrent_change(production: Production) -> None:
-    read = production.stack.export()
-    production.stack.replace_state(read)  # nothing has changed
-    production.stack.set("honeydue:release", "bbbbbbb")
-    production.stack.up(message="somebody else's")
-    newer = production.stack.export()
+    read = production.stack.backend.export()
+    production.stack.backend.replace_state(read)  # nothing has changed
+    production.stack.settings.set("honeydue:release", "bbbbbbb")
+    production.stack.engine.up(message="somebody else's")
+    newer = production.stack.backend.export()
     with pytest.raises(OpsError, match="has changed since it was read"):
-        production.stack.replace_state(read)
-    assert production.stack.export() == newer
+        production.stack.backend.replace_state(read)
+    assert production.stack.backend.export() == newer
 
 
 @pytest.mark.usefixtures("production")
@@ -107,11 +108,11 @@ def test_only_old_logs_are_deleted_and_no_kept_file_replaces_another(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
-    old = [keep(name, "") for name in ("Pulumi.prod.yaml", *["prod.log"] * 150)]
+    old = [save_file(name, "") for name in ("Pulumi.prod.yaml", *["prod.log"] * 150)]
     assert sum(file.exists() for file in {*old}) == 151
     for file in old:
         os.utime(file, (0, 0))
-    keep("prod.log", "")
+    save_file("prod.log", "")
     assert (old[0].exists(), sum(file.exists() for file in old[1:])) == (True, 100)
 
 
@@ -122,7 +123,7 @@ def test_pulumi_reads_a_commit_that_staging_has_copied_as_text(
     settings = f'config:\n  honeydue:release: "{commit}"\n  honeydue:dns: {{zone: a.test}}\n'
     settings += f'  honeydue:app: {{commit: "{commit}"}}\n'
     (production.folder / "Pulumi.prod.yaml").write_text(settings)
-    production.stack.file.unlink()
+    production.stack.settings.file.unlink()
     staging.begin(production.stack)
-    config = production.stack.config(secrets=True)
+    config = production.stack.settings.decrypted()
     assert (config["honeydue:release"], config["honeydue:app"]) == (commit, {"commit": commit})

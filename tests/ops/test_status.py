@@ -168,7 +168,7 @@ def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_s
 ) -> None:
     monkeypatch.setattr(Losses, "of", ASK_HETZNER)
     production.cluster.health["honeydue-1"] = SILENT
-    with production.stack.file.open("a") as settings:
+    with production.stack.settings.file.open("a") as settings:
         for setting in (f"hcloudToken: {TOKEN}", f"cloudflareToken: {TOKEN}", "dns: {zoneId: any}"):
             settings.write(f"  honeydue:{setting}\n")
     with running(tmp_path / "hetzner") as hetzner:

@@ -1,0 +1,40 @@
+"""The one way into this folder. Only ops/cli.py imports it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import Fact, Finding
+from honeydue.config.services import Table
+from honeydue.release.drift import Expected
+from ops.cluster import old_cluster
+from ops.moving import checks, progress, set_up
+from ops.moving.command import app
+from ops.pulumi.stack import Stack
+
+__all__ = ["app", "install"]
+
+
+class _OldCluster(old_cluster.OldCluster):
+    def take_over(self, stack: Stack, kubeconfig: str) -> None:
+        set_up.take_over(stack, kubeconfig)
+
+    def report(self, stack: Stack, kubeconfig: str) -> str:
+        return set_up.report(stack.settings.checked(), kubeconfig)
+
+    def unfinished_move(self, stack: Stack) -> str:
+        return progress.unfinished(stack)
+
+    def expected(self, stack: Stack, cluster: Cluster) -> Expected:
+        return progress.scaling(stack, cluster).expected
+
+    def check(
+        self, stack: Stack, cluster: Cluster | None, table: Table
+    ) -> Iterable[Fact | Finding]:
+        return checks.check(stack, cluster, table)
+
+
+def install() -> None:
+    """Let `init`, `repair` and `status` know of the old cluster."""
+    old_cluster.current = _OldCluster()

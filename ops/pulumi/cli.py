@@ -1,0 +1,70 @@
+"""Pulumi's own program, for one stack. Everything that can go wrong is an `OpsError`."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from pulumi import automation
+
+from honeydue.clients import processes
+from honeydue.config.stacks import PRODUCTION
+from ops.pulumi.failures import OLDEST_CLI, explain, explained
+
+
+class Cli:
+    """`folder` is that of Pulumi.yaml."""
+
+    def __init__(self, stack: str, folder: Path) -> None:
+        self.stack = stack
+        self.folder = folder
+
+    def run(self, *arguments: str, stdin: str | None = None) -> str:
+        """Run one of Pulumi's commands on this stack, and return its output."""
+        done = _pulumi(self.folder, *arguments, "--stack", self.stack, stdin=stdin)
+        if done.returncode:
+            raise explain(self.stack, done.stderr)
+        return done.stdout
+
+    def backend_url(self) -> str:
+        return str(json.loads(_pulumi(self.folder, "whoami", "--json").stdout)["url"])
+
+    @cached_property
+    def api(self) -> automation.Stack:
+        """The stack in the Automation API. To make it, Pulumi is asked for its version."""
+        with explained(self.stack):
+            command = _Command(version=OLDEST_CLI)
+            workspace = _Workspace(work_dir=str(self.folder), pulumi_command=command)
+            return automation.Stack.select(self.stack, workspace)
+
+
+class _Command(automation.PulumiCommand):
+    def run(self, args: list[str], *rest: Any, **options: Any) -> Any:
+        return super().run(["--non-interactive", *args], *rest, **options)
+
+
+class _Workspace(automation.LocalWorkspace):
+    def select_stack(self, stack_name: str) -> None:
+        """Does nothing: every command names its stack, and `pulumi stack select` stays the
+        operator's own choice."""
+
+    def stack_outputs(self, stack_name: str) -> automation.OutputMap:  # noqa: ARG002
+        """Skips a two-second call: `Stack` reads the outputs from the state."""
+        return {}
+
+
+def selected_stack(folder: Path) -> str:
+    """Return the stack that `pulumi stack select` chose, or else production."""
+    done = _pulumi(folder, "stack", "--show-name")
+    if done.returncode and "no stack selected" not in done.stderr:
+        raise explain(PRODUCTION, done.stderr)
+    return done.stdout.strip() or PRODUCTION
+
+
+def _pulumi(
+    folder: Path, *arguments: str, stdin: str | None = None
+) -> subprocess.CompletedProcess[str]:
+    return processes.run("pulumi", *arguments, "--non-interactive", stdin=stdin, folder=folder)

@@ -1,0 +1,232 @@
+"""The runs of Pulumi's engine: preview, up and refresh."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import runpy
+import signal
+import tempfile
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import chdir, contextmanager, suppress
+from functools import cached_property
+from pathlib import Path
+from typing import Any
+
+from pulumi import RunError, log
+from pulumi.automation import errors, events
+
+from ops.local_files import save_file
+from ops.pulumi.backend import Backend
+from ops.pulumi.cli import Cli
+from ops.pulumi.failures import UpdateError, explained, without_marks
+from ops.terminal import has_colors
+
+Step = events.StepEventMetadata  # op, urn, type, old, new, diffs
+OnEvent = Callable[[events.EngineEvent], None]
+
+
+class Engine:
+    """Methods raise OpsError. The text of a `quiet` run goes to `log`, and not to the terminal."""
+
+    def __init__(self, cli: Cli, backend: Backend, settings_file: Path, changes: list[str]) -> None:
+        self.settings_file = settings_file
+        self.changes = changes
+        """`up` adds the name of each resource that it changes."""
+        self.warnings: list[str] = []
+        """The warnings that quiet runs did not print."""
+        self._cli = cli
+        self._backend = backend
+
+    @cached_property
+    def log(self) -> Path:
+        return save_file(f"{self._cli.stack}.log", "")
+
+    def preview(self, *, quiet: bool = False, on_event: OnEvent | None = None) -> list[Step]:
+        """Return the steps that `up` would take. An unchanged resource has the `op` "same"."""
+        steps: list[Step] = []
+
+        def collect(event: events.EngineEvent) -> None:
+            if event.resource_pre_event:
+                steps.append(event.resource_pre_event.metadata)
+            if on_event:
+                on_event(event)
+
+        self._run(
+            self._cli.api.preview,
+            collect,
+            quiet=quiet,
+            program=self._program,
+            config_file=str(self.settings_file),
+        )
+        # Pulumi creates and deletes default providers by itself. They are no real changes.
+        return [step for step in steps if not re.search(r":providers:\w+::default", step.urn)]
+
+    def up(
+        self,
+        *,
+        message: str,
+        exclude: Sequence[str] = (),
+        on_event: OnEvent | None = None,
+        quiet: bool = False,
+    ) -> None:
+        """Apply the program without asking. `message` stays in the history."""
+
+        def note(event: events.EngineEvent) -> None:
+            self.changes += _change_in(event)
+            if on_event:
+                on_event(event)
+
+        self._backend.forget()
+        self._run(
+            self._cli.api.up,
+            note,
+            quiet=quiet,
+            message=message,
+            exclude=[*exclude],
+            program=self._program,
+            config_file=str(self.settings_file),
+            show_secrets=False,  # in a summary that nobody reads: it would take a second
+        )
+
+    def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
+        """Read what the vendors have into the state: of all resources, or of `urns` alone."""
+        self._backend.forget()
+        self._run(self._cli.api.refresh, None, quiet=quiet, target=urns)
+
+    def planned(self) -> list[dict[str, Any]]:
+        """Return what `up` would create, as entries of the state with encrypted secrets."""
+        steps, plans = self._plan()
+        # The list of steps has everything but secrets; the plan has the inputs, secrets encrypted.
+        return [
+            step["newState"] | {"inputs": plans[step["urn"]]["goal"]["inputDiff"].get("adds", {})}
+            for step in steps
+            if step["op"] in ("create", "create-replacement")
+        ]
+
+    def planned_outputs(self, component: str) -> dict[str, Any]:
+        """Return the outputs that this type of component would have, with encrypted secrets."""
+        _, plans = self._plan()
+        return next(p["state"] for urn, p in plans.items() if f"{component}::" in urn)
+
+    def _plan(self) -> tuple[list[dict[str, Any]], dict[str, Any]]:
+        """Return the steps of a preview, and the plan of each resource by its URN."""
+        with tempfile.TemporaryDirectory() as folder:
+            plan = Path(folder) / "plan.json"
+            preview = self._cli.api.preview
+            options = {"json": True, "plan": str(plan), "config_file": str(self.settings_file)}
+            shown = self._run(preview, None, quiet=True, **options)
+            return json.loads(shown.stdout)["steps"], json.loads(plan.read_text())["resourcePlans"]
+
+    def _program(self) -> None:
+        """The stack's own program, in this process: Pulumi would start another one for the preview
+        and for `up`, and each would take seconds to import the providers' types."""
+        with chdir(self._cli.folder):
+            try:
+                runpy.run_path("__main__.py")
+            except RunError as error:
+                # Pulumi prints twice what ends a program, and this can be a page of wrong settings.
+                log.error(str(error))
+                raise RunError("the program has stopped") from None
+
+    def _run(
+        self, run: Callable[..., Any], on_event: OnEvent | None, *, quiet: bool, **options: Any
+    ) -> Any:
+        diagnostics: list[events.DiagnosticEvent] = []
+
+        def watch(event: events.EngineEvent) -> None:
+            if diagnostic := event.diagnostic_event:
+                diagnostics.append(diagnostic)
+                if quiet and diagnostic.severity == "warning":
+                    self.warnings.append(without_marks(diagnostic.message))
+            if on_event:
+                on_event(event)
+
+        show = self._write_to_log if quiet else _print
+        color = "always" if has_colors() and not quiet else "never"
+        with explained(self._cli.stack), _pulumi_ends_first():
+            try:
+                return run(on_event=watch, on_output=show, on_error=show, color=color, **options)
+            except errors.CommandError as error:
+                failures = _failures(diagnostics)
+                if isinstance(error, errors.ConcurrentUpdateError) or not failures:
+                    raise
+                raise UpdateError(failures) from None
+
+    def _write_to_log(self, line: str) -> None:
+        with suppress(OSError), self.log.open("a") as file:  # A full disk must end no rollback.
+            print(line, file=file)
+
+
+def _print(line: str) -> None:
+    with suppress(OSError):
+        print(line, flush=True)
+
+
+def _failures(diagnostics: Sequence[events.DiagnosticEvent]) -> list[tuple[str, str]]:
+    failed = [diagnostic for diagnostic in diagnostics if diagnostic.severity == "error"]
+    return [(diagnostic.urn or "", without_marks(diagnostic.message)) for diagnostic in failed]
+
+
+def _change_in(event: events.EngineEvent) -> list[str]:
+    """The name of the resource that this event says is changed. Pods change as soon as their step
+    begins. A configuration changes nothing until a pod or a route names it."""
+    begun = event.resource_pre_event
+    done = event.res_outputs_event
+    if begun and begun.metadata.type.endswith(":Deployment"):
+        step = begun.metadata
+    elif done and done.metadata.type.startswith(("hcloud:", "cloudflare:", "kubernetes:")):
+        step = done.metadata
+    else:
+        return []
+    is_unused = (
+        step.type.endswith((":ConfigMap", ":Secret", ":Middleware")) and step.op.value != "update"
+    )
+    return [] if step.op.value == "same" or is_unused else [step.urn.rpartition("::")[2]]
+
+
+@contextmanager
+def variables(**values: str) -> Iterator[None]:
+    """Environment variables for the program, which runs in this process or in Pulumi's."""
+    before = {name: os.environ.get(name) for name in values}
+    os.environ.update(values)
+    try:
+        yield
+    finally:
+        for name, value in before.items():
+            if value is None:
+                del os.environ[name]
+            else:
+                os.environ[name] = value
+
+
+@contextmanager
+def _pulumi_ends_first() -> Iterator[None]:
+    """Ctrl-C reaches Pulumi by the terminal, and Pulumi finishes what it has begun. Leaving before
+    that would lose resources, so the interrupt is raised here only when Pulumi has ended. A closed
+    terminal ends neither: Pulumi inherits that SIGHUP is ignored."""
+    if threading.current_thread() is not threading.main_thread():
+        yield
+        return
+    interrupted = False
+
+    def remember(_number: int, _frame: object) -> None:
+        nonlocal interrupted
+        interrupted = True
+        with suppress(OSError):
+            os.write(2, b"\nPulumi first finishes what it has begun.\n")
+
+    before = {
+        signal.SIGINT: signal.signal(signal.SIGINT, remember),
+        signal.SIGTERM: signal.signal(signal.SIGTERM, remember),
+        signal.SIGHUP: signal.signal(signal.SIGHUP, signal.SIG_IGN),
+    }
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+        if interrupted:
+            raise KeyboardInterrupt

@@ -1,0 +1,169 @@
+"""Reads and writes Pulumi.<stack>.yaml as plain data. An edit keeps the operator's comments."""
+
+from __future__ import annotations
+
+import copy
+import difflib
+import json
+import os
+import re
+import shutil
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Final
+
+import yaml
+from ruamel.yaml import YAML
+from ruamel.yaml.comments import CommentedMap, CommentedSeq
+from ruamel.yaml.scalarstring import DoubleQuotedScalarString, LiteralScalarString
+
+from honeydue.config import stacks
+from honeydue.config.changes import ENCRYPTED, IMAGES, INHERITED_VALUES, RELEASE, Change, value
+from honeydue.errors import OpsError
+from ops.pulumi.cli import Cli
+
+_PLAIN: Final = (RELEASE, IMAGES)
+"""Settings without secrets, which each release writes."""
+_ENCRYPTED: Final = (*ENCRYPTED, INHERITED_VALUES)
+
+
+class SettingsFile:
+    """It keeps what it has decrypted until `forget`, because that takes a second."""
+
+    def __init__(self, cli: Cli) -> None:
+        self.file = cli.folder / f"Pulumi.{cli.stack}.yaml"
+        self._cli = cli
+        self._decrypted: dict[str, Any] | None = None
+
+    def written(self) -> dict[str, Any]:
+        """Return all settings by their keys. A secret stays encrypted, as `{"secure": "v1:…"}`."""
+        try:
+            with self.file.open() as file:
+                return (yaml.safe_load(file) or {}).get("config") or {}
+        except FileNotFoundError:
+            raise self._missing() from None
+        except yaml.YAMLError as error:
+            why = " ".join(str(error).split())
+            raise OpsError(f"{self.file.name} is not valid YAML", f"edit it: {why}") from None
+
+    def _missing(self) -> OpsError:
+        name = self._cli.stack
+        known = [file.stem.partition(".")[2] for file in self._cli.folder.glob("Pulumi.*.yaml")]
+        close = difflib.get_close_matches(name, known or [stacks.PRODUCTION], n=1, cutoff=0)[0]
+        what = f"there is no stack {name}: {self.file.name} is missing"
+        return OpsError(what, f"run the same with --stack {close}")
+
+    def decrypted(self) -> dict[str, Any]:
+        """Return the same with the secrets in clear. This needs the passphrase and the backend."""
+        if self._decrypted is None:
+            shown = self._cli.run(
+                "config", "--json", "--show-secrets", f"--config-file={self.file}"
+            )
+            entries = json.loads(shown)
+            config = {key: one.get("objectValue", one["value"]) for key, one in entries.items()}
+            cluster = config.get("honeydue:cluster") or {}
+            config["honeydue:cluster"] = {"name": stacks.cluster(self._cli.stack), **cluster}
+            self._decrypted = config
+        return self._decrypted
+
+    def forget(self) -> None:
+        """Decrypt the file again when it is needed next."""
+        self._decrypted = None
+
+    def reveal(self, secret: dict[str, str]) -> Any:
+        """Decrypt a secret of a plan or the state. Only `pulumi config get` can do that."""
+        settings = yaml.safe_load(self.file.read_text())
+        settings["config"] = {"honeydue:secret": {"secure": secret["ciphertext"]}}
+        with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
+            json.dump(settings, file)  # JSON is YAML
+            file.flush()
+            return json.loads(
+                self._cli.run("config", "get", "honeydue:secret", "--config-file", file.name)
+            )
+
+    def set(self, path: str, new: Any, *, secret: bool = False) -> None:
+        """Write a setting such as `honeydue:environment.EMAIL_PORT`, or remove it with None.
+
+        A secret goes by standard input, where no list of processes shows it.
+        """
+        config = self._decrypted
+        with self._new_file() as file:
+            if secret:  # Pulumi removes one line break from the end
+                words = ("config", "set", "--secret", "--path", path, f"--config-file={file}")
+                self._cli.run(*words, stdin=f"{new}\n")
+            else:
+                _edit(file, path, new)
+        if config is not None and path in _PLAIN:  # To decrypt again takes half a second.
+            self._decrypted = {key: config[key] for key in config if key != path}
+            self._decrypted |= {} if new is None else {path: copy.deepcopy(new)}
+
+    def write(self, change: Change) -> None:
+        """Write the values that differ. Each secret takes a second."""
+        has_secrets = any(path.startswith(_ENCRYPTED) for path in change)
+        now = self.decrypted() if has_secrets else self.written()
+        for path, new in change.items():
+            if new != value(now, path):
+                self.set(path, new, secret=new is not None and path.startswith(_ENCRYPTED))
+
+    @contextmanager
+    def _new_file(self) -> Iterator[Path]:
+        """Yield a copy of the settings file, which replaces it when it is complete. So a full
+        disk or a kill leaves the old file."""
+        self.written()  # refuses a file that is missing or no YAML
+        self.forget()
+        new = self.file.with_name(f".new-{os.getpid()}-{self.file.name}")
+        try:
+            shutil.copy(self.file, new)
+            yield new
+            with new.open("ab") as written:
+                os.fsync(written)
+            new.replace(self.file)
+        except OSError as error:
+            what = f"{self.file.name} cannot be written, and is as before: {error.strerror}"
+            raise OpsError(what, "correct that, then run the same again") from None
+        finally:
+            new.unlink(missing_ok=True)
+
+
+def _edit(file: Path, path: str, new: Any) -> None:
+    """Sets one value, or removes it (None). Keeps the comments, and needs no passphrase."""
+    editor = YAML()
+    editor.preserve_quotes = True
+    editor.width = 100_000
+    editor.indent(mapping=2, sequence=4, offset=2)
+    document = editor.load(file)
+    *parents, last = (int(key) if key.isdigit() else key for key in re.findall(r"[^.\[\]]+", path))
+    section = document["config"]
+    for key, below in pairwise([*parents, last]):
+        if isinstance(section, dict) and section.get(key) in (None, []):
+            section[key] = [None] if below == 0 else {}
+        section = section[key]
+    if new is None:
+        section.pop(last, None)
+    else:
+        section[last] = _quoted(new)
+    with file.open("w") as out:
+        editor.dump(document, out)
+
+
+def _quoted(item: Any, depth: int = 0) -> Any:
+    """Without quotes, Pulumi would read the commit 12e4567 as a number."""
+    if isinstance(item, str):
+        is_block = "\n" in item.strip() and re.fullmatch(r"\S[ -~\n]*", item)
+        return LiteralScalarString(item) if is_block else DoubleQuotedScalarString(item)
+    return _quoted_section(item, depth) if isinstance(item, dict | list) else item
+
+
+def _quoted_section(section: dict[str, Any] | list[Any], depth: int) -> Any:
+    """A short field of a row stays on one line."""
+    node: Any = (
+        CommentedMap({key: _quoted(item, depth + 1) for key, item in section.items()})
+        if isinstance(section, dict)
+        else CommentedSeq([_quoted(item, depth + 1) for item in section])
+    )
+    if depth > 1 and len(text := json.dumps(section)) < 80 and "\\n" not in text:
+        node.fa.set_flow_style()
+    return node

@@ -1,0 +1,186 @@
+"""The settings that a new stack needs, each with the way to its value."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
+from typing import Final, NamedTuple
+
+from honeydue.config import messages, services, settings, stacks, validators
+from honeydue.config.changes import PRESET, RELEASE, SERVICES, value
+from honeydue.config.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
+from honeydue.config.validators import filled_in
+from honeydue.config.variables import OF_REDIS, fingerprint
+from honeydue.images.checkout import Checkout
+from ops.pulumi.settings import K3S, READING_TOKEN, WRITING_TOKEN
+from ops.pulumi.stack import Stack
+from ops.setup import answers, staging
+from ops.terminal import ask
+from ops.vendors import k3s
+
+MISSING: Final = "CHANGE_ME"
+_AUTH: Final = "docker:registryAuth"
+BUCKET: Final = {
+    "endpoint": "The S3 endpoint for the backups, such as s3.us-west-004.backblazeb2.com",
+    "region": "Its region, such as us-west-004",
+    "bucket": "The name of an empty bucket there",
+    "accessKey": "The id of a key for that bucket",
+    "secretKey": "That key",
+}
+
+
+class Question(NamedTuple):
+    path: str  # of its setting
+    answer: Callable[[], str | int]  # finds the value, or asks for it
+    secret: bool = False
+
+
+def fill(stack: Stack, questions: Iterable[Question]) -> None:
+    """Answers the questions whose settings are missing."""
+    config = stack.settings.decrypted()
+    for question in questions:
+        if MISSING in str(value(config, question.path.removesuffix("[0]")) or MISSING):
+            answer = question.answer()
+            stack.settings.set(question.path, answer, secret=question.secret)
+            print(f"  {question.path}  {'set' if question.secret else answer}")
+
+
+def ask_about_the_product(stack: Stack) -> None:
+    """The shipped settings name honeyDue and its registry. No token may go there unasked."""
+    if "honeydue:hcloudToken" in stack.settings.written():
+        return
+    question = "The name of your product, after which servers and images are named"
+    name = ask(question, answers.rule(settings.ClusterName), stack.settings.cluster_name)
+    if name != stack.settings.cluster_name:
+        stack.settings.set("honeydue:cluster.name", name)
+        for index, _ in enumerate(stack.settings.get("honeydue:cluster.nodes") or ()):
+            stack.settings.set(f"honeydue:cluster.nodes[{index}].name", f"{name}-{index + 1}")
+    if name != stacks.APPLICATION and stack.settings.get(PRESET):
+        _ask_about_the_preset(stack)
+    if not is_honeydue(stack.settings.table):
+        _drop_placeholders_of_the_preset(stack)
+    if services.built(stack.settings.table) or stack.settings.get(_AUTH):
+        _ask_for_the_registry(stack)
+
+
+def _ask_about_the_preset(stack: Stack) -> None:
+    question = "Is it honeyDue's code, which gets the preset's defaults and checks? yes or no"
+    if ask(question, validators.one_of("yes", "no"), "no") == "no":
+        stack.settings.set(PRESET, None)
+
+
+def _drop_placeholders_of_the_preset(stack: Stack) -> None:
+    for path in (f"honeydue:environment.{variable.name}" for variable in ENVIRONMENT):
+        if stack.settings.get(path) == MISSING:
+            stack.settings.set(path, None)
+
+
+def _ask_for_the_registry(stack: Stack) -> None:
+    def check(answer: str) -> str:
+        address, _, namespace = answer.partition("/")
+        if answer != "none" or services.built(stack.settings.table):
+            validators.registry(address)
+            if not namespace:
+                raise ValueError("lacks the account after the host")
+            answers.rule(settings.Namespace)(namespace)
+        return answer
+
+    auth = stack.settings.get(f"{_AUTH}[0]") or {}
+    written = f"{auth.get('address')}/{stack.settings.registry_namespace}" if auth else ""
+    question = "Your registry and the account there, such as ghcr.io/acme; or none, without a build"
+    answer = ask(question, check, written)
+    if answer == "none":
+        stack.settings.set(_AUTH, None)
+    elif answer != written:
+        address, _, namespace = answer.partition("/")
+        user = ask(f"Your user name at {address}", answers.rule(settings.UserName), namespace)
+        stack.settings.set(_AUTH, [{"address": address, "username": user}])
+        stack.settings.set("honeydue:registry.namespace", namespace)
+
+
+def about_the_database(stack: Stack) -> Iterator[Question]:
+    table = stack.settings.table
+    has_backups = stack.settings.get("honeydue:database.backups") is not None
+    if not is_honeydue(table) and (has_backups or any(row.database for row in table.values())):
+        yield _about_a_field("database.host", "PostgreSQL's host, such as pg1.provider.net")
+        port = partial(ask, "Its port", validators.number(1, 65535), "5432")
+        yield Question("honeydue:database.port", lambda: int(port()))
+        yield _about_a_field("database.name", f"The name of the database of {stack.name}")
+        yield _about_a_field("database.user", "The application's user there")
+        yield _about_a_field("database.password", "That user's password")
+    if has_backups:
+        for part, question in BUCKET.items():
+            yield _about_a_field(f"database.backups.{part}", question)
+        random = partial(secrets.token_urlsafe, 48)
+        yield Question("honeydue:database.backups.password", random, secret=True)
+
+
+def _about_a_field(setting: str, question: str) -> Question:
+    field = messages.fields(settings.Settings)[tuple(setting.split("."))]
+    is_secret = messages.is_secret(field)
+    answer = partial(ask, question, answers.rule(field.rebuild_annotation()), hidden=is_secret)
+    return Question(f"honeydue:{setting}", answer, is_secret)
+
+
+def about_placeholders(stack: Stack) -> Iterator[Question]:
+    for path, text in staging.variables_in(stack.settings.written()):
+        if text == MISSING:
+            yield Question(path, partial(ask, path, filled_in))
+
+
+def about_the_vendors(stack: Stack) -> Iterator[Question]:
+    yield Question("honeydue:hcloudToken", answers.hetzner_token, secret=True)
+    yield Question("honeydue:cloudflareToken", answers.cloudflare_token, secret=True)
+    yield Question("honeydue:dns.zoneId", lambda: answers.zone_id(stack))
+
+
+def about_the_rest(stack: Stack) -> Iterator[Question]:
+    if not stack.outputs():
+        yield Question(K3S, lambda: str(k3s.newest_tried()))
+    yield Question("honeydue:operator.apiCidrs[0]", answers.own_address)
+    yield Question("honeydue:operator.sshPublicKey", lambda: answers.ssh_key(stack))
+    yield from _about_the_code(stack)
+    for variable in _needed(ENVIRONMENT, stack):
+        yield Question(f"honeydue:environment.{variable.name}", partial(answers.plain, variable))
+    if services.built(stack.settings.table):
+        yield Question(WRITING_TOKEN, partial(answers.registry_token, stack, "write"), secret=True)
+    if stack.settings.get(_AUTH):
+        yield Question(READING_TOKEN, partial(answers.registry_token, stack, "read"), secret=True)
+    for variable in _secrets(stack):
+        path = f"honeydue:secrets.{variable.name}"
+        yield Question(path, partial(answers.secret, variable), secret=True)
+
+
+def _about_the_code(stack: Stack) -> Iterator[Question]:
+    def head(row: services.Service | None = None) -> str:
+        return Checkout(stack.folder, stack.settings.written(), row).short("HEAD")
+
+    table = stack.settings.table
+    if own := [row.build for row in table.values() if row.build and not row.repository]:
+        yield Question("honeydue:app.path", lambda: answers.checkout(stack.folder, own))
+        yield Question(RELEASE, head)
+    for row in services.built(table):
+        if row.repository:
+            yield Question(f"{SERVICES}.{row.name}.build.commit", partial(head, row))
+
+
+def _secrets(stack: Stack) -> Iterable[Variable]:
+    """Return honeyDue's own secrets, and those that a row names."""
+    wanted = {variable.name: variable for variable in _needed(SECRETS, stack)}
+    for row in stack.settings.table.values():
+        for name in sorted(row.named_secrets - {*OF_REDIS}):
+            is_file = any(file.secret == name for file in row.files.values())
+            source = "< FILE" if is_file else ""
+            variable = Variable(name, filled_in, meaning=f"a secret of {row.name}", source=source)
+            wanted.setdefault(name, variable)
+    return wanted.values()
+
+
+def _needed(variables: Iterable[Variable], stack: Stack) -> Iterator[Variable]:
+    """Yield those that honeyDue needs, apart from those without which the old cluster ran."""
+    inherited = stack.settings.inherited
+    for variable in variables if is_honeydue(stack.settings.table) else ():
+        ran_without = fingerprint(variable.name, None) in inherited
+        if variable.required and not variable.default and not ran_without:
+            yield variable
