@@ -10,7 +10,7 @@ from honeydue.clients.pulumi_cli import warn_of_a_newer_cli
 from honeydue.clients.registry import read_only_credentials
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
-from honeydue.cloudflare.resources import CloudflareProvider
+from honeydue.cloudflare.provider import cloudflare_provider
 from honeydue.config.middlewares import expected_statuses
 from honeydue.config.services import urls
 from honeydue.errors import hide_interrupt_traceback
@@ -38,7 +38,7 @@ cluster, labels, protect = settings.cluster, settings.labels, settings.protect
 # Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.
 providers = [
     hetzner_provider(settings.hcloud_token),
-    CloudflareProvider("cloudflare", settings.cloudflare_token),
+    cloudflare_provider(settings.cloudflare_token),
     pulumi_tls.Provider("tls"),
     pulumi_random.Provider("random"),
     pulumi_command.Provider("command"),

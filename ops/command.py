@@ -14,7 +14,7 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 
-from honeydue.cloudflare.resources import OTHER_CREDENTIALS
+from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack

@@ -13,9 +13,9 @@ from pulumi_kubernetes.networking import v1 as networking
 
 from honeydue.application.traefik_middlewares import ANNOTATION
 from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Route
+from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace
 

@@ -14,7 +14,6 @@ import pulumi
 
 from honeydue.clients import state
 from honeydue.clients.cloudflare import CONSOLE, MADE_BY, Cloudflare, Record
-from honeydue.cloudflare.resources import CloudflareResource
 from honeydue.config import stacks
 from honeydue.config.settings import DnsSettings
 from honeydue.errors import OpsError
@@ -29,7 +28,7 @@ class HostClaim:
     stack: str
     cluster: str
 
-    def check(self, token: str, records: Sequence[CloudflareResource]) -> None:
+    def check(self, token: str, records: Sequence[pulumi.CustomResource]) -> None:
         """Asks Cloudflare when one of `records` is new."""
         ids = pulumi.Output.all(*(record.id for record in records))
 

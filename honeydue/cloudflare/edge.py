@@ -9,6 +9,7 @@ import pulumi
 from pydantic import SecretStr
 
 from honeydue.cloudflare.check_conflicts import HostClaim
+from honeydue.cloudflare.credentials import refuse_other_credentials
 from honeydue.cloudflare.protection import Protection, ProtectionArgs
 from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
@@ -40,9 +41,12 @@ class Edge(pulumi.ComponentResource):
     def __init__(
         self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        super().__init__("honeydue:cloudflare:Edge", name, None, opts)
-        self._name, self._args = name, args
-        dns, child = args.dns, pulumi.ResourceOptions(parent=self)
+        guarded = pulumi.ResourceOptions(transformations=[refuse_other_credentials])
+        super().__init__("honeydue:cloudflare:Edge", name, None, guarded.merge(opts))
+        self._name = name
+        self._args = args
+        dns = args.dns
+        child = pulumi.ResourceOptions(parent=self)
         self._token = args.token.get_secret_value()
         zone_args = ZoneArgs(dns=dns, hosts=args.hosts, token=self._token, shared=args.shared)
         self._zone = Zone(name, zone_args, child)

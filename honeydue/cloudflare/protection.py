@@ -7,10 +7,12 @@ from dataclasses import dataclass, field
 from functools import partial
 
 import pulumi
+import pulumi_cloudflare as cloudflare
 
 from honeydue.cloudflare import check_zone
-from honeydue.cloudflare.resources import CloudflareResource
 from honeydue.config.settings import DnsSettings, OperatorNetwork
+
+Rule = cloudflare.ZeroTrustAccessApplicationPolicyIncludeArgsDict
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -30,7 +32,7 @@ class Protection(pulumi.ComponentResource):
     ) -> None:
         # The type is a part of each child's URN, so it keeps the name that it had in version 1.0.
         super().__init__("honeydue:cloudflare:Guard", name, None, opts)
-        self._args, self._child = args, pulumi.ResourceOptions(parent=self)
+        self._args = args
         self._zone = check_zone.ZoneAccess(args.token, args.dns.zone_id)
         if args.dns.client_limit:
             self._limit_clients(f"{name}-client-limit", args.dns.client_limit)
@@ -46,10 +48,9 @@ class Protection(pulumi.ComponentResource):
         answers.
         """
         args = self._args
-        operator = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
-        people = [{"email": {"email": email}} for email in args.dns.admin_emails]
-        application = CloudflareResource(
-            "ZeroTrustAccessApplication",
+        operator: list[Rule] = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
+        people: list[Rule] = [{"email": {"email": email}} for email in args.dns.admin_emails]
+        application = cloudflare.ZeroTrustAccessApplication(
             f"{name}-{host}",
             zone_id=args.dns.zone_id,
             name=host,
@@ -68,7 +69,7 @@ class Protection(pulumi.ComponentResource):
         """The free plan has one rule for the whole zone. It can look at the path only, count by
         address only, and for ten seconds only
         (https://developers.cloudflare.com/waf/rate-limiting-rules/#availability)."""
-        rule = {
+        rule: cloudflare.RulesetRuleArgsDict = {
             "action": "block",
             "description": "One address asks the API too often",
             # The application's own paths are not known here. All of the API's begin with this.
@@ -80,15 +81,14 @@ class Protection(pulumi.ComponentResource):
                 "mitigation_timeout": 10,
             },
         }
-        ruleset = CloudflareResource(
-            "Ruleset",
+        ruleset = cloudflare.Ruleset(
             name,
             zone_id=self._args.dns.zone_id,
             name=self._args.cluster,  # a staging must not take production's for its own
             kind="zone",
             phase="http_ratelimit",
             rules=[rule],
-            opts=self._child,
+            opts=pulumi.ResourceOptions(parent=self),
         )
         check = partial(
             check_zone.rate_limit_problem, self._zone, self._args.stack, self._args.cluster

@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 import pulumi
+import pulumi_cloudflare as cloudflare
 
 from honeydue.clients import state
 from honeydue.clients.cloudflare import MADE_BY
-from honeydue.cloudflare.resources import CloudflareResource
 from honeydue.config.mode import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
 
@@ -32,7 +32,7 @@ class Dns(pulumi.ComponentResource):
     connection, so every node is in every name."""
 
     urls: tuple[str, ...]
-    records: list[CloudflareResource]
+    records: list[cloudflare.DnsRecord]
 
     def __init__(
         self, name: str, args: DnsArgs, opts: pulumi.ResourceOptions | None = None
@@ -49,8 +49,7 @@ class Dns(pulumi.ComponentResource):
                 if node.name in existing or not is_rollback():
                     after.append(args.servers[node.name])
                 for kind, content in (("A", node.ipv4), ("AAAA", node.ipv6)):
-                    record = CloudflareResource(
-                        "DnsRecord",
+                    record = cloudflare.DnsRecord(
                         f"{host}-{node.name}-{kind.lower()}",
                         zone_id=args.zone_id,
                         name=record_name,

@@ -2,31 +2,18 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Final
 
 import pulumi
+import pulumi_cloudflare as cloudflare
 import pulumi_tls as tls
 
 from honeydue.cloudflare import check_zone
-from honeydue.cloudflare.resources import CloudflareResource
 from honeydue.config.settings import DnsSettings
 
 ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
-EDGE_SECONDS: Final = 30  # until all of Cloudflare's machines know a changed setting of the zone
-
-_GIVEN: Final = Path(os.environ.get("HONEYDUE_ORIGIN_PULL_CA") or "-")
-ORIGIN_PULL_CA_URL: Final = (
-    "https://developers.cloudflare.com/ssl/static/authenticated_origin_pull_ca.pem"
-)
-ORIGIN_PULL_CA: Final = (
-    _GIVEN if _GIVEN.is_file() else Path(__file__).with_name("origin_pull_ca.pem")
-).read_text()
-"""The CA of the client certificate that Cloudflare shows to the nodes. It expires on 2029-11-01.
-HONEYDUE_ORIGIN_PULL_CA names another file, where a stand-in plays Cloudflare."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -76,14 +63,11 @@ class Zone(pulumi.ComponentResource):
         """Tells Cloudflare how to speak to the nodes, once they answer that way (`after`)."""
         return self._setting("ssl", self._args.dns.ssl, after)
 
-    def _setting(
-        self, setting: str, value: str | int, *after: pulumi.Resource
-    ) -> CloudflareResource:
+    def _setting(self, setting: str, value: str | int, *after: pulumi.Resource) -> pulumi.Resource:
         zone = check_zone.ZoneAccess(self._args.token, self._args.dns.zone_id)
         check_zone.warn_of_other_hosts(zone, self._args.hosts, setting, value)
         # Deleting a zone setting does nothing at Cloudflare: the last value stays.
-        return CloudflareResource(
-            "ZoneSetting",
+        return cloudflare.ZoneSetting(
             f"{self._name}-{setting.replace('_', '-')}",
             zone_id=self._args.dns.zone_id,
             setting_id=setting,
@@ -107,8 +91,7 @@ class Zone(pulumi.ComponentResource):
             opts=child,
         )
         # Not protected: choosing `flexible` deletes it, after Cloudflare has stopped using it.
-        certificate = CloudflareResource(
-            "OriginCaCertificate",
+        certificate = cloudflare.OriginCaCertificate(
             f"{name}-origin",
             csr=request.cert_request_pem,
             # Cloudflare gives them back sorted, and another order would be a replacement
@@ -116,7 +99,6 @@ class Zone(pulumi.ComponentResource):
             hostnames=names,
             request_type="origin-ecc",
             requested_validity=ORIGIN_DAYS,
-            certificate=None,
             opts=child,
         )
         return OriginPair(

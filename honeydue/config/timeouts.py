@@ -24,6 +24,9 @@ https://developers.cloudflare.com/fundamentals/reference/connection-limits/"""
 POD_IDLE_SECONDS: Final = 4
 """Traefik closes an idle connection to a pod after this time. Node.js closes after 5."""
 
+EDGE_SECONDS: Final = 30
+"""Until all of Cloudflare's machines know a changed setting of the zone."""
+
 OPTIONAL_SECONDS: Final = 4
 """How long a run waits for an answer that it can do without."""
 

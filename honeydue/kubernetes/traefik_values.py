@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import yaml
 
-from honeydue.cloudflare.zone import ORIGIN_PULL_CA
+from honeydue.cloudflare.origin_pull import ORIGIN_PULL_CA
 from honeydue.config import versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.timeouts import (

@@ -20,8 +20,8 @@ import typer
 from honeydue.clients import urls
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.log_lines import sanitize
-from honeydue.cloudflare.zone import EDGE_SECONDS
 from honeydue.config.settings import Move, Settings
+from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, side_of, users_of

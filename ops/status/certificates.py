@@ -12,7 +12,7 @@ from cryptography import x509
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Finding
-from honeydue.cloudflare.zone import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
+from honeydue.cloudflare.origin_pull import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
 
 SOON: Final = timedelta(days=60)
 URGENT: Final = timedelta(days=14)

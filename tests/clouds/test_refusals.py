@@ -14,7 +14,7 @@ from honeydue.clients import registry, tools, urls
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.https import stopped_by_cloudflare
-from honeydue.cloudflare.resources import OTHER_CREDENTIALS
+from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.errors import OpsError
 from rehearsal.clouds import cloudflare
 from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE

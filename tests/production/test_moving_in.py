@@ -42,7 +42,7 @@ def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     operator = Operator.in_folder(tmp_path_factory.mktemp("moving"))
     # The stand-in knows a changed record at once, and the sample sends nothing at the full hour.
     for name, wait, none in (
-        ("honeydue/cloudflare/zone.py", "EDGE_SECONDS: Final = 30", "EDGE_SECONDS: Final = 2"),
+        ("honeydue/config/timeouts.py", "EDGE_SECONDS: Final = 30", "EDGE_SECONDS: Final = 2"),
         ("ops/moving/command.py", "range(1, 55)", "range(60)"),
     ):
         file = operator.checkout / name

@@ -10,7 +10,7 @@ import pytest
 from cryptography import x509
 
 from honeydue.clients.kubernetes import FIELD_OWNER
-from honeydue.cloudflare.zone import ORIGIN_PULL_CA
+from honeydue.cloudflare.origin_pull import ORIGIN_PULL_CA
 from honeydue.config.changes import value
 from honeydue.config.versions import TRAEFIK_CHART
 from honeydue.k3s.releases import CARRIED
