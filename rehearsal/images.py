@@ -44,6 +44,12 @@ if [ "$4" = --target ]; then
     exit 1
   }}
 fi
+case "$*" in *--call=outline*) # It names each ARG of the file. Only the real one knows the stages.
+  [ "$4" = --file ] && dockerfile=$5
+  names=$(sed -n 's/^[[:space:]]*[Aa][Rr][Gg][[:space:]]//p' "$dockerfile" | tr -s ' \\t\\r' '\\n')
+  echo "{{\\"args\\": [$(echo "$names" | sed 's/=.*//; s/.*/{{"name": "&"}}/' | paste -sd,)]}}"
+  exit
+esac
 # A stage with a folder of its own is built as the sample's are.
 if [ -n "$stage" ] && [ -d "$3/$stage" ]; then
   own=$stage shared="go.mod internal"

@@ -14,12 +14,12 @@ from __future__ import annotations
 
 import fcntl
 import hashlib
-import io
 import json
 import os
 import re
 import signal
 import sys
+import tarfile
 import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -38,13 +38,16 @@ from honeydue.config.base import INHERITED
 from honeydue.config.mode import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError
-from honeydue.images import dockerfile
 
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
 READER: Final = "READER_AUTH_CONFIG"  # read-only credentials, in the form of DOCKER_AUTH_CONFIG
 SECRET: Final = "BUILD_SECRET_"  # begins the variable of a build secret, which may be called PATH
-LINK, SUBMODULE, EXECUTABLE = "120000", "160000", "100755"  # git's modes
+SUBMODULE: Final = "160000"  # git's mode
+AS_COMMITTED: Final = "* -export-ignore -export-subst -text -ident -filter !working-tree-encoding\n"
+PREDEFINED: Final = r"(?i:(HTTPS?|FTP|NO|ALL)_PROXY)|BUILDKIT_\w+|SOURCE_DATE_EPOCH"
+"""The build arguments that need no ARG."""
+LFS_POINTER_BYTES: Final = 1024  # A pointer is smaller.
 LFS_POINTER: Final = rb"version https://git-lfs\S+\n(?:ext-.*\n)*oid sha256:(\w+)\nsize \d+\n"
 
 # How buildx sums up a step that failed: its name, and its last lines. FROM only pulls an image.
@@ -290,47 +293,45 @@ def choose_builder() -> None:
 
 
 def export(app: str, release: str, folder: Path) -> Path:
-    """The commit's own files, with the same bytes and modes on every machine. Nothing else can get
-    into an image: no `.env` that lies in the checkout, and no change that is not committed.
+    """Return a folder with the commit's own files, with the same bytes and modes on every machine.
 
-    `git archive` would drop and change files as .gitattributes and git's settings say.
+    Nothing else can get into an image: no `.env` in the checkout, and no uncommitted change.
     """
+    archive = folder / "commit.tar"
+    write_archive(app, release, archive)
     context = folder.resolve() / "context"
     context.mkdir()
-    for name, mode, content in committed(app, release):
-        path = context / name
-        if os.path.lexists(path) or path.resolve() != path:
-            raise BuildError(
-                f"this disk cannot hold {name} beside the commit's other files",
-                "rename one of two files that differ only in case, and deploy that commit",
-            )
-        path.parent.mkdir(parents=True, exist_ok=True)
-        if mode == SUBMODULE:
-            path.mkdir()
-        elif mode == LINK:
-            path.symlink_to(os.fsdecode(content))
-        else:
-            path.write_bytes(from_lfs(app, name, content))
-            path.chmod(0o755 if mode == EXECUTABLE else 0o644)
-    for directory, _, _ in os.walk(context):
-        Path(directory).chmod(0o755)
+    context.chmod(0o755)
+    run("tar", "-xpf", str(archive), "-C", str(context))
+    with tarfile.open(archive) as opened:
+        members = opened.getmembers()
+    if len(members) != sum(1 for _ in context.rglob("*")):
+        raise BuildError(
+            "this disk cannot hold all files of the commit beside each other",
+            "rename one of two files that differ only in case, and deploy that commit",
+        )
+    for member in members:
+        if member.isfile() and member.size < LFS_POINTER_BYTES:
+            file = context / member.name
+            file.write_bytes(from_lfs(app, member.name, file.read_bytes()))
     return context
 
 
-def committed(app: str, release: str) -> Iterator[tuple[str, str, bytes]]:
-    """The path, mode and content of each file in a commit. A submodule has no content."""
+def write_archive(app: str, release: str, archive: Path) -> None:
+    """Run `git archive` in an empty repository that borrows the checkout's objects.
+
+    Its own attributes win over .gitattributes, by which git would drop and change files.
+    """
     git = ("git", "-C", app, "--no-replace-objects")
-    listing = os.fsdecode(run_binary([*git, "ls-tree", "-r", "-z", release]))
-    entries = re.findall(r"(\d+) \w+ (\w+)\t([^\0]+)\0", listing)
-    wanted = "".join(f"{blob}\n" for mode, blob, _ in entries if mode != SUBMODULE)
-    blobs = io.BytesIO(run_binary([*git, "cat-file", "--batch"], stdin=wanted.encode()))
-    for mode, _, name in entries:
-        if mode == SUBMODULE:
-            yield name, mode, b""
-        elif (size := blobs.readline().split()[-1]).isdigit():
-            yield name, mode, blobs.read(int(size) + 1)[:-1]
-        else:
-            raise BuildError(f"the checkout {app} has lost {name} of {release}", "clone it again")
+    run(*git, "cat-file", "-e", f"{release}^{{tree}}")
+    asked = ("--show-object-format", "--path-format=absolute", "--git-path", "objects")
+    hashes, objects, tree = run(*git, "rev-parse", *asked, f"{release}:./").splitlines()
+    bare = archive.with_name("repository")
+    run("git", "init", "--bare", "--template=", f"--object-format={hashes}", str(bare))
+    (bare / "objects/info/alternates").write_text(f"{objects}\n")
+    (bare / "info").mkdir()
+    (bare / "info/attributes").write_text(AS_COMMITTED)
+    run("git", f"--git-dir={bare}", "-c", "tar.umask=022", "archive", f"--output={archive}", tree)
 
 
 def from_lfs(app: str, name: str, content: bytes) -> bytes:
@@ -374,32 +375,47 @@ def left_out(app: str) -> list[str]:
 def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Image]) -> None:
     """Docker drops a build argument that no stage of the image declares. A page would then have no
     API, or another stack's."""
-    dropped: dict[str, list[str]] = {}
     for image in request.images:
-        if not (file := context / image.dockerfile).is_file():
+        if not (context / image.dockerfile).is_file():
             raise BuildError(
                 f"the commit has no file {image.dockerfile}, from which {image.row} is built",
                 f"pulumi config set --path honeydue:services.{image.row}.build.dockerfile FILE",
             )
-        text = file.read_text("utf-8-sig", errors="replace")
-        dropped[image.row] = dockerfile.dropped(text, image.target, image.arguments)
     with_pages = [image for image in request.images if image.has_pages]
     for image in missing:
-        for name in dropped[image.row]:
-            stage = f"the stage {image.target}" if image.target else "the last stage"
-            cause = f"does not reach {stage} of {image.dockerfile}, from which {image.row} is built"
-            fix = f"write `ARG {name}` in the stage that uses it, after FROM; deploy that commit"
-            if name not in image.shared:
-                setting = f"honeydue:services.{image.row}.build.args"
-                raise BuildError(
-                    f"{name} of {setting} {cause}",
-                    f"{fix}. If nothing uses it: pulumi config rm --path '{setting}[\"{name}\"]'",
-                )
-            reaches_no_page = all(name in dropped[other.row] for other in with_pages)
-            if image.has_pages and reaches_no_page and is_read(context, name):
-                raise BuildError(
-                    f"the application reads honeydue:environment.{name}. It {cause}", fix
-                )
+        if image.has_pages or image.arguments.keys() - image.shared:
+            check_arguments(context, image, [other for other in with_pages if other != image])
+
+
+def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> None:
+    """`others`: the other images with pages. A shared argument may be meant for one of them."""
+    stage = f"the stage {image.target}" if image.target else "the last stage"
+    cause = f"does not reach {stage} of {image.dockerfile}, from which {image.row} is built"
+    for name in dropped_arguments(context, image):
+        fix = f"write `ARG {name}` in the stage that uses it, after FROM; deploy that commit"
+        if name not in image.shared:
+            setting = f"honeydue:services.{image.row}.build.args"
+            raise BuildError(
+                f"{name} of {setting} {cause}",
+                f"{fix}. If nothing uses it: pulumi config rm --path '{setting}[\"{name}\"]'",
+            )
+        is_needed = image.has_pages and is_read(context, name)
+        if is_needed and all(name in dropped_arguments(context, other) for other in others):
+            raise BuildError(f"the application reads honeydue:environment.{name}. It {cause}", fix)
+
+
+def dropped_arguments(context: Path, image: Image) -> list[str]:
+    """Ask the builder which arguments neither the image's stage sees, nor one that it needs."""
+    if not image.arguments:
+        return []
+    try:
+        outline = json.loads(buildx(*build_command(image, context), "--call=outline,format=json"))
+    except BuildError:  # Then the build fails too, and says why.
+        return []
+    used = {argument["name"] for argument in outline.get("args") or ()}
+    return [
+        name for name in image.arguments if name not in used and not re.fullmatch(PREDEFINED, name)
+    ]
 
 
 def is_read(context: Path, variable: str) -> bool:
@@ -424,14 +440,21 @@ def build(context: Path, image: Image, tag: str) -> str:
         return export_image(image, context, f"{push},source-date-epoch={date}")
 
 
-def export_image(image: Image, context: Path, output: str) -> str:
-    """Its digest. What is built already comes from the builder's cache."""
-    metadata = context.parent / f"{image.row}.json"
-    buildx(
+def build_command(image: Image, context: Path) -> list[str]:
+    """Return the words for buildx that say what is built."""
+    return [
         "build", str(context / image.context),
         *(("--target", image.target) if image.target else ()),
         "--file", str(context / image.dockerfile), "--platform", "linux/amd64",
         *(f"--build-arg={name}={value}" for name, value in image.arguments.items()),
+    ]  # fmt: skip
+
+
+def export_image(image: Image, context: Path, output: str) -> str:
+    """Its digest. What is built already comes from the builder's cache."""
+    metadata = context.parent / f"{image.row}.json"
+    buildx(
+        *build_command(image, context),
         *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),
         # No provenance, which would say when it was built.
         "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
@@ -454,8 +477,8 @@ def scan(image: str) -> None:
         DOCKER_AUTH_CONFIG=os.environ[READER])  # fmt: skip
 
 
-def buildx(*arguments: str, **secret: str) -> None:
-    run("docker", "buildx", *arguments, **secret)
+def buildx(*arguments: str, **secret: str) -> str:
+    return run("docker", "buildx", *arguments, **secret)
 
 
 def run(*command: str, **secret: str) -> str:

@@ -22,7 +22,7 @@ from typing import Any, Final
 import pytest
 
 from honeydue.clients.registry import Credentials
-from honeydue.images import build, dockerfile
+from honeydue.images import build
 from honeydue.images.build import BuildRequest, Image
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
@@ -46,7 +46,11 @@ STANDIN: Final = """\
         if part in line:
             print(text, file=sys.stderr)
             sys.exit(code)
-    if words[:2] == ["buildx", "build"]:
+    if "--call=outline,format=json" in words:  # tests/registry asks the real one.
+        text = pathlib.Path(words[words.index("--file") + 1]).read_text()
+        stage = text.partition("AS " + words[words.index("--target") + 1])[2].partition("FROM")[0]
+        print(json.dumps({{"args": [{{"name": name}} for name in re.findall("ARG (.+)", stage)]}}))
+    elif words[:2] == ["buildx", "build"]:
         service = words[words.index("--target") + 1]
         files = sorted(path for path in pathlib.Path(words[2]).rglob("*") if path.is_file())
         content = "".join(f"{{path.name}} {{path.stat().st_mode:o}} {{path.read_text()}}"
@@ -403,39 +407,7 @@ def test_an_argument_that_nothing_uses_is_refused_only_when_the_row_names_it(
     output = workspace.run().stderr
     assert "VERSION of honeydue:services.api.build.args does not reach the stage api" in output
     assert "pulumi config rm" in output
-    assert not [call for call in workspace.calls if "buildx build" in call]
-
-
-@pytest.mark.parametrize(
-    ("text", "reaches"),
-    [
-        ("ARG X\nFROM a AS app", False),
-        ("ARG X\nFROM a AS app\nARG X", True),
-        ("ARG X\nFROM a:${X} AS app", True),
-        ("ARG X\nFROM a:$X AS other\nFROM a AS app", False),
-        ("ARG X\nARG IMAGE=a:$X\nFROM $IMAGE AS app", True),
-        ("FROM a AS app\nFROM a AS other\nARG X", False),
-        ("FROM a AS b\nARG X\nFROM a AS app", False),
-        ("from a as B\narg Y=1 X\nfrom --platform=linux b as App", True),
-        ("FROM a AS b\nARG X\nFROM b AS c\nFROM a AS app\nCOPY --link --from=c / /", True),
-        ("FROM a\nARG X\nFROM a AS app\nCOPY --from=0 / /", True),
-        ("FROM a AS b\nARG X\nFROM a AS app\nRUN --mount=type=bind,from=b,target=/b ls", True),
-        ("FROM a AS b-amd64\nARG X\nFROM b-$TARGETARCH AS app", True),
-        ("ARG BASE=a\nFROM a AS b\nARG X\nFROM $BASE AS app", False),
-        ("FROM a AS app\r\nARG Y \\\r\n# why\r\n\r\n  X\r\n", True),
-        ("# escape=`\nFROM a AS app\nARG Y `\n X", True),
-        ('FROM a AS app\n# ARG X\nARG XY Y="a X"\nRUN echo \\\n ARG X', False),
-        ("FROM a AS app\nCOPY <<-'END' /file\nARG X\n\tEND", False),
-        ("FROM a AS app\nRUN cat <<END\nFROM b\nEND\nRUN echo 'a <<b'\nARG X", True),
-    ],
-)
-def test_an_argument_reaches_the_stages_that_docker_gives_it_to(text: str, reaches: bool) -> None:
-    arguments = {"X": "1", "https_proxy": "needs no ARG"}
-    assert dockerfile.dropped(text, "app", arguments) == ([] if reaches else ["X"])
-
-
-def test_without_a_target_the_last_stage_counts() -> None:
-    assert dockerfile.dropped("FROM a\nARG X\nFROM a\nARG Y", None, {"X": "", "Y": ""}) == ["X"]
+    assert not [call for call in workspace.calls if "--output" in call]
 
 
 def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspace) -> None:

@@ -14,6 +14,7 @@ import pytest
 
 from honeydue.clients import registry
 from honeydue.clients.registry import Credentials
+from honeydue.images import build
 from honeydue.images.build import READER, SECRET, BuildRequest, Image
 from rehearsal import images
 from rehearsal.home import REPOSITORY, Home
@@ -173,3 +174,24 @@ def test_a_step_reads_a_build_secret_and_its_failure_is_named_without_it(
     assert "canary" not in private
     assert "the build of web failed in Dockerfile.private, at [private 2/2] RUN" in private
     assert "at [incomplete 1/1] COPY nothing /" in said("incomplete")
+
+
+@pytest.mark.parametrize(
+    ("text", "reaches"),
+    [
+        ("ARG X\nFROM scratch AS app", False),
+        ("ARG X\nFROM scratch AS app\nARG X", True),
+        ("ARG X\nFROM scratch AS b1\nFROM b$X AS app", True),
+        ("FROM scratch AS b\nARG X\nFROM scratch AS app", False),
+        ("FROM scratch AS b\nARG X\nFROM b AS c\nFROM scratch AS app\nCOPY --from=c / /", True),
+        ("FROM scratch AS b\nONBUILD ARG X\nFROM b AS app", True),
+    ],
+)
+def test_the_builder_says_which_arguments_reach_a_stage(
+    operator: Operator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, reaches: bool
+) -> None:
+    monkeypatch.setenv("PATH", operator.environment["PATH"])
+    monkeypatch.setenv("BUILDX_BUILDER", build.BUILDER)
+    (tmp_path / "Dockerfile").write_text(text)
+    image = Image(row="app", target="app", arguments={"X": "1", "Y": "2", "https_proxy": "none"})
+    assert build.dropped_arguments(tmp_path, image) == (["Y"] if reaches else ["X", "Y"])
