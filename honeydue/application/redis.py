@@ -23,8 +23,8 @@ from honeydue.application.redis_manifests import (
 )
 from honeydue.application.rollout import SKIP_AWAIT, Steps, workload_annotations
 from honeydue.config.hashing import content_hash
+from honeydue.config.redis import RedisSettings
 from honeydue.config.services import REDIS_PEERS
-from honeydue.config.settings import RedisSettings
 from honeydue.kubernetes.manifests import encoded, metadata, name_of
 from honeydue.kubernetes.namespace import Namespace
 

@@ -13,7 +13,7 @@ from pulumi_kubernetes.core import v1 as core
 
 from honeydue.clients.kubernetes import DEFAULT_CONTAINER, HANDS_OVER, NAME, NAMESPACE
 from honeydue.config import services
-from honeydue.config.settings import RedisSettings
+from honeydue.config.redis import RedisSettings
 from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes import manifests

@@ -15,7 +15,7 @@ import pulumi
 from honeydue.clients import state
 from honeydue.clients.cloudflare import CONSOLE, MADE_BY, Cloudflare, Record
 from honeydue.config import stacks
-from honeydue.config.settings import DnsSettings
+from honeydue.config.dns import DnsSettings
 from honeydue.errors import OpsError
 
 

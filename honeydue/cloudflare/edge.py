@@ -13,8 +13,9 @@ from honeydue.cloudflare.credentials import refuse_other_credentials
 from honeydue.cloudflare.protection import Protection, ProtectionArgs
 from honeydue.cloudflare.records import Dns, DnsArgs
 from honeydue.cloudflare.zone import OriginPair, Zone, ZoneArgs
+from honeydue.config.cluster import OperatorNetwork
+from honeydue.config.dns import DnsSettings
 from honeydue.config.mode import is_rollback
-from honeydue.config.settings import DnsSettings, OperatorNetwork
 from honeydue.hetzner.addresses import NodeAddress
 
 

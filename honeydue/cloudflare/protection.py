@@ -10,7 +10,8 @@ import pulumi
 import pulumi_cloudflare as cloudflare
 
 from honeydue.cloudflare import check_zone
-from honeydue.config.settings import DnsSettings, OperatorNetwork
+from honeydue.config.cluster import OperatorNetwork
+from honeydue.config.dns import DnsSettings
 
 Rule = cloudflare.ZeroTrustAccessApplicationPolicyIncludeArgsDict
 

@@ -33,6 +33,11 @@ class Advice(str):
     """A whole fix, used in place of the right value. `{stack}` becomes the stack's name."""
 
 
+def names_in(place: Place) -> tuple[str, ...]:
+    """Return a place without the numbers of lists."""
+    return tuple(part for part in place if isinstance(part, str))
+
+
 def refuse(*errors: Error) -> None:
     """Lets a validator of pydantic raise several errors at once, each at its own place."""
     details = [

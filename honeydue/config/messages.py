@@ -14,7 +14,7 @@ from typing import Final, Union, get_args, get_origin
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
-from honeydue.config.base import REMOVE, Advice, Error, Place, as_text
+from honeydue.config.base import REMOVE, Advice, Error, Place, as_text, names_in
 from honeydue.config.preset import ENVIRONMENT, SECRETS
 from honeydue.config.services import MountedFile, Row
 
@@ -86,7 +86,7 @@ def is_secret(field: FieldInfo) -> bool:
 def explain(error: Error, known: Fields, stack: str) -> Problem:
     """Adds the command that fixes it. `known`: `fields(Settings)`."""
     place, cause, right = error
-    names = tuple(part for part in place if isinstance(part, str))
+    names = names_in(place)
     if not all(re.fullmatch(_NAME, name, re.ASCII) for name in names):
         # Such a name may be a secret that was pasted there, so it is not shown.
         shown = takewhile(lambda part: re.fullmatch(rf"{_NAME}|\d+", str(part), re.ASCII), place)
@@ -123,9 +123,11 @@ def _in_a_section(
 def _in_a_row(error: Error, stack: str) -> tuple[str, str]:
     """The cause and the fix, for a place that begins with `services` and a row's name."""
     place, cause, _ = error
-    names, known = tuple(part for part in place[2:] if isinstance(part, str)), fields(Row)
+    names = names_in(place[2:])
+    known = fields(Row)
     if names[:1] == ("files",):
-        names, known = names[2:], fields(MountedFile)
+        names = names[2:]
+        known = fields(MountedFile)
     elif len(names) > 1 and names[:-1] in known and not _keys_in(names[:-1], known):
         return cause, _set(place, "VALUE", stack)  # one of its variables
     field = known.get(names)
@@ -169,18 +171,19 @@ def _set_field(place: Place, field: FieldInfo, right: str, stack: str) -> str:
 
 
 def _remove(place: Place, stack: str) -> str:
-    return f"pulumi config rm -s {stack} {'--path ' * bool(place[1:])}{_quoted(place)}"
+    return f"pulumi config rm -s {stack} {_quoted(place)}"
 
 
 def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
     """The command. `value` may also be a file (`< ca.pem`) or a program (`openssl … |`)."""
-    words = ["pulumi config set", f"-s {stack}", "--secret" * secret, "--path" * bool(place[1:])]
-    command = " ".join([*filter(None, words), _quoted(place)])
+    option = " --secret" if secret else ""
+    command = f"pulumi config set -s {stack}{option} {_quoted(place)}"
     return f"{value} {command}" if value.endswith("|") else f"{command} {value}".strip()
 
 
 def _quoted(place: Place) -> str:
-    return shlex.quote(_key(place))
+    key = shlex.quote(_key(place))
+    return f"--path {key}" if place[1:] else key
 
 
 def _key(place: Place) -> str:

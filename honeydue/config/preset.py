@@ -241,7 +241,7 @@ def too_many_connections(
             f"is too much: {_database_pods(rows)} pods run during a rollout, and "
             f"database.maxConnections is {database.max_connections}. Raise that, or lower this"
         )
-        yield (CONNECTIONS,), cause, str(share)
+        yield ("environment", CONNECTIONS), cause, str(share)
 
 
 def _database_pods(rows: Table) -> int:

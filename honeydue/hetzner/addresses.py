@@ -14,7 +14,7 @@ from ipaddress import IPv6Address
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.config.settings import ClusterSettings
+from honeydue.config.cluster import ClusterSettings
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -15,8 +15,8 @@ from pydantic import SecretStr
 
 from honeydue.clients import state
 from honeydue.clients.hetzner import Hetzner, Resource
+from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rollback
-from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError, OpsError
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import end_of_life_warning

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.config.settings import Operator
+from honeydue.config.cluster import Operator
 
 ANYWHERE = ("0.0.0.0/0", "::/0")
 

@@ -14,8 +14,8 @@ from honeydue.clients import state
 from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import Hetzner, Resource
 from honeydue.clients.waiting import wait_until
+from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rollback
-from honeydue.config.settings import ClusterSettings
 from honeydue.errors import NodeError
 from honeydue.hetzner.check_plan import Project, new_servers
 from honeydue.k3s.releases import K3s, check_step

@@ -15,7 +15,7 @@ import pulumi
 
 from honeydue.clients.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.hetzner import Hetzner
-from honeydue.config.settings import ClusterSettings
+from honeydue.config.cluster import ClusterSettings
 from honeydue.errors import NodeError
 
 

@@ -9,7 +9,7 @@ import pulumi
 import pulumi_hcloud as hcloud
 
 from honeydue.config import networks
-from honeydue.config.settings import ClusterSettings
+from honeydue.config.cluster import ClusterSettings
 
 
 @dataclass(frozen=True, kw_only=True)

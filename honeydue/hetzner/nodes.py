@@ -13,8 +13,8 @@ from pydantic import SecretStr
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
+from honeydue.config.cluster import ClusterSettings, Operator
 from honeydue.config.mode import is_rollback
-from honeydue.config.settings import ClusterSettings, Operator
 from honeydue.hetzner import check_plan, join_cluster
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.firewall import Firewall, FirewallArgs

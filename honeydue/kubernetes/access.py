@@ -12,7 +12,7 @@ import pulumi
 
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.kubernetes import NAMESPACE
-from honeydue.config.settings import ClusterSettings
+from honeydue.config.cluster import ClusterSettings
 from honeydue.errors import NoAnswerError
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.k3s.kubeconfig import kubeconfig

@@ -9,7 +9,7 @@ import pulumi
 
 from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
-from honeydue.config import mode, services, settings
+from honeydue.config import mode, parsing, services
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.images.checkout import Checkout
 from honeydue.release import drift, rollback, store, upgrade
@@ -24,7 +24,7 @@ def read_plan() -> Plan:
         record = rollback.choose_record(history, str(number))
         code_only = mode.is_set(mode.CODE_ONLY)
         return rollback.plan_rollback(pulumi.get_stack(), history, record, code_only=code_only)
-    wanted = settings.load()
+    wanted = parsing.load()
     upgrade.require_declared_egress(wanted, state.of_type(":NetworkPolicy"))
     return Plan(
         settings=wanted,

@@ -8,7 +8,8 @@ from typing import Any
 from honeydue.config import changes, digests
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Config
 from honeydue.config.messages import SettingsError
-from honeydue.config.settings import Settings, parse
+from honeydue.config.parsing import parse
+from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record, Release

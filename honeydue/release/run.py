@@ -27,8 +27,8 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
 from honeydue.clients.waiting import Report
 from honeydue.config import changes, middlewares, mode
+from honeydue.config.parsing import read_table
 from honeydue.config.services import Service
-from honeydue.config.settings import read_table
 from honeydue.errors import OpsError
 from honeydue.release import begin, drift, pruning, smoke_test, store, succession
 from honeydue.release.background import Background

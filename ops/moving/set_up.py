@@ -9,8 +9,9 @@ from typing import Any
 
 from honeydue.clients.hetzner import Hetzner
 from honeydue.config.changes import ENVIRONMENT, IMAGES, RELEASE, SECRETS, SERVICES
+from honeydue.config.redis import RedisSettings
 from honeydue.config.services import pre_deploy_jobs
-from honeydue.config.settings import RedisSettings, Settings
+from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.moving import routes

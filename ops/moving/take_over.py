@@ -15,9 +15,9 @@ from typing import Any, Final
 
 from honeydue.config import digests, preset, stacks, variables
 from honeydue.config.changes import SERVICES, Config
+from honeydue.config.parsing import read_table
 from honeydue.config.preset import SECRETS
 from honeydue.config.services import ALL, REDIS, Build, Row
-from honeydue.config.settings import read_table
 from honeydue.config.validators import VARIABLE
 from honeydue.config.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes

@@ -12,10 +12,13 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
 from honeydue.config import preset, stacks, versions
 from honeydue.config.changes import INHERITED_VALUES, value
+from honeydue.config.cluster import ClusterSettings
 from honeydue.config.database import DatabaseBackups
 from honeydue.config.messages import SettingsError
+from honeydue.config.parsing import parse, read_table
+from honeydue.config.redis import RedisSettings
 from honeydue.config.services import Table
-from honeydue.config.settings import ClusterSettings, RedisSettings, Settings, parse, read_table
+from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.k3s.releases import K3s
 from ops.pulumi.settings_file import SettingsFile

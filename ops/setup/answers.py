@@ -16,7 +16,9 @@ from pydantic import TypeAdapter, ValidationError
 from honeydue.clients import processes, registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
-from honeydue.config import services, settings, validators
+from honeydue.config import services, validators
+from honeydue.config.cluster import HcloudToken
+from honeydue.config.dns import CloudflareToken
 from honeydue.config.preset import Variable
 from honeydue.config.validators import Check
 from honeydue.errors import RefusedError
@@ -52,7 +54,7 @@ def hetzner_token() -> str:
     """Asks for it, and checks at Hetzner that it may write."""
 
     def check(token: str) -> str:
-        rule(settings.HcloudToken)(token)
+        rule(HcloudToken)(token)
         try:
             # Without a name and a key it makes none.
             Hetzner(token).call("POST", "/ssh_keys", {"name": "", "public_key": ""})
@@ -76,7 +78,7 @@ def cloudflare_token() -> str:
     """Asks for it, and checks each of its permissions at Cloudflare."""
 
     def check(token: str) -> str:
-        rule(settings.CloudflareToken)(token)
+        rule(CloudflareToken)(token)
         try:
             zones = Cloudflare(token).zones()
         except RefusedError:

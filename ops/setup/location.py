@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from honeydue.config import settings
+from honeydue.config.cluster import ZONES
 from ops.pulumi.settings import StackSettings
 from ops.terminal import paint
 
@@ -34,7 +34,7 @@ def describe_location(known: StackSettings) -> str:
     nearest = next(
         (name for name, words in REGIONS.items() if re.search(words, database)), location
     )
-    if settings.ZONES[nearest] == settings.ZONES[location]:
+    if ZONES[nearest] == ZONES[location]:
         return "\n".join([*lines, f"honeydue:cluster.location may be {', '.join(PLACES)}."])
     command = f"pulumi config set --path honeydue:cluster.location {nearest}"
     return "\n".join(

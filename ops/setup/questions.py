@@ -9,6 +9,8 @@ from typing import Final, NamedTuple
 
 from honeydue.config import messages, services, settings, stacks, validators
 from honeydue.config.changes import PRESET, RELEASE, SERVICES, value
+from honeydue.config.cluster import ClusterName
+from honeydue.config.images import Namespace, UserName
 from honeydue.config.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
 from honeydue.config.validators import filled_in
 from honeydue.config.variables import OF_REDIS, fingerprint
@@ -51,7 +53,7 @@ def ask_about_the_product(stack: Stack) -> None:
     if "honeydue:hcloudToken" in stack.settings.written():
         return
     question = "The name of your product, after which servers and images are named"
-    name = ask(question, answers.rule(settings.ClusterName), stack.settings.cluster_name)
+    name = ask(question, answers.rule(ClusterName), stack.settings.cluster_name)
     if name != stack.settings.cluster_name:
         stack.settings.set("honeydue:cluster.name", name)
         for index, _ in enumerate(stack.settings.get("honeydue:cluster.nodes") or ()):
@@ -83,7 +85,7 @@ def _ask_for_the_registry(stack: Stack) -> None:
             validators.registry(address)
             if not namespace:
                 raise ValueError("lacks the account after the host")
-            answers.rule(settings.Namespace)(namespace)
+            answers.rule(Namespace)(namespace)
         return answer
 
     auth = stack.settings.get(f"{_AUTH}[0]") or {}
@@ -94,7 +96,7 @@ def _ask_for_the_registry(stack: Stack) -> None:
         stack.settings.set(_AUTH, None)
     elif answer != written:
         address, _, namespace = answer.partition("/")
-        user = ask(f"Your user name at {address}", answers.rule(settings.UserName), namespace)
+        user = ask(f"Your user name at {address}", answers.rule(UserName), namespace)
         stack.settings.set(_AUTH, [{"address": address, "username": user}])
         stack.settings.set("honeydue:registry.namespace", namespace)
 

@@ -24,7 +24,7 @@ from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import created, is_terminating, label, name_of, status_of
-from honeydue.config import messages, settings
+from honeydue.config import messages, parsing, settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import end_of_life_warning, minor, numbers
 from honeydue.release.drift import Drift
@@ -128,7 +128,7 @@ def _move(snapshot: Snapshot) -> Iterable[Line]:
 
 
 def _secrets(snapshot: Snapshot) -> Iterator[Line]:
-    for error in settings.wrongly_encrypted(snapshot.stack.settings.written()):
+    for error in parsing.wrongly_encrypted(snapshot.stack.settings.written()):
         problem = messages.explain(error, messages.fields(settings.Settings), snapshot.stack.name)
         yield Finding(
             problem.setting, "do not commit", "", f"it {problem.cause}", problem.fix, False

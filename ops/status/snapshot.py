@@ -19,7 +19,7 @@ from honeydue.clients.diagnosis import Objects
 from honeydue.clients.kubernetes import ALL_NAMESPACES
 from honeydue.clients.lock import Operation, current
 from honeydue.config import services
-from honeydue.config.settings import read_table
+from honeydue.config.parsing import read_table
 from honeydue.errors import OpsError
 from honeydue.release import drift, smoke_test
 from honeydue.release.record import History

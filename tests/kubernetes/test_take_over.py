@@ -14,7 +14,8 @@ import yaml
 
 from honeydue.clients.kubernetes import Kubernetes
 from honeydue.clients.waiting import wait_until
-from honeydue.config.settings import Settings, parse
+from honeydue.config.parsing import parse
+from honeydue.config.settings import Settings
 from honeydue.config.variables import fingerprint
 from ops.moving import images
 from ops.moving.application import OldApplication

@@ -33,7 +33,7 @@ APPLE_KEY = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
 HCLOUD, CLOUDFLARE = "h" * 64, "c" * 40
 TOKENS = {"builds-token": ("read", "write"), "nodes-token": ("read",)}
 PROGRAM = """
-from honeydue.config.settings import load
+from honeydue.config.parsing import load
 
 load()  # raises for what is missing, wrong, or in clear and should not be
 """

@@ -246,7 +246,7 @@ def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
 def test_an_interrupted_program_prints_no_traceback(error: str, is_shown: bool) -> None:
     script = f"""
 import runpy, unittest.mock
-with unittest.mock.patch("honeydue.config.settings.load", side_effect={error}):
+with unittest.mock.patch("honeydue.config.parsing.load", side_effect={error}):
     runpy.run_path("__main__.py")
 """
     command = [sys.executable, "-c", script]

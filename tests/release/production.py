@@ -13,7 +13,8 @@ from typing import Any, Final, Literal
 
 from honeydue.config import changes, digests
 from honeydue.config.changes import Config
-from honeydue.config.settings import Settings, parse
+from honeydue.config.parsing import parse
+from honeydue.config.settings import Settings
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release
 from honeydue.release.rollback import choose_record, plan_rollback

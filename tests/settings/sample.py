@@ -17,7 +17,8 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from honeydue.config.messages import Problem, SettingsError
-from honeydue.config.settings import Settings, parse
+from honeydue.config.parsing import parse
+from honeydue.config.settings import Settings
 
 # The private number is 32 bytes of 0x11: a key that opens nothing.
 APNS_KEY: Final = """\

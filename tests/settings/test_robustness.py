@@ -11,8 +11,8 @@ from typing import Any, Final
 import pytest
 
 from honeydue.config.messages import SettingsError
+from honeydue.config.parsing import parse
 from honeydue.config.preset import ENVIRONMENT
-from honeydue.config.settings import parse
 
 from .sample import CONFIG, Change, config, env, settings
 

@@ -7,8 +7,8 @@ from typing import Any, Final
 import pytest
 
 from honeydue.config.messages import SettingsError
+from honeydue.config.parsing import parse
 from honeydue.config.services import urls
-from honeydue.config.settings import parse
 
 from .sample import CONFIG, FOREIGN, GONE, GROWN, both, config, env, problems, row, settings
 

@@ -16,7 +16,8 @@ from pulumi.runtime import config as pulumi_config
 from pulumi.runtime import settings as pulumi_settings
 
 from honeydue.config.messages import SettingsError
-from honeydue.config.settings import Settings, load, parse
+from honeydue.config.parsing import load, parse
+from honeydue.config.settings import Settings
 
 from .sample import CONFIG, GONE, Change, both, certificate, config, env, problems, settings
 

@@ -1,0 +1,162 @@
+"""honeydue:cluster and honeydue:operator: the servers, and who may reach them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from ipaddress import IPv4Address, IPv4Network, IPv6Network
+from typing import Annotated, Final, Literal
+
+from pydantic import (
+    AfterValidator,
+    BeforeValidator,
+    Field,
+    SecretStr,
+    ValidationInfo,
+    field_validator,
+)
+
+from honeydue.config import (
+    networks,
+    validators,
+    versions,
+)
+from honeydue.config.base import (
+    Error,
+    Section,
+    refuse,
+    secret,
+    text,
+)
+from honeydue.config.validators import matching, one_of
+
+# Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).
+ZONES: Final = {
+    "fsn1": "eu-central",
+    "nbg1": "eu-central",
+    "hel1": "eu-central",
+    "ash": "us-east",
+    "hil": "us-west",
+    "sin": "ap-southeast",
+}
+# For the shell: the address of this machine, as Cloudflare sees it.
+_OWN_ADDRESS: Final = "\"$(curl -4s https://cloudflare.com/cdn-cgi/trace | sed -n 's/^ip=//p')/32\""
+
+
+OperatorNetwork = Annotated[IPv4Network | IPv6Network, BeforeValidator(validators.operator_network)]
+Location = Annotated[str, AfterValidator(one_of(*ZONES))]
+SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
+ClusterName = Annotated[
+    str, text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
+]
+NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-[1-9][0-9]{0,2}", "<name>-<number>")]
+# Images are built for amd64 (CAX is Arm), and a manager with workloads needs 4 GB.
+ServerType = Annotated[
+    str, text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")
+]
+K3sRelease = Annotated[
+    str, text(versions.K3S_PATTERN + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")
+]
+HcloudToken = Annotated[SecretStr, secret(matching(r"[A-Za-z0-9]{64}", "64 letters and digits"))]
+
+
+class Operator(Section):
+    """Who may reach the API server (6443) and ssh (22), and the key that every server gets."""
+
+    api_cidrs: tuple[OperatorNetwork, ...] = Field(examples=[_OWN_ADDRESS])
+    # Empty: port 22 is closed.
+    ssh_cidrs: tuple[OperatorNetwork, ...] = Field(default=(), examples=[_OWN_ADDRESS])
+    ssh_public_key: SshPublicKey = Field(examples=['"$(cat ~/.ssh/id_ed25519.pub)"'])
+
+    @field_validator("api_cidrs")
+    @classmethod
+    def _at_least_one(cls, cidrs: tuple[OperatorNetwork, ...]) -> tuple[OperatorNetwork, ...]:
+        if not cidrs:
+            raise ValueError("is empty, and `pulumi up` itself must reach the API server")
+        if all(cidr.version == 6 for cidr in cidrs):
+            cause = "is missing: the API servers are reached by IPv4, and all others are IPv6"
+            refuse(((len(cidrs),), cause, ""))
+        return cidrs
+
+
+class NodeSettings(Section):
+    """One server. Its number (`honeydue-2` → 2) gives its private address: host 10 + number."""
+
+    name: NodeName
+    # A manager has a member of etcd and an API server, and runs pods too. An agent only runs pods.
+    role: Literal["manager", "agent"] = "manager"
+    # A server keeps both. For another one, the node leaves, and a new number joins.
+    server_type: ServerType = "cx33"
+    location: Location | None = None  # None: the cluster's
+
+    @property
+    def number(self) -> int:
+        return int(self.name.rpartition("-")[2])
+
+
+class ClusterSettings(Section):
+    """honeydue:cluster: the nodes, and where they stand."""
+
+    # Servers, network and images are named after it. Each stack needs its own.
+    name: ClusterName
+    location: Location = "nbg1"
+    nodes: tuple[NodeSettings, ...] = (
+        NodeSettings(name="honeydue-1"),
+        NodeSettings(name="honeydue-2"),
+        NodeSettings(name="honeydue-3"),
+    )
+
+    @field_validator("nodes")
+    @classmethod
+    def _one_cluster(
+        cls, nodes: tuple[NodeSettings, ...], earlier: ValidationInfo
+    ) -> tuple[NodeSettings, ...]:
+        if sum(node.role == "manager" for node in nodes) not in (1, 3, 5, 7):
+            raise ValueError("must have 1, 3, 5 or 7 managers: etcd needs a majority")
+        refuse(
+            *_name_errors(nodes, earlier.data.get("name")),
+            *_location_errors(nodes, earlier.data.get("location")),
+        )
+        return nodes
+
+    @property
+    def managers(self) -> tuple[NodeSettings, ...]:
+        return tuple(node for node in self.nodes if node.role == "manager")
+
+    @property
+    def founder(self) -> NodeSettings:
+        """The one node that may found the cluster, when no peer answers it."""
+        return self.managers[0]
+
+    def private_ip(self, node: NodeSettings) -> IPv4Address:
+        """`honeydue-1` has 10.10.1.11."""
+        return networks.NODES[10 + node.number]
+
+    @property
+    def network_zone(self) -> str:
+        return ZONES[self.location]
+
+    def location_of(self, node: NodeSettings) -> str:
+        return node.location or self.location
+
+
+def _name_errors(nodes: tuple[NodeSettings, ...], cluster: str | None) -> Iterator[Error]:
+    """`cluster` is None when its name is wrong."""
+    names = [node.name for node in nodes]
+    for i, node in enumerate(nodes):
+        prefix = cluster or node.name.rpartition("-")[0]
+        free = next(f"{prefix}-{n}" for n in range(1, 202) if f"{prefix}-{n}" not in names)
+        if node.name != f"{prefix}-{node.number}" or node.name in names[:i]:
+            yield (i, "name"), f"must be {prefix}- and a number that no other has", free
+        elif node.number > 200:  # its private address follows from it
+            yield (i, "name"), "has a number over 200", free
+
+
+def _location_errors(nodes: tuple[NodeSettings, ...], location: str | None) -> Iterator[Error]:
+    """`location` is the cluster's, and None when that is wrong."""
+    for i, node in enumerate(nodes):
+        zone = ZONES.get(node.location or location or "")
+        if location and zone != ZONES[location]:
+            why = f"is not in the network zone of {location}, {ZONES[location]}"
+            yield (i, "location"), why, ""
+        if node.server_type.startswith("cx") and zone not in ("eu-central", None):
+            yield (i, "serverType"), "is sold in Europe only", "cpx31"

@@ -1,0 +1,52 @@
+"""Where images come from, and where they are kept: honeydue:app and the registry."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from pydantic import (
+    AfterValidator,
+    Field,
+)
+
+from honeydue.config import (
+    validators,
+)
+from honeydue.config.base import (
+    Folder,
+    Secret,
+    Section,
+    text,
+)
+
+Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
+Namespace = Annotated[str, text(r"[a-z0-9]+([._/-][a-z0-9]+)*", "in lower case")]
+UserName = Annotated[str, text(r"[^\s:]+", "a user name of the registry")]
+
+
+class RegistryAuth(Section):
+    """The registry, with the credentials of everything that only reads images: nodes, pods,
+    look-ups, and Pulumi's docker plugin, which wants it under this name and in this form."""
+
+    address: Annotated[str, AfterValidator(validators.registry)]  # gitea.treytartt.com
+    username: UserName
+    password: Secret = Field(description="the registry: a token that may only pull")
+
+    @property
+    def server(self) -> str:
+        """The address as it begins the name of an image."""
+        return self.address.removeprefix("http://")
+
+
+class Registry(Section):
+    """honeydue:registry: where builds push their images."""
+
+    namespace: Namespace  # admin
+    token: Secret = Field(description="the registry: a token that may push")
+
+
+class App(Section):
+    """honeydue:app: the application's repository."""
+
+    # The checkout: absolute, or relative to this repository. Read only when a release is built.
+    path: Folder = Field(examples=["../honeyDueAPI-go"])

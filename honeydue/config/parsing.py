@@ -1,0 +1,264 @@
+"""Reads a stack's settings: first each section, then the whole. Every error is reported at once."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import pulumi
+import yaml
+from pulumi.runtime import config as pulumi_config
+from pydantic import (
+    ValidationError,
+)
+
+from honeydue.config import (
+    checks,
+    preset,
+    services,
+    stacks,
+    table,
+    validators,
+)
+from honeydue.config.base import (
+    REMOVE,
+    Advice,
+    Error,
+    Place,
+    Section,
+    errors_of,
+    names_in,
+)
+from honeydue.config.database import DatabaseSettings
+from honeydue.config.dns import DnsSettings
+from honeydue.config.messages import SettingsError, explain, fields, is_secret
+from honeydue.config.services import Service, Table
+from honeydue.config.settings import Settings
+
+_NO_ZONE: Final = "zone.invalid"
+OneSection = TypeVar("OneSection", bound=Section)
+
+
+def load() -> Settings:
+    """Reads the running stack's configuration; raises pulumi.RunError with every error at once."""
+    stack = pulumi.get_stack()
+    # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.
+    everything = {**pulumi_config.get_config_env(), **pulumi_config.CONFIG.get()}
+    # Pulumi calls a whole section secret when one of its values is. Only the file tells them apart.
+    file = Path(f"Pulumi.{stack}.yaml")
+    source = file.read_bytes() if file.exists() else b"{}"
+    written = yaml.safe_load(source).get("config")
+    spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as its text
+    try:
+        settings = parse(stack, everything, written=written, spelled=spelled)
+    except SettingsError as error:
+        problem = str(error)
+    else:
+        for doubt in checks.doubts(settings):
+            pulumi.log.warn(str(explain(doubt, fields(Settings), stack)).strip())
+        return settings
+    # Outside the except block: no chain of causes that could be printed with its values.
+    raise pulumi.RunError(problem)
+
+
+def parse(
+    stack: str,
+    config: Mapping[str, object],
+    *,
+    written: Mapping[str, object] | None = None,
+    spelled: Mapping[str, object] | None = None,
+) -> Settings:
+    """The settings, or a `SettingsError` with every problem.
+
+    `config` maps keys (`honeydue:` may be left out) to text as Pulumi hands it over, objects as
+    JSON, or to plain objects. `written`: the same as the file has it, with encrypted secrets.
+    `spelled`: the file again, with each value as its text.
+    """
+    given: dict[str, Any] = {
+        _short(key): _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"
+    }
+    rows, in_rows = read_table(stack, given)
+    wrong = [*wrongly_encrypted(written or {}), *_misread(spelled or {}, given)]
+    wrong += [(("services", *place), cause, right) for place, cause, right in in_rows]
+    settings, in_sections = _read_sections(stack, given, rows)
+    wrong += checks.errors(settings) if settings else in_sections
+    if wrong or not settings:
+        raise _report(stack, wrong)
+    return settings
+
+
+def _report(stack: str, errors: Iterable[Error]) -> SettingsError:
+    first: dict[Place, Error] = {}
+    for error in errors:
+        first.setdefault(error[0], error)
+    known = fields(Settings)
+    return SettingsError(stack, [explain(error, known, stack) for error in first.values()])
+
+
+def _read_sections(
+    stack: str, given: Mapping[str, Any], rows: Table
+) -> tuple[Settings | None, list[Error]]:
+    """Return the settings, or the errors of their sections."""
+    sections = _with_names(stack, _with_needed_sections(given, rows))
+    errors = _read_variables(stack, sections, rows)
+    if dns := _if_right(DnsSettings, sections["dns"]):
+        errors += checks.admin_host_errors(dns, rows)
+    if not sections.get("release") and _builds_the_application(rows):
+        errors.append((("release",), "is required", ""))
+    config = {key if ":" in key else f"honeydue:{key}": given[key] for key in given}
+    try:
+        context = {"stack": stack, "config": config}
+        settings = Settings.model_validate(sections, by_alias=True, by_name=False, context=context)
+    except ValidationError as failure:
+        return None, [*errors, *errors_of(failure)]
+    return (None if errors else settings), errors
+
+
+def _if_right(kind: type[OneSection], given: object) -> OneSection | None:
+    with suppress(ValidationError):
+        return kind.model_validate(given, by_alias=True, by_name=False)
+    return None
+
+
+def _read_variables(stack: str, sections: dict[str, Any], rows: Table) -> list[Error]:
+    """Leave only the right variables in `environment` and `secrets`. Return the others' errors."""
+    errors: list[Error] = []
+    inherited = str(sections.get("inherited") or "")
+    written = {name: sections[name] for name in ("environment", "secrets")}
+    for section, given in written.items():
+        sections[section] = {}
+        if not isinstance(given, dict):
+            errors.append(((section,), "must be an object of KEY: value", ""))
+            continue
+        values = {name: value for name, value in given.items() if value is not None}
+        if section == "environment":
+            values = preset.complete(values, rows, **_names(stack, sections["dns"]))
+        errors += (wrong := checks.variable_errors(section, values, rows, inherited))
+        right = values.keys() - {place[1] for place, _, _ in wrong}
+        sections[section] = {str(name): str(values[name]) for name in values if name in right}
+    return errors + _share_connections(sections, written["environment"], rows, inherited)
+
+
+def _names(stack: str, dns: object) -> dict[str, str]:
+    """Return the names that the preset's defaults use."""
+    right = _if_right(DnsSettings, dns)
+    return {"database": stacks.database(stack), **({"zone": right.zone} if right else {})}
+
+
+def _share_connections(
+    sections: dict[str, Any], written: Any, rows: Table, inherited: str
+) -> list[Error]:
+    """Lower the preset's default to a pod's share of the database. Check a number that is given."""
+    environment = sections["environment"]
+    database = _if_right(DatabaseSettings, sections["database"])
+    if not (database and preset.is_honeydue(rows) and preset.CONNECTIONS in environment):
+        return []
+    if written.get(preset.CONNECTIONS) is not None:
+        return [*checks.connection_errors(database, environment, rows, inherited)]
+    usual = int(environment[preset.CONNECTIONS])
+    environment[preset.CONNECTIONS] = str(min(usual, preset.share_of_a_pod(database, rows)))
+    return []
+
+
+def read_table(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:
+    """The table of these settings as far as it is right, and its errors. This needs no secret and
+    no other setting to be right, so it also reads the settings of earlier releases."""
+    given = {_short(key): value for key, value in config.items()}
+    dns = given["dns"] if isinstance(given.get("dns"), dict) else {}
+    zone = str(dns.get("zone"))
+    suffix = dns.get("suffix")
+    try:
+        validators.host(zone)
+    except ValueError:
+        zone = _NO_ZONE  # The zone has its own error, and may be a secret in the wrong place.
+    right_suffix = isinstance(suffix, str) and re.fullmatch("[a-z0-9-]*", suffix)
+    rows, errors = table.read(
+        given.get("services"), zone, str(suffix) if right_suffix else stacks.suffix(stack)
+    )
+    if given.get("preset"):
+        rows = preset.with_stages(rows)
+    return rows, [error for error in errors if f"zone {_NO_ZONE}" not in error[1]]
+
+
+def _builds_the_application(rows: Table) -> bool:
+    return any(service.repository == "" for service in rows.values())
+
+
+def _with_needed_sections(config: Mapping[str, Any], rows: Table) -> dict[str, Any]:
+    """Add the sections that the table needs, so that each missing line of one is named."""
+    given = {**config, "services": rows}
+    always = ("operator", "cluster", "dns", "database", "secrets", "environment")
+    needed: dict[str, object] = {name: {} for name in always}
+    for section, is_needed in (
+        ({"registry": {}}, services.built(rows)),
+        ({"app": {}, "release": None}, _builds_the_application(rows)),
+    ):
+        if is_needed:
+            needed |= section
+        elif rows:  # It may still be a placeholder.
+            given |= dict.fromkeys(section)
+    if services.built(rows):
+        needed["docker:registryAuth"] = [{}]
+    return given | {name: empty for name, empty in needed.items() if given.get(name) in (None, [])}
+
+
+def _with_names(stack: str, sections: Mapping[str, Any]) -> dict[str, Any]:
+    """Add the names that follow from the stack's."""
+    named = dict(sections)
+    if isinstance(cluster := named["cluster"], dict):
+        name = cluster.get("name") or stacks.cluster(stack)
+        nodes = [{"name": f"{name}-{number}"} for number in (1, 2, 3)]
+        named["cluster"] = {"nodes": nodes, **cluster, "name": name}
+    if isinstance(dns := named["dns"], dict) and dns.get("suffix") is None:
+        named["dns"] = {**dns, "suffix": stacks.suffix(stack)}
+    return named
+
+
+def wrongly_encrypted(written: Mapping[str, object]) -> Iterator[Error]:
+    """Secrets that anybody can read in the settings file, and encrypted plain values."""
+    secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
+    for place, value in _values({_short(key): section for key, section in written.items()}):
+        encrypted = isinstance(value, dict)
+        if value and not encrypted and (names_in(place) in secrets or place[0] == "secrets"):
+            yield place, "is not encrypted; if it was ever committed, revoke it", ""
+        elif encrypted and place[0] in ("environment", "services"):
+            cause = "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets"
+            yield place, cause, REMOVE
+
+
+def _misread(spelled: Mapping[str, object], given: Mapping[str, object]) -> Iterator[Error]:
+    """Whole numbers that arrive as other text than the operator wrote: 010 arrives as 8."""
+    sections = ("environment", "services")
+    arrived = dict(_values({name: given.get(name) for name in sections}))
+    for place, spelling in _values({_short(key): value for key, value in spelled.items()}):
+        number = arrived.get(place)
+        is_text = place[0] == "environment" or {"environment", "args", "command"} & {*place[2:]}
+        is_odd = re.fullmatch(r"\+\d+|0[\dxob][\da-fA-F]*|\d+_[\d_]+", str(spelling))
+        if is_text and is_odd and type(number) is int:
+            fix = Advice("put it in quotes in Pulumi.{stack}.yaml")
+            yield place, "is read as a number, and would reach the pods as other text", fix
+
+
+def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
+    """Each single value with its place. An encrypted one is `{"secure": "v1:…"}`."""
+    if isinstance(given, list) or (isinstance(given, dict) and "secure" not in given):
+        for key, value in given.items() if isinstance(given, dict) else enumerate(given):
+            yield from _values(value, (*place, key))
+    else:
+        yield place, given
+
+
+def _short(key: str) -> str:
+    return key.removeprefix("honeydue:")
+
+
+def _from_json(value: object) -> object:
+    """Pulumi hands objects over as JSON text, and a key without a value as empty text."""
+    if isinstance(value, str) and value[:1] in ("{", "["):
+        with suppress(ValueError):
+            return json.loads(value)
+    return None if value == "" else value
