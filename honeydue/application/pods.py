@@ -57,6 +57,40 @@ def pod_spec(
 ) -> core.PodSpecArgsDict:
     """With the row's `patch`."""
     mounts = [*_writable(service), *_files(service, configuration)]
+    is_pre_deploy = service.name != service.row
+    pod: core.PodSpecArgsDict = {
+        "automount_service_account_token": service.reads_pods,
+        "enable_service_links": False,  # else API_PORT=tcp://… and the like would be set
+        "image_pull_secrets": [{"name": PULL_SECRET}],
+        # No pod of ours has a higher priority, so none takes the place of a migration.
+        "priority_class_name": SERVING if service.primary or is_pre_deploy else BACKGROUND,
+        "termination_grace_period_seconds": service.stop_seconds,
+        "security_context": manifests.pod_security(user=service.user, group=service.user),
+        "containers": [_container(service, image, configuration, mounts)],
+        "volumes": [volume for volume, _ in mounts],
+    }
+    if callees := sorted({*service.calls} - {service.name}):
+        pod["init_containers"] = [_wait_for(callees)]
+    if service.reads_pods:
+        pod["service_account_name"] = f"{service.row}-reads-pods"
+    if service.schedule or is_pre_deploy:
+        pod["restart_policy"] = "Never"
+    else:  # A job is not started again elsewhere, so it waits for a node that may come back.
+        pod["tolerations"] = list(TOLERATIONS)
+    if service.replicas > 1:
+        pod["topology_spread_constraints"] = [_spread(service.name)]
+    patched = merged(pod, service.patch)
+    if is_pre_deploy:  # A sidecar would keep the Job from ending.
+        patched["containers"] = [_for_a_job(patched["containers"][0], service.command)]
+    return cast("core.PodSpecArgsDict", patched)
+
+
+def _container(
+    service: Service,
+    image: pulumi.Input[str],
+    configuration: PodConfiguration,
+    mounts: Sequence[Mount],
+) -> core.ContainerArgsDict:
     container: core.ContainerArgsDict = {
         "name": service.row,
         "image": image,
@@ -72,34 +106,13 @@ def pod_spec(
     _add_variables(container, service, configuration)
     if service.port:
         _add_port(container, service, service.port)
-    is_pre_deploy = service.name != service.row
-    pod: core.PodSpecArgsDict = {
-        "automount_service_account_token": service.reads_pods,
-        "enable_service_links": False,  # else API_PORT=tcp://… and the like would be set
-        "image_pull_secrets": [{"name": PULL_SECRET}],
-        # No pod of ours has a higher priority, so none takes the place of a migration.
-        "priority_class_name": SERVING if service.primary or is_pre_deploy else BACKGROUND,
-        "termination_grace_period_seconds": service.stop_seconds,
-        "security_context": manifests.pod_security(user=service.user, group=service.user),
-        "containers": [container],
-        "volumes": [volume for volume, _ in mounts],
-    }
-    if callees := sorted({*service.calls} - {service.name}):
-        pod["init_containers"] = [_wait_for(callees)]
-    if service.reads_pods:
-        pod["service_account_name"] = f"{service.row}-reads-pods"
-    if service.schedule or is_pre_deploy:
-        pod["restart_policy"] = "Never"
-    else:  # A job is not started again elsewhere, so it waits for a node that may come back.
-        pod["tolerations"] = list(TOLERATIONS)
-    if service.replicas > 1:
-        pod["topology_spread_constraints"] = [_spread(service.name)]
-    patched = merged(pod, service.patch)
-    if is_pre_deploy:  # A sidecar would keep the Job from ending, and a probe would kill it.
-        own = patched["containers"][0]
-        own = {key: own[key] for key in own if not re.search("Probe$|^lifecycle$|^ports$", key)}
-        patched["containers"] = [{**own, "args": list(service.command)}]
-    return cast("core.PodSpecArgsDict", patched)
+    return container
+
+
+def _for_a_job(container: Mapping[str, Any], command: Sequence[str]) -> dict[str, Any]:
+    """Remove what a `patch` has added for serving users. A probe would kill the Job."""
+    kept = [key for key in container if not re.search("Probe$|^lifecycle$|^ports$", key)]
+    return {**{key: container[key] for key in kept}, "args": list(command)}
 
 
 def _wait_for(callees: Sequence[str]) -> core.ContainerArgsDict:
@@ -127,14 +140,15 @@ def merged(base: Any, patch: Any) -> Any:
             key = to_snake(name) if to_snake(name) in base else name
             result[key] = merged(base.get(key), value)
         return {key: value for key, value in result.items() if value is not None}
-    if _is_named(base) and _is_named(patch):
-        names = {item["name"] for item in base}
-        changes = {item["name"]: item for item in patch if item["name"] in names}
-        # One volume may be mounted at several paths, so a mount is always added.
-        changes = {name: item for name, item in changes.items() if "mountPath" not in item}
-        kept = [merged(item, changes.get(item["name"], {})) for item in base]
-        return kept + [item for item in patch if changes.get(item["name"]) is not item]
-    return patch
+    return _merged_by_name(base, patch) if _is_named(base) and _is_named(patch) else patch
+
+
+def _merged_by_name(base: list[Any], patch: list[Any]) -> list[Any]:
+    names = {item["name"] for item in base}
+    # One volume may be mounted at several paths, so a mount is always added.
+    changes = {one["name"]: one for one in patch if one["name"] in names and "mountPath" not in one}
+    kept = [merged(item, changes.get(item["name"], {})) for item in base]
+    return kept + [item for item in patch if changes.get(item["name"]) is not item]
 
 
 def _is_named(items: object) -> bool:
@@ -164,16 +178,22 @@ def _add_variables(
                 for name in configuration.secret_variables
                 if name not in environment
             ]
-    own = {"PORT": str(service.port)} if service.port else {}
-    if configuration.database_ca is not None:  # Go's drivers read this variable, as libpq does.
-        own["PGSSLROOTCERT"] = CA_PATH
-    values = own | environment
-    names = [*(name for name in own if name not in environment)]
-    single += [{"name": n, "value": values[n]} for n in (*names, *in_order(environment))]
+    single += _plain_variables(service, configuration, environment)
     if sources:
         container["env_from"] = sources
     if single:
         container["env"] = single
+
+
+def _plain_variables(
+    service: Service, configuration: PodConfiguration, environment: dict[str, str]
+) -> list[core.EnvVarArgsDict]:
+    own = {"PORT": str(service.port)} if service.port else {}
+    if configuration.database_ca is not None:  # Go's drivers read this variable, as libpq does.
+        own["PGSSLROOTCERT"] = CA_PATH
+    values = own | environment
+    names = [name for name in own if name not in environment]
+    return [{"name": name, "value": values[name]} for name in (*names, *in_order(environment))]
 
 
 def _add_port(container: core.ContainerArgsDict, service: Service, port: int) -> None:
@@ -224,25 +244,30 @@ def text_files(service: Service) -> dict[str, tuple[str, str]]:
     return {f"file-{number}": text for number, text in enumerate(sorted(texts))}
 
 
-def _files(service: Service, configuration: PodConfiguration) -> list[Mount]:
+def _at(volume: str, path: str, key: str = "") -> core.VolumeMountArgsDict:
     """A single file is mounted by `subPath`, so the image's other files in its folder stay."""
+    mount: core.VolumeMountArgsDict = {"name": volume, "mount_path": path, "read_only": True}
+    return {**mount, "sub_path": key} if key else mount
 
-    def at(volume: str, path: str, key: str = "") -> core.VolumeMountArgsDict:
-        mount: core.VolumeMountArgsDict = {"name": volume, "mount_path": path, "read_only": True}
-        return {**mount, "sub_path": key} if key else mount
 
+def _files(service: Service, configuration: PodConfiguration) -> list[Mount]:
     mounts: list[Mount] = []
     if (ca := configuration.database_ca) is not None:
-        place = at("database-ca", posixpath.dirname(CA_PATH))
+        place = _at("database-ca", posixpath.dirname(CA_PATH))
         mounts.append(({"name": "database-ca", "config_map": {"name": ca}}, [place]))
     if (texts := configuration.texts) is not None:
-        places = [at("texts", path, key) for key, (path, _) in text_files(service).items()]
+        places = [_at("texts", path, key) for key, (path, _) in text_files(service).items()]
         mounts.append(({"name": "texts", "config_map": {"name": texts}}, places))
-    if (secret := configuration.secrets) is None:
-        return mounts
+    if (secret := configuration.secrets) is not None:
+        mounts += _secret_files(service, secret, configuration.secret_names)
+    return mounts
+
+
+def _secret_files(service: Service, secret: pulumi.Input[str], keys: Sequence[str]) -> list[Mount]:
+    mounts: list[Mount] = []
     single = {path: file.secret for path, file in sorted(service.files.items()) if file.secret}
     for number, folder in enumerate(path for path, file in service.files.items() if file.secrets):
-        paths = {name: name for name in configuration.secret_names}
+        paths = dict(zip(keys, keys, strict=True))
         for path in [path for path in single if path.startswith(f"{folder}/")]:
             paths[posixpath.relpath(path, folder)] = single.pop(path)
         name = f"secrets-{number}"
@@ -251,9 +276,9 @@ def _files(service: Service, configuration: PodConfiguration) -> list[Mount]:
             "name": name,
             "secret": {"secret_name": secret, "items": items},
         }
-        mounts.append((volume, [at(name, folder)]))
+        mounts.append((volume, [_at(name, folder)]))
     if single:
-        places = [at("secrets", path, key) for path, key in single.items()]
+        places = [_at("secrets", path, key) for path, key in single.items()]
         mounts.append(({"name": "secrets", "secret": {"secret_name": secret}}, places))
     return mounts
 

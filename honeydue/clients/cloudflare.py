@@ -101,10 +101,7 @@ def _explain(error: Any, method: str, path: str) -> OpsError:
     status = getattr(error, "status_code", 0)
     if not status:
         return NoAnswerError("Cloudflare does not answer", "check your network, then try again")
-    reasons = (error.body.get("errors") if isinstance(error.body, dict) else None) or []
-    details = [detail for reason in reasons for detail in reason.get("error_chain") or ()]
-    message = "; ".join(reason["message"] for reason in (*reasons, *details)) or f"HTTP {status}"
-    what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {message}"
+    what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {_message(error)}"
     if status == 429:
         return NoAnswerError(what, "try again in five minutes")
     if status >= 500:
@@ -118,3 +115,12 @@ def _explain(error: Any, method: str, path: str) -> OpsError:
         return RefusedError(what, fix, "forbidden")
     code = "not_found" if status == 404 else "invalid_input"
     return RefusedError(what, f"correct that at {CONSOLE}, then try again", code)
+
+
+def _message(error: Any) -> str:
+    reasons = (error.body.get("errors") if isinstance(error.body, dict) else None) or []
+    details = [detail for reason in reasons for detail in reason.get("error_chain") or ()]
+    return (
+        "; ".join(reason["message"] for reason in (*reasons, *details))
+        or f"HTTP {error.status_code}"
+    )

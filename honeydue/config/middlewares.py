@@ -140,11 +140,14 @@ def errors(service: Service, table: Table) -> Iterator[Error]:
             yield place, f"names {entry.callee}, which has no port", Advice("give that row a port")
         elif entry.callee and entry.callee not in table:
             yield place, f"names {entry.callee}, and there is no such row", CORRECT_IT
-        elif not _own(entry, service, table) and not any(
-            _applies(entry, r) for r in service.routes
-        ):
+        elif not _gets_requests(entry, service, table):
             hosts = ", ".join(service.hosts) or "none"
             yield place, f"would get no request. The hosts of this row: {hosts}", CORRECT_IT
+
+
+def _gets_requests(middleware: Middleware, service: Service, table: Table) -> bool:
+    routes = [*_own(middleware, service, table), *service.routes]
+    return any(_applies(middleware, route) for route in routes)
 
 
 def user_errors(service: Service, secrets: Mapping[str, object]) -> Iterator[Error]:

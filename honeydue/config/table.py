@@ -18,6 +18,7 @@ from honeydue.config.services import (
     REDIS_PEERS,
     ROW_NAME,
     SERVICE_URL,
+    Build,
     Row,
     Service,
     Table,
@@ -73,6 +74,18 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
     """
     if not isinstance(given, dict) or not given:
         return {}, [((), "must have a row for each service", Advice(f"copy the table of {BOOK}"))]
+    rows, errors = _read_rows(given)
+    names = sorted(rows, key=lambda name: (not rows[name].primary, name))
+    table = {name: _complete(name, rows, zone, suffix) for name in names}
+    for name in names:
+        errors += _at(name, [*_check(name, given, rows, table, zone)])
+    primaries = [name for name in names if rows[name].primary]
+    for name in primaries[1:]:
+        errors.append(((name, "primary"), f"{primaries[0]} is the primary already", REMOVE))
+    return table, [*errors, *order.errors(table)]
+
+
+def _read_rows(given: Mapping[str, Any]) -> tuple[dict[str, Row], list[Error]]:
     errors: list[Error] = []
     rows: dict[str, Row] = {}
     for name, fields in given.items():
@@ -84,28 +97,25 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
         else:
             rows[name], wrong = _row(fields)
             errors += _at(name, wrong)
-    names = sorted(rows, key=lambda name: (not rows[name].primary, name))
-    table = {name: _complete(name, rows, zone, suffix) for name in names}
-    for name, service in table.items():
-        written = given[name] if isinstance(given[name], dict) else {}
-        written = {field: value for field, value in written.items() if value is not None}
-        checks = (
-            _source(service, written, rows),
-            _contradictions(rows[name], written),
-            _calls(rows[name], given),
-            _calls_of_pre_deploy(service),
-            _hosts(service, table, zone),
-            middlewares.errors(service, table),
-            _files(service),
-            _variables(service),
-            _patch(service.patch, ("patch",)),
-            _patched_containers(service),
-        )
-        errors += _at(name, [error for check in checks for error in check])
-    primaries = [name for name in names if rows[name].primary]
-    for name in primaries[1:]:
-        errors.append(((name, "primary"), f"{primaries[0]} is the primary already", REMOVE))
-    return table, [*errors, *order.errors(table)]
+    return rows, errors
+
+
+def _check(
+    name: str, given: Mapping[str, Any], rows: Mapping[str, Row], table: Table, zone: str
+) -> Iterator[Error]:
+    service = table[name]
+    fields = given[name] if isinstance(given[name], dict) else {}
+    written = {field: value for field, value in fields.items() if value is not None}
+    yield from _source(service, written, rows)
+    yield from _contradictions(rows[name], written)
+    yield from _calls(rows[name], given)
+    yield from _calls_of_pre_deploy(service)
+    yield from _hosts(service, table, zone)
+    yield from middlewares.errors(service, table)
+    yield from _files(service)
+    yield from _variables(service)
+    yield from _patch(service.patch, ("patch",))
+    yield from _patched_containers(service)
 
 
 def _at(row: str, errors: list[Error]) -> list[Error]:
@@ -173,11 +183,15 @@ def _source(
     elif service.extends and (further := rows[service.extends].extends):
         yield ("extends",), "names a row that extends another one", further
     elif service.build and not service.extends:
-        if service.build.path and not service.build.commit:
-            release = Advice(f"ops deploy --stack {{stack}} --service {service.name}")
-            yield ("build", "commit"), "is missing: another repository has its own", release
-        elif service.build.commit and not service.build.path:
-            yield ("build", "commit"), "needs build.path; else honeydue:release counts", REMOVE
+        yield from _commit(service.name, service.build)
+
+
+def _commit(row: str, build: Build) -> Iterator[Error]:
+    if build.path and not build.commit:
+        release = Advice(f"ops deploy --stack {{stack}} --service {row}")
+        yield ("build", "commit"), "is missing: another repository has its own", release
+    elif build.commit and not build.path:
+        yield ("build", "commit"), "needs build.path; else honeydue:release counts", REMOVE
 
 
 def _contradictions(row: Row, written: Mapping[str, Any]) -> Iterator[Error]:
@@ -296,14 +310,18 @@ def _patch(value: object, place: Place) -> Iterator[Error]:
     for key, item in value.items() if isinstance(value, dict) else ():
         if key in _NOT_IN_A_PATCH and item not in (None, False):
             yield (*place, key), *_NOT_IN_A_PATCH[key]
-        elif (key in ("runAsUser", "runAsNonRoot") and not item) or (
-            key == "add" and item not in (None, [], ["NET_BIND_SERVICE"])
-        ):
+        elif _asks_for_root(key, item):
             yield (*place, key), *_NO_ROOT
         elif key == "image" and not re.fullmatch(IMAGE, str(item)):
             yield (*place, key), "has no digest", _explained(("image",), "", "")[2]
         else:
             yield from _patch(item, (*place, key))
+
+
+def _asks_for_root(key: str, value: object) -> bool:
+    if key == "add":  # of a container's capabilities
+        return value not in (None, [], ["NET_BIND_SERVICE"])
+    return key in ("runAsUser", "runAsNonRoot") and not value
 
 
 def _patched_containers(service: Service) -> Iterator[Error]:

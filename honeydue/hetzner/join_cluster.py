@@ -48,32 +48,41 @@ def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv
     return wanted | running
 
 
-async def prepare(
+async def check_cluster_and_remove_lost_nodes(
     cluster: ClusterSettings,
     k3s: str,
     running: pulumi.Output[Mapping[str, Node]],
     client: pulumi.Output[Cluster],
     at_hetzner: pulumi.Output[Project | None],
-) -> list[pulumi.Resource]:
-    """Checks the running cluster, and removes its lost nodes. Raises NodeError. The list is always
-    empty: the servers depend on it only to wait until this has ended."""
+) -> None:
+    """Make the running cluster ready for new servers. Raises NodeError."""
     nodes = await running.future() or {}  # unknown in the first preview
+    _warn_of_unready_nodes(nodes)
+    if is_rollback():
+        return
+    check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
+    project = await at_hetzner.future()
+    api = await client.future()
+    if project and project.ours and api:
+        refuse_undrained_deletion(cluster, project.ours, nodes)
+        for name in _nodes_to_remove(cluster, nodes.keys() - project.names):
+            await asyncio.to_thread(remove_lost_node, api, name)
+
+
+def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
     for node in nodes.values():
         if not node.ready:
             why = "If the worker's pod is there, no new worker starts before that node is back"
             pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: ops status")
-    if is_rollback():
+
+
+def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
+    """A lost node that the settings still have is only in the way of new nodes."""
+    if pulumi.runtime.is_dry_run():
         return []
-    check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
-    project, api = await at_hetzner.future(), await client.future()
-    if project and project.ours and api:
-        refuse_undrained_deletion(cluster, project.ours, nodes)
-        lost = set() if pulumi.runtime.is_dry_run() else nodes.keys() - project.names
-        if lost and not new_servers(cluster):  # It is only in the way of new nodes.
-            lost -= {node.name for node in cluster.nodes}
-        for name in sorted(lost):
-            await asyncio.to_thread(remove_lost_node, api, name)
-    return []
+    if lost and not new_servers(cluster):
+        return sorted(lost - {node.name for node in cluster.nodes})
+    return sorted(lost)
 
 
 def remove_lost_node(api: Cluster, name: str) -> None:
@@ -126,10 +135,7 @@ async def wait(
         return ids
     if all(name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS for name in ids):
         return ids
-    components = state.of_type("honeydue:hetzner:Nodes")
-    # After `--continue-on-error`, the state can have a text for "unknown" there.
-    known = [one["joined"] for one in components if isinstance(one.get("joined"), dict)]
-    joined = {id_ for servers in known for id_ in servers.values()}
+    joined = _joined_servers()
     if not (names := [name for name in ids if ids[name] not in joined]):
         return ids
     servers = await asyncio.to_thread(hetzner.all, "servers")
@@ -138,6 +144,14 @@ async def wait(
         left = BOOT_SECONDS - min(new.values())
         await asyncio.to_thread(_wait, api, [*new], left, agent_key)
     return ids
+
+
+def _joined_servers() -> set[str]:
+    """Return the ids of the servers that an earlier run has seen as nodes."""
+    components = state.of_type("honeydue:hetzner:Nodes")
+    # After `--continue-on-error`, the state can have a text for "unknown" there.
+    known = [one["joined"] for one in components if isinstance(one.get("joined"), dict)]
+    return {id_ for servers in known for id_ in servers.values()}
 
 
 def _age(server: Resource) -> float:

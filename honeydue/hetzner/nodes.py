@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -82,10 +82,10 @@ class Nodes(pulumi.ComponentResource):
             registry=args.registry,
             ssh_public_key=args.operator.ssh_public_key,
             protect=args.protect,
-            # Not with `apply`: Pulumi would record everything that this waits for as a dependency
-            # of each server.
-            after=pulumi.Output.from_input(
-                join_cluster.prepare(cluster, args.k3s, args.running, args.api, project)
+            after=_when_done(
+                join_cluster.check_cluster_and_remove_lost_nodes(
+                    cluster, args.k3s, args.running, args.api, project
+                )
             ),
             # `pulumi destroy` refuses a resource that has hooks.
             hooks=leaving.hooks() if args.protect else None,
@@ -110,3 +110,16 @@ class Nodes(pulumi.ComponentResource):
             joined = created.apply(lambda known: join_cluster.wait(hetzner, *known))
             self.ready = joined.apply(lambda _: servers)
         self.register_outputs({"joined": joined})
+
+
+def _when_done(work: Awaitable[None]) -> pulumi.Output[list[pulumi.Resource]]:
+    """Return a dependency on this work, and on no resource.
+
+    With `apply`, Pulumi would record everything that the work waits for as a dependency.
+    """
+
+    async def no_resources() -> list[pulumi.Resource]:
+        await work
+        return []
+
+    return pulumi.Output.from_input(no_resources())

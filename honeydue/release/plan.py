@@ -68,17 +68,18 @@ class Plan:
         current = self.history.current
         if not current:
             return bool(self.migrations)
-        # A row with a secret may have the database's password, and migrate when it starts.
-        rows = self.settings.services.values()
-        writers = [
-            row.name for row in rows if row.pre_deploy or self.settings.secret_values_of(row)
-        ]
-        if any(self.release.images[row] != current.images.get(row) for row in writers):
+        if any(self.release.images[row] != current.images.get(row) for row in self._writers):
             return True
         commands = tuple(f"{SERVICES}.{job.row}.preDeploy" for job in self.migrations)
         if any(path.startswith(commands) for path in self._changed):
             return True
         return bool(self.migrations) and current.database != self.release.database
+
+    @property
+    def _writers(self) -> list[str]:
+        """A row with a secret may have the database's password, and migrate when it starts."""
+        rows = self.settings.services.values()
+        return [row.name for row in rows if row.pre_deploy or self.settings.secret_values_of(row)]
 
     def failing_before(self, failing_now: list[str]) -> list[str]:
         """Return the URLs whose errors do not fail this run.

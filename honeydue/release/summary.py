@@ -93,6 +93,14 @@ def _steps(plan: Plan) -> Iterator[tuple[str, str]]:
             yield "egress", f"{row} reaches only these ports outside: {', '.join(map(str, ports))}"
     if plan.takes_a_backup:
         yield "backup", "is taken first"
+    yield from _migrations(plan)
+    if plan.restarts:
+        is_built = len(plan.release.digests) == len(plan.release.commits)
+        condition = "" if is_built else ", as far as their images or settings change"
+        yield "restart", ", ".join(plan.restarts) + condition
+
+
+def _migrations(plan: Plan) -> Iterator[tuple[str, str]]:
     table = plan.settings.services
     for job in plan.changed_migrations:
         if job in plan.migrations:
@@ -101,10 +109,6 @@ def _steps(plan: Plan) -> Iterator[tuple[str, str]]:
             yield "migration", f"preDeploy of {job.row} runs{when}"
         else:
             yield "migration", f"preDeploy of {job.row} does not run: its image has run before"
-    if plan.restarts:
-        is_built = len(plan.release.digests) == len(plan.release.commits)
-        condition = "" if is_built else ", as far as their images or settings change"
-        yield "restart", ", ".join(plan.restarts) + condition
 
 
 def _dangers(plan: Plan, current: Release) -> Iterator[str]:

@@ -184,7 +184,8 @@ class Mover:
                     ]
                 ),
                 f"correct {self._stack.settings.file.name}, then pulumi up. To accept some or all "
-                f"of them: ops move --accept {','.join(difference.id for difference in differences)}",
+                "of them: "
+                f"ops move --accept {','.join(difference.id for difference in differences)}",
             )
         self._replies |= replies
         print(f"\n{len(replies)} paths answer alike{', or as you accept' * bool(self._accepted)}.")

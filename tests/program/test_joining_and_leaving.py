@@ -126,7 +126,9 @@ def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
 def begin(fake_cluster: FakeCluster, *changes: sample.Change) -> None:
     settings = sample.settings(*changes)
     outputs = known(fake_cluster.nodes()), known(fake_cluster), known(project())
-    asyncio.run(join_cluster.prepare(settings.cluster, settings.k3s, *outputs))
+    asyncio.run(
+        join_cluster.check_cluster_and_remove_lost_nodes(settings.cluster, settings.k3s, *outputs)
+    )
 
 
 @pytest.mark.usefixtures("fake_cluster")
