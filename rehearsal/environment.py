@@ -12,8 +12,8 @@ from urllib.request import getproxies
 
 from rehearsal import images, serve
 from rehearsal.home import REPOSITORY, Home
+from rehearsal.terminal import waiting
 from rehearsal.tools import binaries, pulumi
-from rehearsal.tools.cache import waiting
 
 STACK: Final = "rehearsal"
 PASSPHRASE: Final = "rehearsal"

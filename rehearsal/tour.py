@@ -7,7 +7,6 @@ made of the events that the CLI also writes (apitype/events.go of github.com/pul
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -22,8 +21,8 @@ from typing import IO, Any, Final, Self
 from rehearsal import images, serve
 from rehearsal.container import readable
 from rehearsal.home import REPOSITORY, Home, RehearsalError
+from rehearsal.terminal import Progress, waiting
 from rehearsal.tools import binaries
-from rehearsal.tools.cache import waiting
 from rehearsal.tools.pulumi import describe
 
 Event = Mapping[str, Any]
@@ -68,6 +67,13 @@ Where to look
 def rehearse(home: Home, *, with_images: bool) -> int:
     """The exit code of `ops status`."""
     clock = Progress()
+    try:
+        return _rehearse(home, clock, with_images=with_images)
+    finally:
+        clock.hide()
+
+
+def _rehearse(home: Home, clock: Progress, *, with_images: bool) -> int:
     if line := binaries.other_versions():
         print(f"{line}\n")
     print("Pulumi and its plugins\n")
@@ -149,18 +155,18 @@ class Change:
         return f"{self.operation} {self.kind} {self.urn.rpartition('::')[2]}"
 
 
-def preview(home: Home, clock: "Progress") -> Mapping[str, Change]:
+def preview(home: Home, clock: Progress) -> Mapping[str, Change]:
     """Prints the plan. Its changes by URN."""
     plan: dict[str, Change] = {}
     messages = []
     for event in pulumi(home, "preview"):
-        clock.show("")
+        clock.show("Pulumi's preview")
         if change := Change.of(event):
             plan[change.urn] = change
         # The program's own. Cloudflare's plugin warns of each setting that `destroy` would leave.
         if PROGRAM in (event.get("diagnosticEvent", {}).get("urn") or PROGRAM):
             messages += said(event, "info", "warning")
-    clock.show(None)
+    clock.hide()
     for part in PARTS:
         if changes := [change for change in plan.values() if change.part == part]:
             print(fill(summary(changes), f"  {part:<22}"))
@@ -195,12 +201,13 @@ def fill(text: str, first: str) -> str:
 # Its execution
 
 
-def up(home: Home, clock: "Progress", plan: Mapping[str, Change]) -> None:
+def up(home: Home, clock: Progress, plan: Mapping[str, Change]) -> None:
     """Prints a line whenever a part of the plan is complete."""
     left = dict(plan)
     failures = boot_failures(home)
     for event in pulumi(home, "up", "--yes", "--skip-preview", "--message=make rehearse"):
-        clock.show(f"{len(left)} of {len(plan)} resources are left")
+        done = len(plan) - len(left)
+        clock.show(f"{done} of {len(plan)} resources", done, len(plan))
         for failure in sorted(boot_failures(home) - failures):
             failures.add(failure)
             clock.print(failure)
@@ -217,28 +224,6 @@ def boot_failures(home: Home) -> set[str]:
         for console in home.nodes.glob("*/console.log")
         for cause in re.findall(r"(?m)^\S+ failed: (.*)", console.read_text())
     }
-
-
-class Progress:
-    """Shows how long it has been running, before each line."""
-
-    def __init__(self) -> None:
-        self._began = time.monotonic()
-
-    def print(self, text: str) -> None:
-        self.show(None)
-        print(self._line(text), flush=True)
-
-    def show(self, text: str | None) -> None:
-        """On a terminal, until the next line; None: removes it."""
-        if sys.stdout.isatty():
-            line = "" if text is None else self._line(text)
-            width = shutil.get_terminal_size().columns - 1
-            print(f"\r\x1b[K{line[:width]}", end="", flush=True)
-
-    def _line(self, text: str) -> str:
-        minutes, seconds = divmod(int(time.monotonic() - self._began), 60)
-        return f"  {minutes}:{seconds:02}  {text}"
 
 
 # Pulumi's CLI

@@ -3,7 +3,6 @@ Nothing is run here."""
 
 from __future__ import annotations
 
-import argparse
 import ast
 import re
 import shlex
@@ -12,12 +11,13 @@ from pathlib import Path
 from typing import Any, Final, get_args, get_origin
 
 import pytest
+import typer
 
 from honeydue.config.messages import fields, is_secret
 from honeydue.config.settings import Settings
 from ops import cli
 from ops.pulumi.stack import Stack
-from rehearsal.cli import parser
+from rehearsal.cli import app
 from tests.golden import agrees
 
 ROOT: Final = Path(__file__).resolve().parent.parent
@@ -94,9 +94,11 @@ def test_every_command_that_a_message_names_exists(folder: str) -> None:
 
 @EVERY
 def test_the_rehearsal_takes_every_command_line(page: Path) -> None:
-    for words in arguments(page, "python -m rehearsal"):
+    top: Any = typer.main.get_command(app)
+    for words in filter(None, arguments(page, "python -m rehearsal")):
         if "--help" not in words:
-            assert isinstance(parser().parse_args(words), argparse.Namespace)
+            command = top if words[0].startswith("-") else top.commands[words.pop(0)]
+            command.make_context("rehearsal", words)  # raises for what it does not know
 
 
 @EVERY

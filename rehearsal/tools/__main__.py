@@ -4,8 +4,8 @@ import sys
 
 from rehearsal.environment import variables
 from rehearsal.home import Home, RehearsalError
+from rehearsal.terminal import waiting
 from rehearsal.tools import binaries, pulumi
-from rehearsal.tools.cache import waiting
 
 try:
     with waiting("The programs of the tests are fetched or built (once)"):

@@ -12,12 +12,7 @@ import fcntl
 import hashlib
 import platform
 import shutil
-import sys
-import threading
-import time
-from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -28,6 +23,8 @@ NO_SPACE: Final = (
     "free 4 GiB (`go clean -cache` empties Go's own cache), or set HONEYDUE_REHEARSAL_CACHE to a"
     " folder with more space"
 )
+STEPS: Final[dict[str, str]] = {}
+"""The name of a part that this process makes → how far it is."""
 
 
 @dataclass(frozen=True)
@@ -84,37 +81,13 @@ def _make(part: Part) -> None:
 
 
 def progress() -> str:
-    """Names the parts that are being made at this moment."""
+    """Name the parts that are being made at this moment, with how far each is."""
     making = []
     for file in sorted(cache_folder().glob("*.lock")):
         with file.open() as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
             except BlockingIOError:
-                making.append(file.stem.rpartition("-")[0])
+                name = file.stem.rpartition("-")[0]
+                making.append(f"{name}: {STEPS[name]}" if name in STEPS else name)
     return ", ".join(making)
-
-
-@contextmanager
-def waiting(what: str) -> Iterator[None]:
-    """For work that may take minutes. After a second it says what that is, and then shows its
-    progress: on a terminal in one line, elsewhere twice a minute."""
-    done, began = threading.Event(), time.monotonic()
-    begin, end, pause = ("\r\x1b[K", "", 1) if sys.stderr.isatty() else ("", "\n", 30)
-
-    def show() -> None:
-        if not done.wait(1):
-            print(what, file=sys.stderr, flush=True)
-        while not done.wait(pause):
-            minutes, seconds = divmod(int(time.monotonic() - began), 60)
-            line = f"{begin}  {minutes}:{seconds:02}  {progress()}"
-            print(line, end=end, file=sys.stderr, flush=True)
-        print(begin, end="", file=sys.stderr, flush=True)
-
-    watcher = threading.Thread(target=show, daemon=True)
-    watcher.start()
-    try:
-        yield
-    finally:
-        done.set()
-        watcher.join()

@@ -5,12 +5,14 @@ import re
 import shutil
 import subprocess
 import sys
+from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
 from rehearsal.home import RehearsalError
-from rehearsal.tools.cache import NO_SPACE, Part, make
+from rehearsal.tools.cache import NO_SPACE, STEPS, Part, make
 from rehearsal.tools.conda import Packages
 from rehearsal.tools.download import Download
 from rehearsal.tools.system import dying_with_parent
@@ -59,28 +61,53 @@ class GoProgram(Part):
             return
         why = "cannot be downloaded here, and is" if self.release else "is"
         print(
-            f"\r{self.name} {why} built from its Go module. That takes minutes, once.",
+            f"{self.name} {why} built from its Go module. That takes minutes, once.",
             file=sys.stderr,
         )
         options = [f"-ldflags=-s -w {self.ldflags}", f"-tags={','.join(self.tags)}"]
         self._go(
-            "build", "-trimpath", *COMPILER_FLAGS, *options, "-o", str(self.path), self.package
+            "build",
+            "-v",
+            "-trimpath",
+            *COMPILER_FLAGS,
+            *options,
+            "-o",
+            str(self.path),
+            self.package,
         )
         for module, path in self.scripts:
             source = Path(self._go("list", "-m", "-f", "{{.Dir}}", module), path)
             shutil.copyfile(source, self.bin / source.name)
 
     def _go(self, *words: str) -> str:
-        done = subprocess.run(
-            dying_with_parent(["nice", find_go(self.wrapper), *words], "INT"),
-            cwd=self.wrapper, env=_environment(), capture_output=True, text=True, check=False,
-        )  # fmt: skip
-        if done.returncode:
-            last = "".join(f"    {line}\n" for line in done.stderr.splitlines()[-8:])
-            known = (fix for message, fix in FIXES.items() if re.search(message, done.stderr))
+        with subprocess.Popen(
+            dying_with_parent(["nice", find_go(self.wrapper), *words], "INT"), cwd=self.wrapper,
+            env=_environment(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
+        ) as go:  # fmt: skip
+            messages = self._follow(go.stderr or ())
+            output, _ = go.communicate()
+        if go.returncode:
+            last = "".join(f"    {line}" for line in messages[-8:])
+            known = (fix for words, fix in FIXES.items() if re.search(words, "".join(messages)))
             fix = next(known, "correct that, then run again")
             raise RehearsalError(f"{self.name}: the build failed\n{last}  fix: {fix}")
-        return done.stdout.strip()
+        return output.strip()
+
+    def _follow(self, lines: Iterable[str]) -> list[str]:
+        """Count the modules and the packages that Go names. Return its other lines."""
+        counts: Counter[str] = Counter()
+        others = []
+        for line in lines:
+            if line.startswith("go: downloading"):
+                step = "modules downloaded"
+            elif re.fullmatch(r"[\w./~-]+\n", line):
+                step = "packages compiled"
+            else:
+                others.append(line)
+                continue
+            counts[step] += 1
+            STEPS[self.name] = f"{counts[step]} {step}"
+        return others
 
 
 def find_go(module: Path) -> str:

@@ -276,7 +276,7 @@ def test_a_release_that_came_during_the_question_is_not_overwritten(
 ) -> None:
     def yes_but_late(*_: object, **__: object) -> bool:
         stack.edit({"release": "ccccccc"})
-        stack.engine.up()
+        stack.engine.up(message="a colleague's")
         return True
 
     monkeypatch.setattr("ops.commands.deploy.confirmed", yes_but_late)

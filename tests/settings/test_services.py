@@ -6,6 +6,7 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.config.checks import doubts
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.services import urls
@@ -60,7 +61,7 @@ def test_unknown_variables_and_a_bucket_with_capitals_are_taken() -> None:
     given = {"FEATURE_SMS_ENABLED": "true", "B2_BUCKET_NAME": "honeyDueProd", "MODE": "todo"}
     parsed = settings(*(env(name, value) for name, value in given.items()))
     assert given.items() <= parsed.environment.items()
-    assert list(parsed.doubts()) == []
+    assert list(doubts(parsed)) == []
 
 
 def test_another_application_needs_and_gets_nothing_of_honeydues() -> None:
@@ -77,7 +78,7 @@ def test_jobs_and_replicas_share_the_connections_and_a_pooler_lifts_the_limit() 
     assert settings(GROWN).environment["DB_MAX_OPEN_CONNS"] == str(97 // (6 + 1 + 1 + 1))
     assert problems(GROWN, env("DB_MAX_OPEN_CONNS", 13))
     pooled = both(GROWN, env("DB_MAX_OPEN_CONNS", 13), env("DB_HOST", "a-pooler.vendor.net"))
-    assert [place for place, _, _ in settings(pooled).doubts()] == [
+    assert [place for place, _, _ in doubts(settings(pooled))] == [
         ("environment", "DB_MAX_OPEN_CONNS")
     ]
 

@@ -1,0 +1,73 @@
+"""Shows the progress of long work: in a terminal's last line, and elsewhere as plain lines."""
+
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from rich.console import Console
+from rich.live import Live
+from rich.progress_bar import ProgressBar
+from rich.table import Table
+from rich.text import Text
+
+from rehearsal.tools import cache
+
+PLAIN_SECONDS: Final = 30
+"""Between two lines without a terminal."""
+
+
+class Progress:
+    """Each line begins with the time since the start."""
+
+    def __init__(self) -> None:
+        self._began = time.monotonic()
+        self._live = Live(console=Console(stderr=True), transient=True, redirect_stdout=False)
+
+    def print(self, text: str) -> None:
+        self.hide()
+        print(self.line(text), flush=True)
+
+    def show(self, text: str, done: int = 0, total: int = 0) -> None:
+        """Show this on a terminal until the next line. With a `total`, it gets a bar."""
+        if self._live.console.is_interactive:
+            bar = [ProgressBar(total=total, completed=done, width=20)] if total else []
+            grid = Table.grid(padding=(0, 2))
+            grid.add_row(Text(self.line(text), no_wrap=True, overflow="ellipsis"), *bar)
+            self._live.update(grid)
+            self._live.start(refresh=True)
+
+    def hide(self) -> None:
+        self._live.stop()
+
+    def line(self, text: str) -> str:
+        minutes, seconds = divmod(int(time.monotonic() - self._began), 60)
+        return f"  {minutes}:{seconds:02}  {text}"
+
+
+@contextmanager
+def waiting(what: str) -> Iterator[None]:
+    """Announce the work after a second, and then show which programs are being made."""
+    done = threading.Event()
+    progress = Progress()
+    is_terminal = sys.stderr.isatty()
+
+    def show() -> None:
+        if not done.wait(1):
+            print(what, file=sys.stderr, flush=True)
+        while not done.wait(1 if is_terminal else PLAIN_SECONDS):
+            if is_terminal:
+                progress.show(cache.progress())
+            else:
+                print(progress.line(cache.progress()), file=sys.stderr, flush=True)
+        progress.hide()
+
+    watcher = threading.Thread(target=show, daemon=True)
+    watcher.start()
+    try:
+        yield
+    finally:
+        done.set()
+        watcher.join()
