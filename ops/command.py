@@ -45,7 +45,8 @@ def check(stack: Stack) -> None:
     """The stack's file, Pulumi, its backend, the stack in it, and the passphrase."""
     stack.settings.written()
     # Each takes half a second, and most commands need both.
-    with waiting("Pulumi reads the state and the settings"), ThreadPoolExecutor() as pool:
+    what = "Pulumi reads the state and the settings"
+    with waiting(what, only_on_a_terminal=True), ThreadPoolExecutor() as pool:
         pool.submit(stack.backend.state)
         stack.settings.decrypted()
 

@@ -28,7 +28,7 @@ from honeydue.clients.urls import UrlAnswer
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
 
-PATIENCE_SECONDS: Final = 2
+QUIET_SECONDS: Final = 2
 """Without a terminal, a wait that is shorter prints nothing."""
 _console: Final = Console(markup=False, emoji=False, highlight=False, soft_wrap=True)
 _waits: Final[list[Live]] = []
@@ -73,17 +73,18 @@ def say(text: str, color: str = "") -> None:
 
 
 @contextmanager
-def waiting(what: str) -> Iterator[Callable[[str], None]]:
+def waiting(what: str, *, only_on_a_terminal: bool = False) -> Iterator[Callable[[str], None]]:
     """Show what the command waits for. Meanwhile it must print by `say`.
 
-    A terminal shows that in its last line, and the yielded function changes the line. Elsewhere
-    one plain line goes to standard error.
+    A terminal shows that in its last line, and the yielded function changes the line. Elsewhere it
+    is one plain line, unless that function is called before.
     """
     if not (sys.stdout.isatty() and _console.is_interactive):
-        timer = Timer(PATIENCE_SECONDS, note, [f"{what} …"])
-        timer.start()
+        timer = Timer(QUIET_SECONDS, say, [f"{what} …"])
+        if not only_on_a_terminal:
+            timer.start()
         try:
-            yield lambda _: None
+            yield lambda _: timer.cancel()
         finally:
             timer.cancel()
         return

@@ -62,7 +62,7 @@ app = Commands()
 def list_(stack: StackOption) -> None:
     """What each node runs, and what is behind."""
     maintenance = Maintenance(stack)
-    with waiting("The nodes are asked"):
+    with waiting("The nodes are asked", only_on_a_terminal=True):
         nodes = maintenance.cluster.nodes()
         behind = maintenance.behind(nodes)
     rows = [

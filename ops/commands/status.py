@@ -12,7 +12,7 @@ app = Commands(first=check_this_machine)
 @app.add
 def status(stack: StackOption) -> bool:
     """Is production well? If not: the cause, and the line that fixes it. Exit code 1: not well."""
-    with waiting("The cluster, the vendors and the public URLs are asked"):
+    with waiting("The cluster, the vendors and the public URLs are asked", only_on_a_terminal=True):
         result = read(stack)
     print(screen(result))
     return result.verdict == "well"

@@ -27,7 +27,7 @@ def show_preview(draft: Stack) -> list[Step]:
         if diagnostic and diagnostic.severity == "info" and not diagnostic.urn:
             say(indent(without_marks(diagnostic.message), "  "))
 
-    with waiting("Pulumi's preview"):
+    with waiting("Pulumi makes its preview"):
         planned = draft.engine.preview(quiet=True, on_event=show)
     steps = [step for step in planned if step.op.value in _OPERATIONS]
     _show_counts([step for step in steps if step.type.startswith((*VENDORS, "kubernetes:"))])

@@ -1,0 +1,44 @@
+"""What a wait shows, with a terminal and without."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from contextlib import suppress
+from typing import Final
+
+from honeydue.clients.log_lines import plain
+
+WAIT: Final = """
+import time
+from ops import terminal
+
+terminal.QUIET_SECONDS = 0
+with terminal.waiting("Pulumi makes its preview") as describe:
+    time.sleep(0.5)
+    describe("api: 1 of 2 ready [bold]")
+    terminal.say("| [/red] :smile: of a pod")
+print(terminal.table(["a", "b"], [["[red]long", "x"]]))
+"""
+POD: Final = "| [/red] :smile: of a pod"
+TABLE: Final = ["a          b", "[red]long  x"]
+
+
+def test_without_a_terminal_a_wait_is_one_plain_line() -> None:
+    output = subprocess.check_output([sys.executable, "-c", WAIT], text=True)
+    assert output.splitlines() == ["Pulumi makes its preview …", POD, *TABLE]
+
+
+def test_a_terminal_shows_the_wait_with_a_bar_and_takes_no_text_for_markup() -> None:
+    ours, theirs = os.openpty()
+    shell = os.environ | {"TERM": "xterm", "COLUMNS": "100"}
+    output = b""
+    with subprocess.Popen([sys.executable, "-c", WAIT], stdout=theirs, env=shell):
+        os.close(theirs)
+        with suppress(OSError):  # Linux says so that it has ended.
+            while more := os.read(ours, 4096):
+                output += more
+    os.close(ours)
+    for shown in ("Pulumi makes its preview", "━", "api: 1 of 2 ready [bold]", POD, *TABLE):
+        assert shown in plain(output.decode())
