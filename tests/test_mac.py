@@ -13,10 +13,10 @@ from typing import Final
 
 import pytest
 
+from honeydue.clients import processes
 from honeydue.errors import OpsError
 from honeydue.images import build
 from honeydue.images.checkout import Checkout
-from ops.moving.pods import old_cluster
 from ops.pulumi.stack import Stack
 from rehearsal.container import SCRIPT
 from tests.test_docs import PAGES, ROOT, messages
@@ -82,7 +82,7 @@ def test_a_command_that_a_message_names_can_be_pasted() -> None:
 CALLS: Final[dict[str, Callable[[Path], object]]] = {
     "docker": lambda _: build.buildx("version"),
     "git": lambda file: Checkout(file.parent, {}).short("HEAD"),
-    "kubectl": lambda file: old_cluster(str(file)),
+    "kubectl": lambda _: processes.require("kubectl"),
     "pulumi": lambda file: Stack.open(None, file.parent),
     "trivy": lambda _: build.scan("image"),
 }

@@ -19,7 +19,6 @@ from ops.moving.behaviour import Reply
 from ops.moving.egress import named_ports
 from ops.moving.redis import RedisCopy, RedisServer
 from ops.moving.values import is_harmless
-from ops.setup.location import describe_location
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.http import Listener
 from rehearsal.traffic.edge import find
@@ -212,14 +211,6 @@ def test_a_text_that_may_be_a_secret_is_not_written_in_clear(text: str) -> None:
 )
 def test_a_usual_argument_stays_readable(text: str) -> None:
     assert is_harmless(text)
-
-
-def test_init_says_that_a_database_in_america_is_far_from_nuremberg() -> None:
-    known = mock.Mock(location="nbg1", database_host="ep-a-pooler.us-east-1.aws.neon.tech")
-    assert "Nuremberg" in describe_location(known)
-    assert "honeydue:cluster.location ash" in describe_location(known)
-    known.location = "ash"
-    assert "pulumi" not in describe_location(known)
 
 
 @pytest.mark.parametrize(

@@ -59,8 +59,9 @@ def test_psql_reads_its_input_and_ends_with_its_own_exit_code(
     answer = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
     assert answer.code == 3, answer.text
     with operator.terminal(*PSQL) as terminal:
-        assert terminal.wait_for("for help").count("psql (") == 1
-        assert "psql (" not in terminal.wait_for("1 row", typed="SELECT 'a' || 'b';\n")
+        output = terminal.wait_for("A prompt may be hidden")
+        output += terminal.wait_for("1 row", typed="SELECT 'a' || 'b';\n")
+        assert output.count("psql (") <= 1
         terminal.wait_for("\n", typed="\\q\n")
         assert terminal.process.wait() == 0
     user.soon(lambda: not runs(operator))

@@ -1,0 +1,34 @@
+"""The move's code is deleted as docs/moving-in.md says, and the rest works as before."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+
+def test_lint_a_preview_and_status_pass_without_the_move(
+    operator: Operator, tmp_path: Path
+) -> None:
+    checkout = Operator.in_folder(tmp_path).checkout
+    for folder in ("tests", "docs", ".mypy_cache"):
+        if (ROOT / folder).exists():
+            shutil.copytree(ROOT / folder, checkout / folder)
+    shutil.copy(operator.checkout / STACK_FILE, checkout)
+    without = Operator(checkout, operator.home)
+    (lines,) = re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/moving-in.md").read_text())
+    commit = "git init -q; git add -A; git -c user.name=a -c user.email=a@b.c commit -qm all"
+    without.must("bash", "-ec", f"{commit}; {lines}")
+
+    assert not (checkout / "ops/moving/entry.py").exists()
+    without.must("make", "--old-file=.venv/.set-up", "lint", PYTHONPATH=str(checkout))
+    assert without.changes() == {}
+    without.must(*OPS, "status")
+    assert "move" not in without.must(sys.executable, "-m", "ops", "--help")
