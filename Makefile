@@ -64,10 +64,10 @@ ifdef IMAGES
 	@$(PYTEST) -m images
 endif
 
-test-gate: $(STAMP) ## what .ci/run adds: failures of releases and backups, real containers, an upgrade, a rebuild, a move
+test-gate: $(STAMP) ## what .ci/run adds: failures of releases and backups, real images, a real pod network
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
 	@$(BIN)/python -m rehearsal.tools images
-	@$(PYTEST) -m "gate or images"
+	@$(PYTEST) -m gate
 
 bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (twenty minutes)
 	@$(BIN)/python -m rehearsal.tools

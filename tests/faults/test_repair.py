@@ -15,7 +15,7 @@ from ops.vendors.state import complete_state
 from rehearsal.environment import STACK
 from tests.faults.lab import FAILURES, Lab
 
-pytestmark = pytest.mark.gate
+pytestmark = pytest.mark.long
 
 KILLED, LOST_ANSWER = FAILURES[1], FAILURES[4]
 

@@ -75,7 +75,6 @@ def in_the_old_cluster(operator: Operator, *words: str) -> str:
     return operator.must("kubectl", kubeconfig, "--namespace=honeydue", *words)
 
 
-@pytest.mark.gate
 def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
     def read(row: str, path: str) -> str:
         return mover.must("kubectl", "-n", "honeydue", "exec", f"deploy/{row}", "--", "cat", path)
@@ -158,7 +157,6 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
     assert sorted(sent(mover)) == sorted(user.reminders), "some were sent twice"
 
 
-@pytest.mark.gate
 def test_the_whole_application_moves_and_answers_as_before_without_the_old_servers(
     mover: Operator,
 ) -> None:

@@ -72,7 +72,7 @@ def variable(operator: Operator) -> str:
     "parties",
     [
         *(pytest.param([party], id=party, marks=pytest.mark.long) for party in PARTIES),
-        pytest.param(PARTIES, marks=[pytest.mark.long, pytest.mark.gate]),
+        pytest.param(PARTIES, marks=pytest.mark.long),
     ],
 )
 def test_status_a_variable_change_and_a_rollback_need_no_vendor(

@@ -22,7 +22,7 @@ from tests.production.test_plain_pulumi import KUBECTL, SET, UP
 from tests.production.test_table import ROLLBACK, SERVICES, change, objects, said
 from tests.production.user import User
 
-pytestmark = [pytest.mark.images, pytest.mark.long]
+pytestmark = [pytest.mark.images, pytest.mark.gate]
 
 API: Final = "api.honeydue.test"
 REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--")

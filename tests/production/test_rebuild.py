@@ -46,7 +46,6 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
     assert operator.changes() == {}
 
 
-@pytest.mark.gate
 def test_a_killed_rebuild_goes_on_in_a_cluster_that_is_still_empty(
     operator: Operator, user: User
 ) -> None:

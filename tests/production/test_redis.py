@@ -47,7 +47,6 @@ def redis_pods(operator: Operator) -> list[str]:
     return operator.must(*KUBECTL, *words).split()
 
 
-@pytest.mark.gate
 def test_an_upgrade_of_all_nodes_loses_no_reminder_and_sends_none_twice(operator: Operator) -> None:
     user, first = User(operator), redis_pods(operator)
     waiting = [

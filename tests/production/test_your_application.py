@@ -20,7 +20,7 @@ from tests.production.test_table import objects, said, templates
 from tests.production.user import User
 from tests.settings.sample import SSH_KEY
 
-pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 PAGE: Final = (ROOT / "docs/your-application.md").read_text()
 SETTINGS, REHEARSAL, _ = re.findall(r"(?s)```\w+\n(.*?)```", PAGE)

@@ -22,7 +22,7 @@ from rehearsal.registry.gitea import PASSWORD, PULL_TOKEN, USER
 from rehearsal.registry.service import Forge
 from tests.program.test_build import request
 
-pytestmark = pytest.mark.images
+pytestmark = [pytest.mark.images, pytest.mark.gate]
 
 NO_CHECKOUT: Final = "/nowhere"
 

@@ -26,7 +26,7 @@ from rehearsal.cluster.certificates import self_signed
 from rehearsal.cluster.processes import Supervised, listens
 from tests.registry.forge import free_port
 
-pytestmark = [pytest.mark.images]
+pytestmark = [pytest.mark.images, pytest.mark.gate]
 
 IMAGE: Final = "acme/notes-web"
 RIGHTS: Final = {"pushes": ["pull", "push", "delete"], "pulls": ["pull"]}

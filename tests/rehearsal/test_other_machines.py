@@ -96,6 +96,7 @@ def run(root: Path, *command: str, user: int = 0) -> str:
 
 
 @pytest.mark.images
+@pytest.mark.gate
 def test_the_rehearsal_comes_up_in_the_container_of_a_mac(root: Path) -> None:
     assert "not permitted" in run(root, "sh", "-c", "! unshare --user true 2>&1")
     script = f"make rehearse; {BACK_UP}"
