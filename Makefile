@@ -13,7 +13,7 @@ unexport PYTHONDONTWRITEBYTECODE
 ON       = $(if $(STACK),--stack $(STACK))
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-rehearsal update rehearse test test-gate test-program lint bench faults drill down reset kubeconfig
+.PHONY: help setup setup-rehearsal update rehearse test test-gate test-program lint bench faults drill picture down reset kubeconfig
 
 help: ## what there is to do
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -46,7 +46,7 @@ IMAGES   := 1
 endif
 
 # These need Linux. Elsewhere, and with CONTAINER=1, they run in a container.
-IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill faults)
+IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill picture faults)
 
 ifneq ($(IN_CONTAINER),)
 $(IN_CONTAINER): $(STAMP)
@@ -75,6 +75,9 @@ bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (twenty minutes)
 
 drill: rehearse ## lose everything in the rehearsal, rebuild it, and write docs/drill.md (some minutes)
 	@$(BIN)/python -m tests.bench.drill
+
+picture: rehearse ## deploy a commit that crashes, and draw that for the README
+	@$(BIN)/python -m tests.bench.picture
 
 faults: $(STAMP) ## break deployments in every way, and repair each (half an hour)
 	@$(BIN)/python -m rehearsal.tools
