@@ -37,10 +37,10 @@ class Bucket:
     def __init__(self, url: str) -> None:
         self.credentials = DatabaseBackups.model_validate(SETTINGS).restic("honeydue-prod")
         self.credentials["RESTIC_REPOSITORY"] = f"s3:{url}/honeydue/honeydue-prod"
-        settings = {"honeydue:database": {"backups": SETTINGS}}
-        self.stack: Any = SimpleNamespace(
-            name="prod", cluster="honeydue", config=lambda **_: settings
+        settings = SimpleNamespace(
+            cluster_name="honeydue", backups=DatabaseBackups.model_validate(SETTINGS)
         )
+        self.stack: Any = SimpleNamespace(name="prod", settings=settings)
 
     def restic(self, *words: str) -> None:
         subprocess.run(

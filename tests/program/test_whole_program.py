@@ -16,7 +16,7 @@ import pulumi
 import pytest
 
 from honeydue.cloudflare import check_zone
-from honeydue.config import settings as honeydue_settings
+from honeydue.config import parsing
 from honeydue.config.hashing import content_hash
 from tests.golden import agrees
 from tests.program.production import state_of, vendor
@@ -63,7 +63,7 @@ def run_anew(
 ) -> Recording:
     (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes)
-    monkeypatch.setattr(honeydue_settings, "load", lambda: settings)
+    monkeypatch.setattr(parsing, "load", lambda: settings)
     return record(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,
