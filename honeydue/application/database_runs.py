@@ -23,6 +23,8 @@ from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 
 BOOK: Final = "docs/book/14-the-data.md"
+START_SECONDS: Final = 120
+"""How long the pod of a job may take to begin a step."""
 FIXES: Final = (
     ("password authentication failed", "correct the database's password in the settings"),
     ("is a pooler", f"name the database itself: {BOOK}#set-it-up"),
@@ -93,14 +95,20 @@ def _is_for(job: Job, variables: Mapping[str, str]) -> bool:
 def _follow(cluster: Cluster, job: Job, report: Report) -> str:
     """Say when each step begins, and return what the steps have said."""
 
-    def is_queued() -> bool:
+    def is_under_way(pods: Sequence[Pod]) -> bool:
+        """Its steps are init containers, so its pod is Pending while they work."""
+        if pods:
+            return any(state_of(one).running for pod in pods for one in container_statuses(pod))
         is_busy = any(other.status and other.status.active for other in cluster.all(Job))
         if is_busy:
             report("waiting until another backup or test has ended")
         return is_busy
 
     reported = 0
-    for now in job_runs.follow(cluster, job, name_of(job).removesuffix("-now"), is_queued):
+    title = name_of(job).removesuffix("-now")
+    for now in job_runs.follow(
+        cluster, job, title, is_under_way=is_under_way, start_seconds=START_SECONDS
+    ):
         steps = _begun_steps(now.pods)
         for step in steps[reported:] or steps[-1:]:
             report(f"database: {step}")

@@ -15,10 +15,8 @@ from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Objects, diagnose
 from honeydue.clients.objects import (
-    container_statuses,
     is_true,
     name_of,
-    state_of,
     status_of,
     uid_of,
 )
@@ -41,13 +39,22 @@ class Progress:
         return is_true(self.job, "Failed")
 
 
+def _has_begun(pods: Sequence[Pod]) -> bool:
+    return any(status_of(pod).phase != "Pending" for pod in pods)
+
+
 def follow(
-    cluster: Cluster, started: Job, title: str, is_queued: Callable[[], bool] = lambda: False
+    cluster: Cluster,
+    started: Job,
+    title: str,
+    *,
+    is_under_way: Callable[[Sequence[Pod]], bool] = _has_begun,
+    start_seconds: float = ROLLOUT_SECONDS,
 ) -> Iterator[Progress]:
     """Yield its progress once a second. The last one is that of its end.
 
-    Raises OpsError when the Job is deleted, or when its pod cannot start. `is_queued` says whether
-    a Job without a pod waits for its turn.
+    Raises OpsError when the Job is deleted, or when its pod cannot start: when it has failed for
+    good, or has not been under way for `start_seconds`.
     """
     began = worked_at = time.monotonic()
     while True:
@@ -58,24 +65,18 @@ def follow(
         yield Progress(job, pods, time.monotonic() - began)
         if jobs.has_ended(job):
             return
-        if any(map(_works, pods)) or (not pods and is_queued()):
+        if is_under_way(pods):
             worked_at = time.monotonic()
-        _require_start(cluster, Progress(job, pods, time.monotonic() - worked_at), title)
+        if (idle := time.monotonic() - worked_at) > FAILURE_SECONDS:
+            _require_start(cluster, job, pods, title, is_late=idle > start_seconds)
         time.sleep(1)
 
 
-def _works(pod: Pod) -> bool:
-    """A pod is Pending while its init containers work."""
-    is_running = any(state_of(container).running for container in container_statuses(pod))
-    return is_running or status_of(pod).phase != "Pending"
-
-
-def _require_start(cluster: Cluster, idle: Progress, title: str) -> None:
-    if idle.seconds <= FAILURE_SECONDS:
-        return
-    findings = diagnose(Objects(pods=idle.pods, events=cluster.all(Event)))
-    problem = next(iter(findings), None)
-    if idle.seconds > ROLLOUT_SECONDS or (problem and problem.permanent):
+def _require_start(
+    cluster: Cluster, job: Job, pods: Sequence[Pod], title: str, *, is_late: bool
+) -> None:
+    problem = next(iter(diagnose(Objects(pods=pods, events=cluster.all(Event)))), None)
+    if is_late or (problem and problem.permanent):
         error = explain(cluster, f"{title} cannot start", problem)
-        jobs.delete(cluster, idle.job)  # It must not begin later.
-        raise error
+        jobs.delete(cluster, job)  # It must not begin later.
+        raise error if problem else OpsError(error.what, "ops status")

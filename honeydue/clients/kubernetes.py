@@ -96,6 +96,7 @@ class Kubernetes:
             lightkube.KubeConfig.from_one(cluster=Endpoint(server=_ANY_MANAGER), user=User()),
             timeout=httpx2.Timeout(TIMEOUT),
             transport=self._failover,
+            trust_env=False,
         )
 
     @property

@@ -302,10 +302,11 @@ def export(app: str, release: str, folder: Path) -> Path:
     context = folder.resolve() / "context"
     context.mkdir()
     context.chmod(0o755)
-    run("tar", "-xpf", str(archive), "-C", str(context))
     with tarfile.open(archive) as opened:
-        members = opened.getmembers()
-    if len(members) != sum(1 for _ in context.rglob("*")):
+        opened.extraction_filter = getattr(tarfile, "tar_filter", None)  # since Python 3.11.4
+        opened.extractall(context)
+        members = [member for member in opened if not member.isdir()]
+    if len(members) != sum(path.is_symlink() or path.is_file() for path in context.rglob("*")):
         raise BuildError(
             "this disk cannot hold all files of the commit beside each other",
             "rename one of two files that differ only in case, and deploy that commit",
@@ -323,12 +324,12 @@ def write_archive(app: str, release: str, archive: Path) -> None:
     Its own attributes win over .gitattributes, by which git would drop and change files.
     """
     git = ("git", "-C", app, "--no-replace-objects")
-    run(*git, "cat-file", "-e", f"{release}^{{tree}}")
-    asked = ("--show-object-format", "--path-format=absolute", "--git-path", "objects")
+    run(*git, "ls-tree", "-r", "--long", release)  # A partial clone fetches its files for that.
+    asked = ("--show-object-format", "--git-path", "objects")
     hashes, objects, tree = run(*git, "rev-parse", *asked, f"{release}:./").splitlines()
     bare = archive.with_name("repository")
     run("git", "init", "--bare", "--template=", f"--object-format={hashes}", str(bare))
-    (bare / "objects/info/alternates").write_text(f"{objects}\n")
+    (bare / "objects/info/alternates").write_text(f"{Path(app, objects).resolve()}\n")
     (bare / "info").mkdir()
     (bare / "info/attributes").write_text(AS_COMMITTED)
     run("git", f"--git-dir={bare}", "-c", "tar.umask=022", "archive", f"--output={archive}", tree)
@@ -410,7 +411,11 @@ def dropped_arguments(context: Path, image: Image) -> list[str]:
         return []
     try:
         outline = json.loads(buildx(*build_command(image, context), "--call=outline,format=json"))
-    except BuildError:  # Then the build fails too, and says why.
+    except BuildError as failed:  # If the Dockerfile is wrong, the build says so.
+        why = shorten(failed.last_error, 200)
+        print(
+            f"warning: the build arguments of {image.row} are not checked: {why}", file=sys.stderr
+        )
         return []
     used = {argument["name"] for argument in outline.get("args") or ()}
     return [

@@ -35,6 +35,8 @@ from ops.terminal import note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod
 _TRIES: Final = 10
+_ATTACH_SECONDS: Final = 3
+"""A command that ends sooner may have printed its result before kubectl came."""
 _READING_TIME: Final = timedelta(minutes=10)
 _NEVER_CONNECTED: Final = (
     r"(?i)unable to upgrade|cannot attach|completed pod|not running|not found|container is in "
@@ -173,16 +175,16 @@ class OneOff:
         """Print the log so far, and hand the terminal over to kubectl."""
         self._copy_log()
         errors = ""
-        was_attached = False
+        began = time.monotonic()
         if main_state(self._pod()).running:
             note("(A prompt may be hidden: type your answer.)")
             with started_kubectl(self._cluster, *self._attach, "--tty") as kubectl:
                 errors = sanitize(kubectl.communicate()[1].decode(errors="replace"))
-            was_attached = not re.search(_NEVER_CONNECTED, errors)
+        was_brief = time.monotonic() - began < _ATTACH_SECONDS
         if not self._terminates_soon():
             raise OpsError(f"the terminal has lost the pod: {errors.strip()}", _UNKNOWN_END)
-        if not was_attached:  # The command has ended before kubectl came.
-            self._copy_log()
+        if was_brief or re.search(_NEVER_CONNECTED, errors):
+            self._copy_log()  # A line twice is better than a result that is missing.
 
     def exit_code(self) -> int:
         ended = filled(main_state(self._pod()).terminated)

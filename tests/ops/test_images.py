@@ -15,6 +15,7 @@ from honeydue.release.pruning import prune_images
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
 from rehearsal.registry.made_up import RegistryStandIn
+from tests.program.fake_cluster import FakeCluster
 from tests.release.production import FIRST, settings_of
 from tests.release.test_plan import after
 
@@ -43,15 +44,17 @@ def push(folder: Path, *commits: str) -> None:
 
 def cluster(*commits: str) -> Any:
     """With a Deployment of each."""
-    running = [f"{CREDENTIALS.server}/admin/honeydue-api@{digest(commit)}" for commit in commits]
-    return SimpleNamespace(
-        get=lambda *_: {"Deployment": [{"image": image} for image in running]},
-    )
+    cluster = FakeCluster()
+    for commit in commits:
+        image = f"{CREDENTIALS.server}/admin/honeydue-api@{digest(commit)}"
+        cluster.others[f"deployments/{commit}"] = cluster.others[f"replicasets/{commit}"] = {
+            "spec": {"template": {"spec": {"containers": [{"image": image}]}}}
+        }
+    return cluster
 
 
 def stack() -> Any:
-    auth = {"address": CREDENTIALS.server, "username": "a", "password": "c"}
-    return SimpleNamespace(config=lambda **_: {"docker:registryAuth": [auth]})
+    return SimpleNamespace(settings=SimpleNamespace(registry=lambda: CREDENTIALS))
 
 
 def prune(commits: list[str], running: str) -> None:

@@ -278,6 +278,18 @@ def test_the_context_is_the_commit_byte_for_byte(workspace: Workspace, tmp_path:
     assert (part / "start").exists(), "a folder of a repository is built by itself"
 
 
+def test_a_partial_clone_fetches_the_files_of_an_older_commit(
+    workspace: Workspace, tmp_path: Path
+) -> None:
+    older = workspace.commit("older")
+    workspace.commit("newer")
+    workspace.git("config", "uploadpack.allowFilter", "true")
+    workspace.git("clone", "--filter=blob:none", f"file://{workspace.app}", str(tmp_path / "part"))
+    assert (
+        build.export(str(tmp_path / "part"), older, tmp_path) / "content"
+    ).read_text() == "older"
+
+
 def test_a_submodule_is_not_left_out_silently(workspace: Workspace) -> None:
     (workspace.app / "theme").mkdir()
     workspace.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},theme")
