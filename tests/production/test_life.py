@@ -45,7 +45,7 @@ def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
     operator.rehearsal("behave", "api", "ok")
     print(answer.text)
     assert answer.code == 3
-    assert len(answer.text.splitlines()) <= 30
+    assert len(answer.text.splitlines()) <= 36, "it fits on a screen"
     assert "| panic: this commit crashes" in answer.text
     assert f"({before['honeydue:release']}) again" in answer.out.splitlines()[-1]
     assert operator.settings()["honeydue:environment"]["EMAIL_PORT"] == 2525

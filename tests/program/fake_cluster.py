@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import cache
 from typing import Any, TypeVar, get_args, get_origin, get_type_hints
 from urllib.parse import parse_qs, urlsplit
 
@@ -43,6 +44,10 @@ def typed(kind: type[Model], given: dict[str, Any]) -> Model:
     return msgspec.convert(_completed(kind, given), kind)
 
 
+_hints = cache(get_type_hints)
+_fields = cache(msgspec.structs.fields)
+
+
 def _completed(kind: Any, given: Any) -> Any:
     if get_origin(kind) is list:
         return [_completed(get_args(kind)[0], item) for item in given or ()]
@@ -51,8 +56,8 @@ def _completed(kind: Any, given: Any) -> Any:
     if not (isinstance(kind, type) and issubclass(kind, msgspec.Struct)):
         return kind() if given is None else given
     completed = dict(given or {})
-    hints = get_type_hints(kind)
-    for one in msgspec.structs.fields(kind):
+    hints = _hints(kind)
+    for one in _fields(kind):
         is_always_there = one.required or (one.name in ("spec", "status") and "kind" in hints)
         if completed.get(one.encode_name) is not None or is_always_there:
             completed[one.encode_name] = _completed(hints[one.name], completed.get(one.encode_name))

@@ -18,7 +18,7 @@ INFRASTRUCTURE: Final = {
     *("protect", "move", "operator", "cluster", "k3s", "database.backups"),
     *("dns.zoneId", "dns.zone", "dns.ssl", "dns.clientLimit", "dns.adminEmails"),
 }
-DERIVED: Final = {"images", "pulumi:stack", "pulumi:derivesConnections"}
+DERIVED: Final = {"images"}
 
 
 def after(*releases: dict[str, Any]) -> Production:
