@@ -33,7 +33,9 @@ plan = read_plan()
 settings = plan.settings
 on_standby = standby.read(settings)
 release = ReleaseRun(plan, on_standby.hosts, on_standby.expected)
-cluster, labels, protect = settings.cluster, settings.labels, settings.protect
+cluster = settings.cluster
+labels = settings.labels
+protect = settings.protect
 
 # Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.
 providers = [

@@ -50,7 +50,8 @@ class Application(pulumi.ComponentResource):
         self, name: str, args: ApplicationArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Application", name, None, opts)
-        child, settings = pulumi.ResourceOptions(parent=self), args.settings
+        child = pulumi.ResourceOptions(parent=self)
+        settings = args.settings
         table = settings.services
         namespace = Namespace(name, child)
         policies = Policies("policies", namespace, settings, child)

@@ -41,7 +41,9 @@ class Configuration(pulumi.ComponentResource):
         self, name: str, args: ConfigurationArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Configuration", name, None, opts)
-        self._name, self._args, settings = name, args, args.settings
+        self._name = name
+        self._args = args
+        settings = args.settings
         in_namespace = pulumi.ResourceOptions(
             parent=self,
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.

@@ -45,7 +45,8 @@ class Middlewares:
     """Every route, with the names of its Middleware objects."""
 
     def __init__(self, args: MiddlewaresArgs, parent: pulumi.Resource) -> None:
-        self._args, table = args, args.settings.services
+        self._args = args
+        table = args.settings.services
         self._options = pulumi.ResourceOptions(parent=parent, deleted_with=args.namespace.resource)
         self._secrets: dict[str, core.Secret] = {}
         self._objects: dict[str, apiextensions.CustomResource] = {}

@@ -180,8 +180,10 @@ class Workloads(pulumi.ComponentResource):
 
     def _grant_pod_access(self, service: Service) -> list[pulumi.Resource]:
         """A ServiceAccount that may list this namespace's pods and read their logs."""
-        name, namespace = f"{service.name}-reads-pods", self._args.namespace.namespace
-        about, options = metadata(name, namespace, service.name), self._options([])
+        name = f"{service.name}-reads-pods"
+        namespace = self._args.namespace.namespace
+        about = metadata(name, namespace, service.name)
+        options = self._options([])
         role = rbac.Role(
             f"{self._name}-{name}",
             metadata=about,

@@ -58,7 +58,10 @@ def read_lock(config_map: ConfigMap) -> Operation:
         title, user, machine = (_printable(by[key]) for key in ("title", "user", "machine"))
         process = abs(int(by["process"]))
     except (LookupError, OverflowError, TypeError, ValueError):
-        title, user, machine, process = "an unknown command", "somebody", "some machine", 0
+        title = "an unknown command"
+        user = "somebody"
+        machine = "some machine"
+        process = 0
     return Operation(title, user, machine, process, since, uid_of(config_map), "stopped" in data)
 
 

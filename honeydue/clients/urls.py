@@ -73,7 +73,8 @@ def check(
     `expected`: its output `expectedStatuses`. `protected`: URLs that must ask for a password."""
 
     def one(row: str, url: str) -> UrlAnswer:
-        limit, meant = time.monotonic() + timeout, (expected or {}).get(url, ())
+        limit = time.monotonic() + timeout
+        meant = (expected or {}).get(url, ())
         while (
             answer := _ask(row, url, meant, url in protected)
         ).wrong and time.monotonic() < limit:

@@ -24,7 +24,9 @@ def wait_until(
 
     Returns the problems that are left at the timeout. So an empty result means success.
     """
-    started, reported_at, reported = monotonic(), float("-inf"), None
+    started = monotonic()
+    reported_at = float("-inf")
+    reported = None
     while True:
         problems = check()
         waited = monotonic() - started
@@ -32,5 +34,6 @@ def wait_until(
             return problems
         if problems != reported or monotonic() - reported_at >= REPORT_SECONDS:
             report(f"{waited:.0f} s, waiting: {'; '.join(problems)}")
-            reported_at, reported = monotonic(), problems
+            reported_at = monotonic()
+            reported = problems
         sleep(min(POLL_SECONDS, max(timeout - waited, 0.0)))

@@ -49,7 +49,8 @@ def warn_of_other_hosts(
 def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value: object) -> str:
     """A warning when this value changes the zone for other hosts, too; else ""."""
     try:
-        now, records = cloudflare.setting(setting), cloudflare.records()
+        now = cloudflare.setting(setting)
+        records = cloudflare.records()
     except OpsError as error:
         return f"could not look for other hosts that the zone's {setting} changes: {error.what}"
     proxied = {record["name"] for record in records if record["proxied"] and not is_ours(record)}

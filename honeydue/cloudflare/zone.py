@@ -46,7 +46,8 @@ class Zone(pulumi.ComponentResource):
         self, name: str, args: ZoneArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:cloudflare:Zone", name, None, opts)
-        self._name, self._args = name, args
+        self._name = name
+        self._args = args
         self.origin = None if args.dns.ssl == "flexible" else self._origin(name, args.dns)
         if self.origin or not args.shared:
             # Cloudflare shows the nodes a client certificate, the same for all its customers.

@@ -325,7 +325,8 @@ def _asks_for_root(key: str, value: object) -> bool:
 
 
 def _patched_containers(service: Service) -> Iterator[Error]:
-    place, containers = ("patch", "containers"), service.patch.get("containers", [])
+    place = ("patch", "containers")
+    containers = service.patch.get("containers", [])
     fix = Advice(f"write containers: [{{ name: {service.name}, … }}]")
     if not isinstance(containers, list) or not all(isinstance(c, dict) for c in containers):
         yield place, "must be a list of containers", fix

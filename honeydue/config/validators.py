@@ -233,7 +233,8 @@ def ssh_public_key(value: str) -> str:
     if kind not in _SSH_FIELDS:
         raise ValueError("must be a public key, such as ~/.ssh/id_ed25519.pub")
     body = base64.b64decode(rest.partition(" ")[0])
-    fields, left = [], body
+    fields = []
+    left = body
     while left:
         end = 4 + int.from_bytes(left[:4], "big")
         fields.append(left[4:end])

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
-from typing import Any
+from typing import Any, Final
 
 import pulumi
 from pydantic import SecretStr
@@ -21,7 +21,8 @@ from honeydue.errors import NodeError, OpsError
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import end_of_life_warning
 
-CORES, MEMORY = 4, 8  # vCPU and GB (x86) of a manager
+CORES: Final = 4  # vCPU (x86) of a manager
+MEMORY: Final = 8  # GB of a manager
 
 
 @dataclass(frozen=True)
@@ -93,7 +94,8 @@ def refuse_new_keys(project: Project, stack: str) -> None:
 def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
     """A server stays what it was made as: Hetzner would switch it off for another type, and its
     addresses are bound to their location."""
-    numbers, wrong = count(max(node.number for node in cluster.nodes) + 1), []
+    numbers = count(max(node.number for node in cluster.nodes) + 1)
+    wrong = []
     for node in cluster.nodes:
         if server := project.ours.get(node.name):
             now = {

@@ -29,7 +29,10 @@ class NodeRemoval:
         api: pulumi.Output[Cluster],
         running: pulumi.Output[Mapping[str, Node]],
     ) -> None:
-        self._cluster, self._hetzner, self._api, self._running = cluster, hetzner, api, running
+        self._cluster = cluster
+        self._hetzner = hetzner
+        self._api = api
+        self._running = running
         self._one_at_a_time = asyncio.Lock()
         self._gone: set[str] = set()
 

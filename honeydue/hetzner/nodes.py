@@ -54,7 +54,8 @@ class Nodes(pulumi.ComponentResource):
         self, name: str, args: NodesArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:hetzner:Nodes", name, None, opts)
-        cluster, child = args.cluster, pulumi.ResourceOptions(parent=self)
+        cluster = args.cluster
+        child = pulumi.ResourceOptions(parent=self)
         hetzner = Hetzner(args.token.get_secret_value())
         project: pulumi.Output[Any] = pulumi.Output.from_input(
             check_plan.read_project(args.token, cluster, args.labels)
@@ -99,7 +100,8 @@ class Nodes(pulumi.ComponentResource):
             **{name: server.id for name, server in self.servers.items()}
         )
         if pulumi.runtime.is_dry_run():
-            self.ready, joined = servers, ids
+            self.ready = servers
+            joined = ids
             project.apply(
                 lambda known: (
                     known and check_plan.check(known, cluster, args.k3s, args.pki, hetzner)

@@ -139,7 +139,8 @@ def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> p
     It has this node's public addresses only. With those of all nodes, replacing one address would
     replace every server, as with the ssh key above.
     """
-    pki, agent = args.pki, node.role == "agent"
+    pki = args.pki
+    agent = node.role == "agent"
     known: Mapping[str, pulumi.Input[object]] = {
         "files": {"server-ca.crt": pki.server_ca} if agent else dict(pki.files),
         "token": pki.agent_token if agent else pki.token,

@@ -45,7 +45,7 @@ class Checkout:
         if not counts:
             return f"released instead of {old}"
         ways = zip(map(int, counts.split()), ("older", "newer"), strict=True)
-        distance = " and ".join(f"{n} commit{'s' * (n > 1)} {way}" for n, way in ways if n)
+        distance = " and ".join(f"{_commits(n)} {way}" for n, way in ways if n)
         return (
             f"{distance} than {old}: {sanitize(self._git('log', '-1', '--format=%s', new) or '')}"
         )
@@ -58,3 +58,7 @@ class Checkout:
     def _git(self, *words: str) -> str | None:
         done = run("git", "-C", str(self.folder), *words)
         return None if done.returncode else str(done.stdout).strip()
+
+
+def _commits(count: int) -> str:
+    return "1 commit" if count == 1 else f"{count} commits"

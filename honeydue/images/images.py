@@ -56,7 +56,8 @@ class Images(pulumi.ComponentResource):
         opts: pulumi.ResourceOptions | None = None,
     ) -> None:
         super().__init__("honeydue:images:Release", name, None, opts)
-        self._began, self.images = time.time(), {}
+        self._began = time.time()
+        self.images = {}
         for suffix, builds in by_command(settings).items():
             run = command.local.Command(
                 name + suffix,
@@ -170,7 +171,8 @@ def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digest
 
 def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
     fingerprints = {row: source.fingerprint(row) for row, source in builds.items()}
-    everything, shared = content_hash(fingerprints), {*fingerprints.values()}
+    everything = content_hash(fingerprints)
+    shared = {*fingerprints.values()}
     # Existing states have this trigger for honeyDue's rows. Another one would run the build.
     if builds.keys() == {*preset.TARGETS} and len(shared) == 1:
         (everything,) = shared

@@ -48,11 +48,14 @@ def check_step(running: Collection[str], wanted: str) -> None:
     """
     if not running:
         return
-    oldest, newest = min(running, key=numbers), max(running, key=numbers)
+    oldest = min(running, key=numbers)
+    newest = max(running, key=numbers)
     if minor(wanted) < minor(newest):
-        allowed, why = minor(newest), f"older than {newest}"
+        allowed = minor(newest)
+        why = f"older than {newest}"
     elif minor(wanted) > minor(oldest) + 1:
-        allowed, why = minor(oldest) + 1, f"too far from {oldest}"
+        allowed = minor(oldest) + 1
+        why = f"too far from {oldest}"
     else:
         return
     raise NodeError(

@@ -40,7 +40,8 @@ def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
     others = json.dumps([REDIS_IMAGE, *DATABASE_IMAGES.values(), *foreign])
     wanted = f"only {images}-<service>@sha256:… run in this cluster: push it there, and name it so"
     if not images:
-        ours, wanted = '"^$"', "only the images of honeydue:services run in this cluster"
+        ours = '"^$"'
+        wanted = "only the images of honeydue:services run in this cluster"
     return {
         "metadata": {"name": NAME, "labels": labels("admission")},
         "spec": {

@@ -40,8 +40,10 @@ class Kubeconfigs(pulumi.ComponentResource):
         self, name: str, args: KubeconfigsArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
         super().__init__("honeydue:kubernetes:Kubeconfigs", name, None, opts)
-        self._pki, self._child = args.pki, pulumi.ResourceOptions(parent=self)
-        groups, self.users = [], []
+        self._pki = args.pki
+        self._child = pulumi.ResourceOptions(parent=self)
+        groups = []
+        self.users = []
         for person, number in args.people.items():
             # With the number in its name, a new key does not wait for the old one to be deleted.
             user, its_group = self._person(f"{name}-{person}-{number}", person)

@@ -123,7 +123,8 @@ def _is_current(entry: dict[str, Any]) -> bool:
 def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
     """The path of the list that has this object."""
     manifest = entry["inputs"]
-    version, kind = manifest["apiVersion"], manifest["kind"]
+    version = manifest["apiVersion"]
+    kind = manifest["kind"]
     root = f"/{'apis' if '/' in version else 'api'}/{version}"
     resource = _resources(cluster, root).get(kind) or {"name": kind, "namespaced": False}
     namespace = manifest["metadata"].get("namespace", "default")

@@ -63,7 +63,8 @@ def read(log: str) -> Iterator[Request]:
 def _is_caused_by_the_client(entry: Mapping[str, Any]) -> bool:
     """Traefik itself answers 502 when an upload breaks off, and 500 when a chunked one does or the
     request is malformed. Anybody can send such requests, so they say nothing about a release."""
-    received, announced = entry.get("RequestContentSize", 0), entry.get("request_Content-Length")
+    received = entry.get("RequestContentSize", 0)
+    announced = entry.get("request_Content-Length")
     is_upload = bool(received) or entry.get("RequestMethod") in ("POST", "PUT", "PATCH")
     if entry["DownstreamStatus"] == 500:
         # Traefik's own answer has no type. A Traefik with older settings does not log that.

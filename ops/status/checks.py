@@ -67,7 +67,8 @@ def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
 
 
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
-    losses, silence = snapshot.losses, snapshot.silent.get("the cluster")
+    losses = snapshot.losses
+    silence = snapshot.silent.get("the cluster")
     if losses and losses.keys_missing and losses.servers:
         cause = f"{losses}. It is in {snapshot.stack.backend.url()}"
         fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"

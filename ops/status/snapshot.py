@@ -82,7 +82,8 @@ def take_snapshot(stack: Stack) -> Snapshot:
     with ThreadPoolExecutor() as pool:
         with snapshot.asking("Pulumi's state"):
             history = pool.submit(stack.backend.history, 10)
-            snapshot.state, snapshot.updates = stack.backend.state(), history.result()
+            snapshot.state = stack.backend.state()
+            snapshot.updates = history.result()
         hosts = services.hosts(snapshot.table.values())
         answers = pool.submit(smoke_test.ask, snapshot.table, hosts)
         if snapshot.state:

@@ -15,7 +15,9 @@ from cryptography import x509
 from honeydue.errors import OpsError, RefusedError
 from ops.pulumi.stack import Stack
 
-HETZNER, CLOUDFLARE = VENDORS = ("hcloud:", "cloudflare:")
+HETZNER: Final = "hcloud:"
+CLOUDFLARE: Final = "cloudflare:"
+VENDORS: Final = (HETZNER, CLOUDFLARE)
 """The prefixes of the vendors' resource types."""
 KINDS: Final = {
     "firewalls": "hcloud:index/firewall:Firewall",
@@ -44,7 +46,8 @@ class Vendors:
 
     def __init__(self, stack: Stack) -> None:
         self._settings = stack.settings
-        self._hetzner, self._cloudflare = self._settings.hetzner(), self._settings.cloudflare()
+        self._hetzner = self._settings.hetzner()
+        self._cloudflare = self._settings.cloudflare()
 
     def unavailable(self, types: Iterable[str] = VENDORS) -> dict[str, OpsError]:
         """Asks the vendors of these resource types, briefly. Returns the prefix of each one that
@@ -65,7 +68,8 @@ class Vendors:
     def find(self, resource: Mapping[str, Any]) -> Existing | None:
         """`resource`: an entry of Pulumi's state. None: there is nothing by that name, or nothing
         that could be lost."""
-        type_, inputs = resource["type"], resource.get("inputs") or {}
+        type_ = resource["type"]
+        inputs = resource.get("inputs") or {}
         for kind, named in KINDS.items():
             if type_ == named:
                 return self._named(kind, inputs)
@@ -87,7 +91,8 @@ class Vendors:
         return Existing(id=str(resource["id"]), lacks=f"labels {', '.join(lacks)}" if lacks else "")
 
     def _subnet(self, inputs: Inputs) -> Existing | None:
-        id_, cidr = int(inputs["networkId"]), inputs["ipRange"]
+        id_ = int(inputs["networkId"])
+        cidr = inputs["ipRange"]
         subnets = self._hetzner.call("GET", f"/networks/{id_}")["network"]["subnets"]
         return next((Existing(id=f"{id_}-{cidr}") for s in subnets if s["ip_range"] == cidr), None)
 

@@ -49,10 +49,8 @@ def complete_state(stack: Stack) -> None:
     _refresh(stack, state, asked)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
-        planned, state = (
-            {entry["urn"]: entry for entry in stack.engine.planned()},
-            stack.backend.export(),
-        )
+        planned = {entry["urn"]: entry for entry in stack.engine.planned()}
+        state = stack.backend.export()
         lost = list(_lost(planned, interrupted, vendors, state))
         if not lost:
             return
