@@ -30,10 +30,9 @@ _GIVEN_TO_PODS: Final = (
 def begin(stack: Stack) -> Mapping[str, str]:
     """Writes its settings. Returns the secrets that it shares with production, by their paths."""
     production = Stack(stacks.PRODUCTION, stack.folder)
-    is_honeydue = preset.is_honeydue(production.settings.table)
     if not stack.settings.file.exists():
         copied = _settings(stack.name, production.settings.written())
-        _review(stack.name, copied, is_honeydue)
+        _review(stack.name, copied, preset.is_honeydue(production.settings.table))
         text = go_yaml.dump({"config": copied})
         stack.settings.file.write_text(
             f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
@@ -43,6 +42,7 @@ def begin(stack: Stack) -> Mapping[str, str]:
         config = production.settings.decrypted()
     except OpsError:  # it has another passphrase
         return {}
+    is_honeydue = preset.is_honeydue(production.settings.table)
     # An unknown secret, such as DATABASE_URL, may lead to production's data.
     known = {secret.name for secret in preset.SECRETS if is_honeydue}
     if unknown := sorted((config.get(SECRETS) or {}).keys() - known):

@@ -127,3 +127,9 @@ def test_pulumi_reads_a_commit_that_staging_has_copied_as_text(
     staging.begin(production.stack)
     config = production.stack.settings.decrypted()
     assert (config["honeydue:release"], config["honeydue:app"]) == (commit, {"commit": commit})
+
+
+def test_a_staging_that_has_its_settings_needs_none_of_production(production: Production) -> None:
+    (production.folder / "Pulumi.prod.yaml").unlink(missing_ok=True)
+    assert production.stack.settings.file.exists()
+    assert staging.begin(production.stack) == {}
