@@ -14,12 +14,7 @@ from honeydue.application.rollout import FAILURE_SECONDS, explain
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Objects, diagnose
-from honeydue.clients.objects import (
-    is_true,
-    name_of,
-    status_of,
-    uid_of,
-)
+from honeydue.clients.objects import is_true, name_of, status_of, uid_of
 from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.errors import OpsError
 

@@ -16,7 +16,7 @@ import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
 
-if TYPE_CHECKING:  # A build needs neither the settings nor Pulumi, which take a second to import.
+if TYPE_CHECKING:  # A build does not need the settings, which are slow to import.
     from honeydue.config.settings import Settings
 
 TIMEOUT_SECONDS: Final = 10

@@ -5,17 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from honeydue.config import (
-    preset,
-    services,
-    table,
-    variables,
-)
-from honeydue.config.base import (
-    REMOVE,
-    Advice,
-    Error,
-)
+from honeydue.config import preset, services, table, variables
+from honeydue.config.base import REMOVE, Advice, Error
 from honeydue.config.database import PARTS, DatabaseSettings
 from honeydue.config.dns import DnsSettings
 from honeydue.config.services import Service, Table

@@ -15,18 +15,8 @@ from pydantic import (
     field_validator,
 )
 
-from honeydue.config import (
-    networks,
-    validators,
-    versions,
-)
-from honeydue.config.base import (
-    Error,
-    Section,
-    refuse,
-    secret,
-    text,
-)
+from honeydue.config import networks, validators, versions
+from honeydue.config.base import Error, Section, refuse, secret, text
 from honeydue.config.validators import matching, one_of
 
 # Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).

@@ -4,25 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated, Literal
 
-from pydantic import (
-    AfterValidator,
-    Field,
-    SecretStr,
-    ValidationInfo,
-    field_validator,
-)
+from pydantic import AfterValidator, Field, SecretStr, ValidationInfo, field_validator
 
-from honeydue.config import (
-    stacks,
-    validators,
-)
-from honeydue.config.base import (
-    Section,
-    WholeNumber,
-    refuse,
-    secret,
-    text,
-)
+from honeydue.config import stacks, validators
+from honeydue.config.base import Section, WholeNumber, refuse, secret, text
 from honeydue.config.services import HostAndPath
 from honeydue.config.validators import matching
 

@@ -4,20 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from pydantic import (
-    AfterValidator,
-    Field,
-)
+from pydantic import AfterValidator, Field
 
-from honeydue.config import (
-    validators,
-)
-from honeydue.config.base import (
-    Folder,
-    Secret,
-    Section,
-    text,
-)
+from honeydue.config import validators
+from honeydue.config.base import Folder, Secret, Section, text
 
 Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
 Namespace = Annotated[str, text(r"[a-z0-9]+([._/-][a-z0-9]+)*", "in lower case")]

@@ -12,27 +12,10 @@ from typing import Any, Final, TypeVar
 import pulumi
 import yaml
 from pulumi.runtime import config as pulumi_config
-from pydantic import (
-    ValidationError,
-)
+from pydantic import ValidationError
 
-from honeydue.config import (
-    checks,
-    preset,
-    services,
-    stacks,
-    table,
-    validators,
-)
-from honeydue.config.base import (
-    REMOVE,
-    Advice,
-    Error,
-    Place,
-    Section,
-    errors_of,
-    names_in,
-)
+from honeydue.config import checks, preset, services, stacks, table, validators
+from honeydue.config.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
 from honeydue.config.database import DatabaseSettings
 from honeydue.config.dns import DnsSettings
 from honeydue.config.messages import SettingsError, explain, fields, is_secret

@@ -4,14 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from pydantic import (
-    AfterValidator,
-)
+from pydantic import AfterValidator
 
-from honeydue.config.base import (
-    Section,
-    text,
-)
+from honeydue.config.base import Section, text
 from honeydue.config.validators import one_of
 
 EVICTION_POLICIES: Final = (

@@ -9,26 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any, Final, Literal
 
-from pydantic import (
-    Field,
-    SecretStr,
-    field_validator,
-)
+from pydantic import Field, SecretStr, field_validator
 
-from honeydue.config import (
-    preset,
-    services,
-    table,
-    variables,
-    versions,
-)
-from honeydue.config.base import (
-    Commit,
-    Section,
-    WholeNumber,
-    YesOrNo,
-    text,
-)
+from honeydue.config import preset, services, table, variables, versions
+from honeydue.config.base import Commit, Section, WholeNumber, YesOrNo, text
 from honeydue.config.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
 from honeydue.config.database import Connection, DatabaseSettings
 from honeydue.config.dns import CloudflareToken, DnsSettings

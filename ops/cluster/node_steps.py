@@ -20,9 +20,7 @@ from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import numbers
-from ops.cluster.maintenance import (
-    end,
-)
+from ops.cluster.maintenance import end
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import phase
@@ -58,9 +56,8 @@ class Maintenance:
     def rebuild(self, name: str, boot_id: str) -> None:
         if not self._is_requested("rebuild", name):
             with phase("preparing the new system"):
-                user_data = self._stack.engine.planned_outputs("honeydue:hetzner:Servers")[
-                    "userData"
-                ]
+                servers = self._stack.engine.planned_outputs("honeydue:hetzner:Servers")
+                user_data = servers["userData"]
                 if name not in user_data:  # its entry was deleted meanwhile
                     return
                 new = self._stack.settings.reveal(user_data[name])

@@ -58,9 +58,8 @@ def locked(stack: Stack, title: str, seen: History) -> Iterator[None]:
             raise OpsError("somebody else has changed production meanwhile", "run the same again")
         pending = pending_types(stack.backend.state())
         if pending and not any(type_.startswith(VENDORS) for type_ in pending):
-            stack.backend.replace_state(
-                stack.backend.export()
-            )  # The plugin takes over what they have left.
+            # The plugin takes over what they have left.
+            stack.backend.replace_state(stack.backend.export())
         try:
             yield
         except KeyboardInterrupt:

@@ -194,28 +194,19 @@ def own_address() -> str:
 def ssh_key(stack: Stack) -> str:
     """Yours, unless the Hetzner project has it already: it takes no key twice. Then a new one."""
     keys = stack.settings.hetzner().all("ssh_keys")
-    own = f"{stack.settings.cluster_name}-operator"
+    cluster = stack.settings.cluster_name
+    own = f"{cluster}-operator"
     in_use = {key["public_key"].split()[1] for key in keys if key["name"] != own}
     check = _content(validators.ssh_public_key)
     public_key = ""
-    for name in ("id_ed25519", "id_ecdsa", "id_rsa", stack.settings.cluster_name):
+    for name in ("id_ed25519", "id_ecdsa", "id_rsa", cluster):
         with suppress(ValueError):
             public_key = check(f"~/.ssh/{name}.pub")
             if public_key.split()[1] not in in_use:
                 return public_key
     if public_key:
-        new = Path.home() / ".ssh" / stack.settings.cluster_name
-        options = (
-            "-q",
-            "-t",
-            "ed25519",
-            "-N",
-            "",
-            "-C",
-            stack.settings.cluster_name,
-            "-f",
-            str(new),
-        )
+        new = Path.home() / ".ssh" / cluster
+        options = ("-q", "-t", "ed25519", "-N", "", "-C", cluster, "-f", str(new))
         processes.run("ssh-keygen", *options, stdin="").check_returncode()
         print(f"  Hetzner has your other ssh key already, so this is a new one: {new}")
         return check(f"{new}.pub")

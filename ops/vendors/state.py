@@ -147,9 +147,8 @@ def note_applied(stack: Stack, change: Change) -> None:
     stack.forget()
     before = stack.releases().infrastructure
     after = applied(before, change)
-    if (
-        not before or after == before or pending_types(stack.backend.state())
-    ):  # An import drops those.
+    # An import drops pending operations.
+    if not before or after == before or pending_types(stack.backend.state()):
         return
     state = stack.backend.export()
     for entry in state["resources"]:

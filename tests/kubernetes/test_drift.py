@@ -52,7 +52,7 @@ class Production:
         subprocess.run(["sh", "-ec", f"{kubectl}; {line}"], check=True)
 
     def drifts(self) -> list[drift.Drift]:
-        return drift.compare(self.cluster, self.entries, lambda manifest, _: manifest)
+        return drift.compare(self.cluster, self.entries, drift.as_declared)
 
     def restore(self) -> None:
         for difference in self.drifts():
