@@ -14,6 +14,7 @@ ignoreChanges, dependencies …), so this listens one layer lower, at the resour
 from __future__ import annotations
 
 import asyncio
+import logging
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -244,6 +245,8 @@ def record(
     preview`; such inputs are recorded as `UNKNOWN`.
     """
     recording = Recording()
+    # As Pulumi's Python host does. Else asyncio repeats an error for each output that awaited it.
+    logging.getLogger("asyncio").setLevel(logging.CRITICAL)
     loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     try:
