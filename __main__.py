@@ -11,7 +11,6 @@ from honeydue.clients.registry import read_only_credentials
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
 from honeydue.cloudflare.provider import cloudflare_provider
-from honeydue.config.middlewares import expected_statuses
 from honeydue.config.services import urls
 from honeydue.errors import hide_interrupt_traceback
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
@@ -118,4 +117,3 @@ pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the commands
 for user in kubeconfigs.users:
     pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
 pulumi.export("urls", urls(settings.services))
-pulumi.export("expectedStatuses", expected_statuses(settings.services))

@@ -132,7 +132,31 @@ def _name(row: str, middleware: Middleware) -> str:
 
 def _spec(middleware: Middleware) -> Mapping[str, Any]:
     secret = {"secret": _secret_name(middleware.secret)} if middleware.secret else {}
-    return {middleware.kind: {**middlewares.spec(middleware), **secret}}
+    return {middleware.kind: {**options_of(middleware), **secret}}
+
+
+def options_of(middleware: Middleware) -> dict[str, Any]:
+    """Return its options. Unless they name another source, it goes by the user's address.
+
+    That is the last one in X-Forwarded-For. Traefik's default would be Cloudflare's own.
+    """
+    options = middleware.options
+    if middleware.kind in ("ipAllowList", "ipWhiteList"):
+        return _by_user(options)
+    source = options.get("sourceCriterion") or {}
+    is_by_address = isinstance(source, dict) and source.keys() <= {"ipStrategy"}
+    # Without a source, inFlightReq counts all requests of a host together.
+    has_a_source = middleware.kind == "rateLimit" or (middleware.kind == "inFlightReq" and source)
+    if is_by_address and has_a_source:
+        return {**options, "sourceCriterion": _by_user(source)}
+    return options
+
+
+def _by_user(options: dict[str, Any]) -> dict[str, Any]:
+    strategy = options.get("ipStrategy") or {}
+    if not isinstance(strategy, dict) or strategy.keys() & {"depth", "excludedIPs"}:
+        return options
+    return {**options, "ipStrategy": {**strategy, "depth": 1}}
 
 
 def _secret_name(name: str) -> str:

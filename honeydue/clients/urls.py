@@ -12,17 +12,14 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from typing import Any, Final
+from typing import Final
 
 import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
 
-Statuses = Mapping[str, Sequence[int]]
-
-TIMEOUT_SECONDS: Final = (
-    30.0  # seconds for which DNS, Cloudflare and Traefik may lag behind a rollout
-)
+TIMEOUT_SECONDS: Final = 30.0
+"""How long DNS, Cloudflare and Traefik may lag behind a rollout."""
 _PAUSE: Final = 3.0
 ANSWER_SECONDS: Final = 10
 OPEN: Final = "it answers without the password that its row demands"
@@ -40,6 +37,16 @@ _ERRORS: Final[Mapping[int, str]] = {
     526: "Cloudflare does not accept the nodes' certificate",
     530: "Cloudflare has no DNS record for this host",
 }
+
+
+@dataclass(frozen=True)
+class UrlCheck:
+    """A URL of a row. `expected`: the statuses that its middlewares are meant to cause."""
+
+    row: str
+    url: str
+    expected: Collection[int] = ()
+    needs_a_password: bool = False
 
 
 @dataclass(frozen=True)
@@ -62,33 +69,17 @@ class UrlAnswer:
         return self.connected and (self.status < 520 or self.status == 524)
 
 
-def check(
-    urls: Mapping[str, Sequence[str]],
-    expected: Statuses | None = None,
-    *,
-    protected: Collection[str] = (),
-    timeout: float = 0,
-) -> list[UrlAnswer]:
-    """Asks each URL of the stack's output `urls`, all at once, for at most `timeout` seconds.
-    `expected`: its output `expectedStatuses`. `protected`: URLs that must ask for a password."""
+def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlAnswer]:
+    """Ask all at once. One that fails is asked again, for at most `timeout` seconds."""
+    limit = time.monotonic() + timeout
 
-    def one(row: str, url: str) -> UrlAnswer:
-        limit = time.monotonic() + timeout
-        meant = (expected or {}).get(url, ())
-        while (
-            answer := _ask(row, url, meant, url in protected)
-        ).wrong and time.monotonic() < limit:
+    def ask_until_well(one: UrlCheck) -> UrlAnswer:
+        while (answer := _ask(one)).wrong and time.monotonic() < limit:
             time.sleep(_PAUSE)
         return answer
 
-    with ThreadPoolExecutor(max(sum(map(len, urls.values())), 1)) as pool:
-        answers = [pool.submit(one, row, url) for row in urls for url in urls[row]]
-        return sorted((answer.result() for answer in answers), key=lambda answer: answer.row)
-
-
-def check_outputs(outputs: Mapping[str, Any], *, timeout: float = 0) -> list[UrlAnswer]:
-    """As `check`, with the stack's outputs. `timeout`: seconds."""
-    return check(outputs["urls"], outputs.get("expectedStatuses"), timeout=timeout)
+    with ThreadPoolExecutor(len(checks) or 1) as pool:
+        return sorted(pool.map(ask_until_well, checks), key=lambda answer: answer.row)
 
 
 def client() -> httpx.Client:
@@ -98,25 +89,26 @@ def client() -> httpx.Client:
     )
 
 
-def _ask(row: str, url: str, meant: Sequence[int], is_protected: bool) -> UrlAnswer:
+def _ask(one: UrlCheck) -> UrlAnswer:
     began = time.monotonic()
     responses: list[httpx.Response] = []
     try:
         with client() as user:
             user.event_hooks["response"].append(responses.append)
-            response = user.get(url)
+            response = user.get(one.url)
     except httpx.HTTPError as error:
         is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         connected = bool(responses) or not is_unreachable
         cause = _cause(error, is_redirected=bool(responses))
-        return UrlAnswer(row, url, 0, time.monotonic() - began, cause, connected=connected)
-    answer = UrlAnswer(row, url, response.status_code, time.monotonic() - began)
+        return UrlAnswer(one.row, one.url, 0, time.monotonic() - began, cause, connected=connected)
+    answer = UrlAnswer(one.row, one.url, response.status_code, time.monotonic() - began)
     first = responses[0].status_code
     if blocked := stopped_by_cloudflare(response):
         return replace(answer, blocked=blocked)
     if response.is_success:
-        return replace(answer, wrong=OPEN) if is_protected and first not in meant else answer
-    if first in meant:
+        is_open = one.needs_a_password and first not in one.expected
+        return replace(answer, wrong=OPEN) if is_open else answer
+    if first in one.expected:
         return replace(answer, status=first, by_middleware=True)
     wrong = _ERRORS.get(answer.status, "the application answers with an error")
     return replace(answer, wrong=f"{answer.status}: {wrong}")

@@ -3,31 +3,63 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Final
 from urllib.parse import urlsplit
 
 from honeydue.clients import urls
-from honeydue.clients.urls import UrlAnswer
+from honeydue.clients.urls import UrlAnswer, UrlCheck
 from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, services
-from honeydue.config.services import Table
+from honeydue.config.middlewares import PASSWORDS
+from honeydue.config.services import Middleware, Route, Table
 from honeydue.errors import OpsError
 
 NEW_HOST_SECONDS: Final = 300
 """How long a new host may take to appear in DNS and to get its certificate."""
 PAUSE_SECONDS: Final = 2
+_REDIRECTS: Final = (301, 302, 303, 307, 308)
+_STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
+    **dict.fromkeys(PASSWORDS, (401,)),
+    **dict.fromkeys(("ipAllowList", "ipWhiteList"), (403,)),
+    **dict.fromkeys(("rateLimit", "inFlightReq"), (429,)),
+    **dict.fromkeys(("redirectRegex", "redirectScheme"), _REDIRECTS),
+    "forwardAuth": (401, 403, *_REDIRECTS),
+    # After these, the pod is asked for another path than its health check.
+    **dict.fromkeys(("addPrefix", "stripPrefix", "stripPrefixRegex"), (404,)),
+    **dict.fromkeys(("replacePath", "replacePathRegex"), (404,)),
+}
+"""The kind of a middleware → the statuses that it is meant to cause."""
 
 
-def ask(table: Table, hosts: Collection[str]) -> list[UrlAnswer]:
-    """Ask each health check and each route with a password once, on these hosts."""
-    protected = middlewares.password_urls(table)
-    wanted = services.urls(table)
-    for url, row in protected.items():
-        if row in wanted and url not in wanted[row]:
-            wanted[row].append(url)
-    own = {row: [url for url in wanted[row] if urlsplit(url).hostname in hosts] for row in wanted}
-    return urls.check(own, middlewares.expected_statuses(table), protected=protected)
+def checks(table: Table) -> list[UrlCheck]:
+    """Return the health check of each row on each of its hosts, and each route with a password."""
+    routes = [
+        Route(str(urlsplit(url).hostname), table[row].healthcheck, row)
+        for row, own in services.urls(table).items()
+        for url in own
+    ]
+    for route, chain in middlewares.chains(table).items():
+        if _has_a_password(chain) and table[route.row].replicas and route not in routes:
+            routes.append(route)
+    return [_check(route, middlewares.passed_by(route, table)) for route in routes]
+
+
+def _check(route: Route, chain: list[Middleware]) -> UrlCheck:
+    statuses = [status for entry in chain for status in _STATUSES.get(entry.kind, ())]
+    statuses += [entry.options.get("rejectStatusCode", 0) for entry in chain]
+    url = f"https://{route.host}{route.path}"
+    return UrlCheck(route.row, url, [*filter(None, statuses)], _has_a_password(chain))
+
+
+def _has_a_password(chain: list[Middleware]) -> bool:
+    return any(entry.kind in PASSWORDS for entry in chain)
+
+
+def ask(table: Table, hosts: Collection[str] | None = None, timeout: float = 0) -> list[UrlAnswer]:
+    """Ask the URLs on these hosts, or on all. One that fails is asked for `timeout` seconds."""
+    own = [one for one in checks(table) if hosts is None or urlsplit(one.url).hostname in hosts]
+    return urls.check(own, timeout=timeout)
 
 
 def failing_urls(table: Table, hosts: Collection[str]) -> list[str]:

@@ -10,19 +10,18 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
-from honeydue.clients import urls
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import RegistryError
 from honeydue.clients.waiting import wait_until
-from honeydue.config import digests, services
+from honeydue.config import digests
 from honeydue.config.changes import IMAGES
-from honeydue.config.middlewares import expected_statuses
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.check_plan import sold_out
 from honeydue.images import build
 from honeydue.images.images import by_command, credentials, request
 from honeydue.k3s.releases import K3s
+from honeydue.release import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
@@ -71,14 +70,10 @@ class Rebuild:
     def to_delete(self) -> Sequence[str]:
         return self.losses.servers if self.anew else []
 
-    @property
-    def _hetzner(self) -> Hetzner:
-        return Hetzner(self.settings.hcloud_token.get_secret_value())
-
     def confirm(self, *, yes: bool, allow_danger: bool = False) -> bool:
         """Check that it can work, show it, and ask. Nothing is changed. Raises OpsError."""
         if self.to_delete:
-            _check_stock(self.settings, self._hetzner)
+            _check_stock(self.settings, self.stack.settings.hetzner())
             with before_a_deletion():
                 k3s.verify(K3s.read(self.settings.k3s))
                 require_vendors(self.stack, [CLOUDFLARE])
@@ -99,11 +94,11 @@ class Rebuild:
         if Losses.of(stack) != self.losses:
             raise OpsError("the servers have changed since the question", "run the same again")
         if self.anew:  # Without the lock: the cluster that stores it is deleted.
-            _give_up_cluster(stack, self._hetzner, self.to_delete, new_keys=self.new_keys)
+            _give_up_cluster(stack, self.to_delete, new_keys=self.new_keys)
             _bring_back(stack)
             return
         with acquire_lock_if_possible(stack, "rebuild"):
-            _switch_on(stack, self._hetzner, self.losses.off)
+            _switch_on(stack, self.losses.off)
             complete_state(stack)
             _bring_back(stack)
 
@@ -133,8 +128,7 @@ def _check_stock(settings: Settings, hetzner: Hetzner) -> None:
 
 
 def _show(stack: Stack, settings: Settings, losses: Losses, to_delete: Sequence[str]) -> None:
-    first = {row: own[:1] for row, own in services.urls(settings.services).items()}
-    answers = urls.check(first, expected_statuses(settings.services))
+    answers = {answer.row: answer for answer in smoke_test.ask(settings.services)}.values()
     rows = [
         ("backend", stack.backend.url()),
         (
@@ -165,7 +159,8 @@ def _agreed(stack: Stack, to_delete: Sequence[str], *, yes: bool) -> bool:
 # After the answer
 
 
-def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
+def _switch_on(stack: Stack, names: Sequence[str]) -> None:
+    hetzner = stack.settings.hetzner()
     for server in hetzner.all("servers"):
         if server["name"] in names:
             stack.changes.append(server["name"])
@@ -175,9 +170,7 @@ def _switch_on(stack: Stack, hetzner: Hetzner, names: Sequence[str]) -> None:
         wait_until(lambda: stack.connect().join_problems(names), _TIMEOUT_SECONDS)
 
 
-def _give_up_cluster(
-    stack: Stack, hetzner: Hetzner, servers: Sequence[str], *, new_keys: bool
-) -> None:
+def _give_up_cluster(stack: Stack, servers: Sequence[str], *, new_keys: bool) -> None:
     """Deletes the servers. Addresses, network and DNS records stay."""
     with before_a_deletion():
         _find_images(stack, must_answer=bool(servers))
@@ -191,6 +184,7 @@ def _give_up_cluster(
             entry["outputs"] = {}
     stack.backend.replace_state(state)
     stack.changes.append("the cluster")
+    hetzner = stack.settings.hetzner()
     for server in hetzner.all("servers"):
         if server["name"] in servers:
             hetzner.delete("servers", server)
@@ -245,7 +239,7 @@ def _bring_back(stack: Stack) -> None:
     except UpdateError as error:
         raise OpsError(error.what, error.fix or "ops status") from None
     clock.say_once("the public URLs")
-    answers = urls.check_outputs(stack.outputs(), timeout=_TIMEOUT_SECONDS)
+    answers = smoke_test.ask(stack.settings.table, timeout=_TIMEOUT_SECONDS)
     print(url_table(answers))
     unhealthy = stack.connect().join_problems(stack.outputs()["nodes"])
     if left := unhealthy + [f"{answer.url}: {answer.wrong}" for answer in answers if answer.wrong]:

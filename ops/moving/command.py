@@ -25,6 +25,7 @@ from honeydue.config.timeouts import EDGE_SECONDS
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from honeydue.moving.records import renames, side_of, users_of
+from honeydue.release import smoke_test
 from ops.cluster.lock import acquire_lock_if_possible, break_locks
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.moving import behaviour, progress, routes
@@ -151,7 +152,7 @@ class Mover:
             for r, _ in self._renames
             if side_of(r) == self.target.name == "old" and r["proxied"]
         }
-        answers = urls.check({host: [f"https://{host}"] for host in hosts})
+        answers = urls.check([urls.UrlCheck(host, f"https://{host}") for host in hosts])
         return [
             f"{a.url}: {a.blocked or a.wrong}"
             for a in answers
@@ -294,7 +295,7 @@ class Mover:
                 differences = behaviour.compare(
                     self._replies, behaviour.as_a_user, self._accepted, seconds=urls.TIMEOUT_SECONDS
                 )
-        answers = urls.check_outputs(self._stack.outputs(), timeout=urls.TIMEOUT_SECONDS)
+        answers = smoke_test.ask(self._stack.settings.table, timeout=urls.TIMEOUT_SECONDS)
         print(f"\n{url_table(answers)}\n")
         left_out = self._redis.left_out if self._redis else {}
         keys = sanitize(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)

@@ -84,8 +84,7 @@ def take_snapshot(stack: Stack) -> Snapshot:
             history = pool.submit(stack.backend.history, 10)
             snapshot.state = stack.backend.state()
             snapshot.updates = history.result()
-        hosts = services.hosts(snapshot.table.values())
-        answers = pool.submit(smoke_test.ask, snapshot.table, hosts)
+        answers = pool.submit(smoke_test.ask, snapshot.table)
         if snapshot.state:
             losses = pool.submit(Losses.of, stack)
             with snapshot.asking("the cluster"):

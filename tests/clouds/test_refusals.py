@@ -122,7 +122,7 @@ def test_cloudflare_block_is_not_blamed_on_the_application_or_the_registry(
     answer: Response, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     url = Listener(Request.application(lambda _: answer)).start().url
-    (api,) = urls.check({"api": [url]})
+    (api,) = urls.check([urls.UrlCheck("api", url)])
     assert (api.wrong, "Cloudflare" in api.blocked) == ("", True)
     monkeypatch.setenv("HONEYDUE_REGISTRY", url)
     assert registry.may(registry.Credentials("gitea", "me", "token"), "admin", "write") is None

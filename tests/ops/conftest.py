@@ -57,7 +57,7 @@ def production(
     monkeypatch.setattr(stack, "_connect", lambda _: fake.cluster)
     monkeypatch.setattr(
         "honeydue.release.smoke_test.ask",
-        lambda *_: urls.check({"api": [f"http://127.0.0.1:{port}"]}),
+        lambda *_: urls.check([urls.UrlCheck("api", f"http://127.0.0.1:{port}")]),
     )
     with fake.serving(port):
         yield fake

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from unittest import mock
+from dataclasses import replace
 
 import pytest
 from werkzeug.utils import redirect
 from werkzeug.wrappers import Request, Response
 
 from honeydue.clients import urls
+from honeydue.clients.urls import UrlCheck
 from honeydue.errors import OpsError
 from honeydue.release import smoke_test
 from rehearsal.clouds.http import Listener
@@ -44,14 +45,14 @@ def test_an_error_fails_a_release_unless_it_was_there_before(
 ) -> None:
     monkeypatch.setattr(urls, "ANSWER_SECONDS", 0.2 if path == "hang" else 60)
     url = f"{site}/{path}"
-    answers = urls.check({"api": [url]}, {url: [302]})
+    answers = urls.check([UrlCheck("api", url, [302])])
     with pytest.raises(OpsError, match=f"{url}: .*{cause}"):
         smoke_test.judge(answers, [])
     assert "as it did before" in smoke_test.judge(answers, [url])[0]
 
 
 def test_only_a_failure_to_connect_is_the_networks() -> None:
-    assert "was not checked" in smoke_test.judge(urls.check({"api": [NOBODY]}), [])[0]
+    assert "was not checked" in smoke_test.judge(urls.check([UrlCheck("api", NOBODY)]), [])[0]
 
 
 @pytest.mark.parametrize("status", [200, 401])
@@ -62,8 +63,8 @@ def test_a_route_with_a_password_must_ask_for_it(
     config = edited(FIRST, {"secrets.USERS": USERS, "services.admin.middlewares": guard})
     ask = urls._ask
 
-    def at_the_site(row: str, url: str, *rest: mock.Mock) -> urls.UrlAnswer:
-        return ask(row, f"{site}/{status if url.endswith('/staff') else 200}", *rest)
+    def at_the_site(one: UrlCheck) -> urls.UrlAnswer:
+        return ask(replace(one, url=f"{site}/{status if one.url.endswith('/staff') else 200}"))
 
     monkeypatch.setattr(urls, "_ask", at_the_site)
     answers = smoke_test.ask(settings_of(config).services, ["admin.myhoneydue.com"])

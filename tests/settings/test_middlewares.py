@@ -6,8 +6,10 @@ from typing import Any, Final
 
 import pytest
 
+from honeydue.application.traefik_middlewares import options_of
 from honeydue.config import middlewares
 from honeydue.config.services import Middleware
+from honeydue.release import smoke_test
 
 from .sample import config, problems, row, settings
 
@@ -83,13 +85,14 @@ def test_the_list_of_users_must_be_there_and_have_hashes(users: str | None) -> N
 )
 def test_a_limit_counts_by_the_user_unless_it_names_a_source(entry: Any, added: Any) -> None:
     middleware = Middleware.model_validate(entry)
-    assert middlewares.spec(middleware) == middleware.options | added
+    assert options_of(middleware) == middleware.options | added
 
 
 def test_expected_statuses_are_those_of_health_checks_and_of_routes_with_a_password() -> None:
     rows = row("admin", middlewares=[LOGIN]), row("api", middlewares=[{"path": "/x", **LOGIN}])
     parsed = settings(USERS, *rows)
-    assert middlewares.expected_statuses(parsed.services) == {
+    checks = smoke_test.checks(parsed.services)
+    assert {one.url: one.expected for one in checks if one.expected} == {
         "https://admin.myhoneydue.com/": [401],
         "https://api.myhoneydue.com/x": [401],
         "https://myhoneydue.com/x": [401],
