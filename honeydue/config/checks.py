@@ -7,7 +7,7 @@ from typing import Any
 
 from honeydue.config import preset, services, table, variables
 from honeydue.config.base import REMOVE, Advice, Error
-from honeydue.config.database import PARTS, DatabaseSettings
+from honeydue.config.database import PARTS
 from honeydue.config.dns import DnsSettings
 from honeydue.config.services import Service, Table
 from honeydue.config.settings import Settings
@@ -37,15 +37,6 @@ def variable_errors(
     return [
         ((section, *place), cause, right) for place, cause, right in _new(errors, values, inherited)
     ]
-
-
-def connection_errors(
-    database: DatabaseSettings, environment: Mapping[str, str], rows: Table, inherited: str
-) -> Iterator[Error]:
-    """Check that the database takes the connections of all pods."""
-    if not preset.is_pooled(database, environment):
-        errors = preset.too_many_connections(database, rows, environment)
-        yield from _new(errors, environment, inherited)
 
 
 def errors(settings: Settings) -> Iterator[Error]:
@@ -92,16 +83,11 @@ def doubts(settings: Settings) -> Iterator[Error]:
     """Yield the settings that are allowed, and usually wrong."""
     rows = settings.services
     if preset.is_honeydue(rows):
-        yield from preset.doubts(settings.environment, settings.secrets)
-        yield from preset.too_many_connections(settings.database, rows, settings.environment)
+        share = preset.connections_of_a_pod(settings.database, rows)
+        yield from preset.doubts(settings.environment, settings.secrets, share)
     elif settings.preset:
         fix = Advice("give honeyDue's API its build.target again; or delete this line")
         yield ("preset",), "gives no defaults and opens no port: no row builds its stage", fix
-    if backups := settings.database.backups:
-        host = backups.host or settings.connection["host"]
-        if "-pooler." in host:
-            cause = "must name the direct host: no backup goes through a pooler"
-            yield ("database", "backups", "host"), cause, host.replace("-pooler.", ".")
     for service in services.with_pre_deploy_jobs(rows):
         yield from _unknown_references(settings, service)
     for service in rows.values():

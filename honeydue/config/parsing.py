@@ -87,9 +87,15 @@ def _read_sections(
 ) -> tuple[Settings | None, list[Error]]:
     """Return the settings, or the errors of their sections."""
     sections = _with_names(stack, _with_needed_sections(given, rows))
-    errors = _read_variables(stack, sections, rows)
+    errors: list[Error] = []
+    names = {"database": stacks.database(stack)}  # for the preset's defaults
     if dns := _if_right(DnsSettings, sections["dns"]):
         errors += checks.admin_host_errors(dns, rows)
+        names["zone"] = dns.zone
+    if database := _if_right(DatabaseSettings, sections["database"]):
+        share = preset.connections_of_a_pod(database, rows)
+        names["connections"] = str(min(share, preset.USUAL_CONNECTIONS))
+    errors += _read_variables(sections, rows, names)
     if not sections.get("release") and _builds_the_application(rows):
         errors.append((("release",), "is required", ""))
     config = {key if ":" in key else f"honeydue:{key}": given[key] for key in given}
@@ -107,44 +113,24 @@ def _if_right(kind: type[OneSection], given: object) -> OneSection | None:
     return None
 
 
-def _read_variables(stack: str, sections: dict[str, Any], rows: Table) -> list[Error]:
+def _read_variables(sections: dict[str, Any], rows: Table, names: dict[str, str]) -> list[Error]:
     """Leave only the right variables in `environment` and `secrets`. Return the others' errors."""
     errors: list[Error] = []
     inherited = str(sections.get("inherited") or "")
-    written = {name: sections[name] for name in ("environment", "secrets")}
-    for section, given in written.items():
+    for section in ("environment", "secrets"):
+        given = sections[section]
         sections[section] = {}
         if not isinstance(given, dict):
             errors.append(((section,), "must be an object of KEY: value", ""))
             continue
         values = {name: value for name, value in given.items() if value is not None}
         if section == "environment":
-            values = preset.complete(values, rows, **_names(stack, sections["dns"]))
-        errors += (wrong := checks.variable_errors(section, values, rows, inherited))
+            values = preset.complete(values, rows, **names)
+        wrong = checks.variable_errors(section, values, rows, inherited)
+        errors += wrong
         right = values.keys() - {place[1] for place, _, _ in wrong}
         sections[section] = {str(name): str(values[name]) for name in values if name in right}
-    return errors + _share_connections(sections, written["environment"], rows, inherited)
-
-
-def _names(stack: str, dns: object) -> dict[str, str]:
-    """Return the names that the preset's defaults use."""
-    right = _if_right(DnsSettings, dns)
-    return {"database": stacks.database(stack), **({"zone": right.zone} if right else {})}
-
-
-def _share_connections(
-    sections: dict[str, Any], written: Any, rows: Table, inherited: str
-) -> list[Error]:
-    """Lower the preset's default to a pod's share of the database. Check a number that is given."""
-    environment = sections["environment"]
-    database = _if_right(DatabaseSettings, sections["database"])
-    if not (database and preset.is_honeydue(rows) and preset.CONNECTIONS in environment):
-        return []
-    if written.get(preset.CONNECTIONS) is not None:
-        return [*checks.connection_errors(database, environment, rows, inherited)]
-    usual = int(environment[preset.CONNECTIONS])
-    environment[preset.CONNECTIONS] = str(min(usual, preset.share_of_a_pod(database, rows)))
-    return []
+    return errors
 
 
 def read_table(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:

@@ -26,6 +26,7 @@ TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")
 """The stages of honeyDue's Dockerfile."""
 _BOTH: Final[tuple[Target, ...]] = ("api", "worker")
 CONNECTIONS: Final = "DB_MAX_OPEN_CONNS"
+USUAL_CONNECTIONS: Final = 13
 APNS_PORT: Final = 2197  # Apple's second port for push messages
 DATABASE: Final = {
     "host": ("environment", "DB_HOST"),
@@ -88,7 +89,7 @@ ENVIRONMENT: Final = (
     Variable("POSTGRES_DB", _name, "{database}"),
     Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's own user"),
     Variable("DB_SSLMODE", one_of("disable", "allow", "prefer", "require", "verify-ca", "verify-full"), "verify-full"),
-    Variable(CONNECTIONS, number(1, 100_000), "13", meaning="of each pod; fewer by default when all pods would not fit into database.maxConnections"),
+    Variable(CONNECTIONS, number(1, 100_000), "{connections}", meaning="of each pod; fewer by default when all pods would not fit into database.maxConnections"),
     _optional("DB_MAX_IDLE_CONNS", number(0, 100_000), "10"),
     _optional("DB_MAX_LIFETIME", validators.plain, "600s"),
     # Mail
@@ -170,8 +171,8 @@ def hosts_of(target: Target, table: Table) -> list[str]:
 
 
 def complete(given: Mapping[str, object], table: Table, **names: str) -> dict[str, object]:
-    """`given`, and for honeyDue the default of each variable that it lacks. `names`: the `zone`
-    and the `database`. A default whose names are not all known is left out."""
+    """`given`, and for honeyDue the default of each variable that it lacks. `names`: `zone`,
+    `database` and `connections`. A default whose names are not all known is left out."""
     values = {name: as_text(value) for name, value in given.items() if value is not None}
     if not is_honeydue(table):
         return values
@@ -220,32 +221,10 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
                 yield (name,), f"is missing: {variable.meaning}", ""
 
 
-def is_pooled(database: DatabaseSettings, environment: Mapping[str, str]) -> bool:
-    """True when DB_HOST is a pooler, which takes more connections than the database has."""
-    named = "pooler" in environment.get("DB_HOST", "")
-    has_its_port = environment.get("DB_PORT") in ("6432", "6543")  # PgBouncer's, Supavisor's
-    return named or has_its_port or bool(database.backups and database.backups.host)
-
-
-def share_of_a_pod(database: DatabaseSettings, rows: Table) -> int:
-    """In connections. PostgreSQL keeps three for its superuser."""
-    return max((database.max_connections - 3) // max(_database_pods(rows), 1), 1)
-
-
-def too_many_connections(
-    database: DatabaseSettings, rows: Table, environment: Mapping[str, str]
-) -> Iterator[Error]:
-    """The new pods of a release could not connect."""
-    if int(environment.get(CONNECTIONS, 0)) > (share := share_of_a_pod(database, rows)):
-        cause = (
-            f"is too much: {_database_pods(rows)} pods run during a rollout, and "
-            f"database.maxConnections is {database.max_connections}. Raise that, or lower this"
-        )
-        yield ("environment", CONNECTIONS), cause, str(share)
-
-
-def _database_pods(rows: Table) -> int:
-    return sum(pod.most_pods for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL)
+def connections_of_a_pod(database: DatabaseSettings, rows: Table) -> int:
+    """Return a pod's share of the database. PostgreSQL keeps three for its superuser."""
+    pods = sum(pod.most_pods for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL)
+    return max((database.max_connections - 3) // max(pods, 1), 1)
 
 
 def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
@@ -256,8 +235,14 @@ def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
         yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
 
 
-def doubts(environment: Mapping[str, str], secrets: Collection[str]) -> Iterator[Error]:
-    """Warnings about honeyDue's variables: values that are usually wrong, and misspelt names."""
+def doubts(environment: Mapping[str, str], secrets: Collection[str], share: int) -> Iterator[Error]:
+    """Warnings about honeyDue's variables: values that are usually wrong, and misspelt names.
+
+    `share`: the result of `connections_of_a_pod`.
+    """
+    if int(environment.get(CONNECTIONS, 0)) > share:
+        cause = "is more than database.maxConnections leaves to each pod during a rollout"
+        yield ("environment", CONNECTIONS), f"{cause}. Raise that, or lower this", str(share)
     for name, values, cause, right in _DOUBTFUL:
         if environment.get(name) in values:
             yield ("environment", name), cause, right

@@ -79,7 +79,6 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("cluster.nodes[0].role", "'manager' or 'agent'", "master"),
     ("cluster.nodes[2].name", "no other", "honeydue-2", "casera-3"),
     ("cluster.nodes[2].name", "over 200", "honeydue-201"),
-    ("DB_MAX_OPEN_CONNS", "rollout", "14"),
     ("secrets.B2_APP_KEY", "needed by", GONE),
 )
 
@@ -160,7 +159,7 @@ BACKUPS: Final = {
         (f"{SET} --path honeydue:database.ca < ca.pem", config("database.ca", "ca.pem")),
         ("pulumi config rm -s prod honeydue:monitoring", config("monitoring", "true")),
         ("write protect instead of protekt in Pulumi.prod.yaml", config("protekt", "true")),
-        (f"{SET} --path honeydue:environment.DB_MAX_OPEN_CONNS 13", env("DB_MAX_OPEN_CONNS", 25)),
+        (f"{SET} --path honeydue:environment.DB_MAX_LIFETIME 600s", env("DB_MAX_LIFETIME", " ")),
         (
             f"openssl rand -base64 48 | {SET} --secret --path honeydue:secrets.SECRET_KEY",
             config("secrets.SECRET_KEY", GONE),

@@ -11,7 +11,7 @@ from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.services import urls
 
-from .sample import CONFIG, FOREIGN, GONE, GROWN, both, config, env, problems, row, settings
+from .sample import CONFIG, FOREIGN, GONE, GROWN, config, env, problems, row, settings
 
 REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
     ("volumes", "bucket", {"volumes": ["data:/data"]}),
@@ -74,13 +74,10 @@ def test_another_application_needs_and_gets_nothing_of_honeydues() -> None:
     assert other.builds == {}
 
 
-def test_jobs_and_replicas_share_the_connections_and_a_pooler_lifts_the_limit() -> None:
+def test_jobs_and_replicas_share_the_connections_and_more_get_a_warning() -> None:
     assert settings(GROWN).environment["DB_MAX_OPEN_CONNS"] == str(97 // (6 + 1 + 1 + 1))
-    assert problems(GROWN, env("DB_MAX_OPEN_CONNS", 13))
-    pooled = both(GROWN, env("DB_MAX_OPEN_CONNS", 13), env("DB_HOST", "a-pooler.vendor.net"))
-    assert [place for place, _, _ in doubts(settings(pooled))] == [
-        ("environment", "DB_MAX_OPEN_CONNS")
-    ]
+    ((place, _, right),) = doubts(settings(GROWN, env("DB_MAX_OPEN_CONNS", 13)))
+    assert (place, right) == (("environment", "DB_MAX_OPEN_CONNS"), "10")
 
 
 def test_only_routes_that_lead_to_a_health_check_are_asked() -> None:

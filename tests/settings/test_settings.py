@@ -90,7 +90,7 @@ def test_every_problem_is_reported_at_once_sorted_by_place() -> None:
         config("hcloudToken", GONE),
         config("cluster.bootMinutes", 1),
         config("secrets.SECRET_KEY", "short"),
-        env("DB_MAX_OPEN_CONNS", "25"),
+        env("DB_MAX_OPEN_CONNS", "many"),
         env("DEBUG", "ture"),
     )
     assert [problem.setting for problem in errors] == [
