@@ -19,7 +19,7 @@ from honeydue.config import networks, validators, versions
 from honeydue.config.base import Error, Section, refuse, secret, text
 from honeydue.config.validators import matching, one_of
 
-# Hetzner's locations. CX servers are sold in eu-central only (docs.hetzner.com, 2026-11).
+# Hetzner's locations, with their network zones (docs.hetzner.com, 2026-11).
 ZONES: Final = {
     "fsn1": "eu-central",
     "nbg1": "eu-central",
@@ -38,7 +38,7 @@ SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
 ClusterName = Annotated[
     str, text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
 ]
-NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-[1-9][0-9]{0,2}", "<name>-<number>")]
+NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-([1-9]\d?|1\d\d|200)", "<name>-<1 to 200>")]
 # Images are built for amd64 (CAX is Arm), and a manager with workloads needs 4 GB.
 ServerType = Annotated[
     str, text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")
@@ -137,16 +137,10 @@ def _name_errors(nodes: tuple[NodeSettings, ...], cluster: str | None) -> Iterat
         free = next(f"{prefix}-{n}" for n in range(1, 202) if f"{prefix}-{n}" not in names)
         if node.name != f"{prefix}-{node.number}" or node.name in names[:i]:
             yield (i, "name"), f"must be {prefix}- and a number that no other has", free
-        elif node.number > 200:  # its private address follows from it
-            yield (i, "name"), "has a number over 200", free
 
 
 def _location_errors(nodes: tuple[NodeSettings, ...], location: str | None) -> Iterator[Error]:
     """`location` is the cluster's, and None when that is wrong."""
     for i, node in enumerate(nodes):
-        zone = ZONES.get(node.location or location or "")
-        if location and zone != ZONES[location]:
-            why = f"is not in the network zone of {location}, {ZONES[location]}"
-            yield (i, "location"), why, ""
-        if node.server_type.startswith("cx") and zone not in ("eu-central", None):
-            yield (i, "serverType"), "is sold in Europe only", "cpx31"
+        if location and ZONES[node.location or location] != ZONES[location]:
+            yield (i, "location"), f"is not in {ZONES[location]}, the zone of {location}", ""

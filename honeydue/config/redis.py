@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Final
-
-from pydantic import AfterValidator
+from typing import Annotated, Literal
 
 from honeydue.config.base import Section, text
-from honeydue.config.validators import one_of
 
-EVICTION_POLICIES: Final = (
-    *("noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random"),
-    *("volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl"),
-)
+EvictionPolicy = Literal[
+    "noeviction", "allkeys-lru", "allkeys-lfu", "allkeys-random",
+    "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",
+]  # fmt: skip
 
 
 class RedisSettings(Section):
@@ -21,7 +18,7 @@ class RedisSettings(Section):
     memory: Annotated[str, text(r"[1-9]\d*[MG]i", "a size such as 256Mi or 1Gi")] = "256Mi"
     # Cache and queue share the memory. The queue's locks expire as the cache's keys do, so any
     # other policy may delete a lock to make room, and a task without its lock runs twice.
-    eviction_policy: Annotated[str, AfterValidator(one_of(*EVICTION_POLICIES))] = "noeviction"
+    eviction_policy: EvictionPolicy = "noeviction"
 
     @property
     def mebibytes(self) -> int:

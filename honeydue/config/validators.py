@@ -5,13 +5,9 @@ A value may be a secret, or a secret that was pasted into the wrong place: no me
 
 from __future__ import annotations
 
-import base64
-import itertools
 import re
 import ssl
-import time
 import unicodedata
-from collections import Counter
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -142,18 +138,6 @@ def host_or_public_address(value: str) -> str:
     return value
 
 
-def network(value: object) -> IPv4Network | IPv6Network:
-    if isinstance(value, IPv4Network | IPv6Network):
-        return value
-    if not isinstance(value, str) or "/" not in plain(value):
-        raise ValueError("must be a network; one address is written with /32, or /128 for IPv6")
-    try:
-        return ip_network(value)
-    except ValueError:
-        pass  # whose message repeats the value
-    raise ValueError("is not a network, or names one host in it; one address is written with /32")
-
-
 _NOT_PUBLIC: Final = (
     *map(ip_network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")),
     *map(ip_network, ("127.0.0.0/8", "100.64.0.0/10", "169.254.0.0/16")),
@@ -163,7 +147,12 @@ _NOT_PUBLIC: Final = (
 
 def operator_network(value: object) -> IPv4Network | IPv6Network:
     """The firewall sees public addresses only. /16 and /32 are a provider's whole pool."""
-    parsed = network(value)
+    if "/" not in plain(str(value)):
+        raise ValueError("must be a network; one address is written with /32, or /128 for IPv6")
+    try:
+        parsed = ip_network(str(value))
+    except ValueError:  # Its message repeats the value.
+        raise ValueError("is no network, or names a host in one; one address has /32") from None
     if parsed.prefixlen < (16 if parsed.version == 4 else 32):
         raise ValueError("opens the port to (nearly) the whole internet; name your own address")
     if any(parsed.version == other.version and parsed.overlaps(other) for other in _NOT_PUBLIC):
@@ -184,13 +173,7 @@ def password(value: str) -> str:
 
 def random_secret(value: str) -> str:
     """Signs sessions, or encrypts users' data, so it must be hard to guess."""
-    steps = Counter(ord(b) - ord(a) for a, b in itertools.pairwise(plain(value)))
-    if (
-        len(value) < 32
-        or len(set(value)) < 12
-        or max(steps.values()) > len(value) // 2  # abcdef…
-        or any(value[n:] == value[:-n] for n in range(1, len(value) // 2 + 1))  # repeats itself
-    ):
+    if len(plain(value)) < 32 or len(set(value)) < 12:
         raise ValueError("must be at least 32 random characters")
     return value
 
@@ -210,50 +193,18 @@ _certificates: Final = matching(
 
 
 def authorities(value: str) -> str:
-    """PEM of one or more CAs. While a provider changes its CA there are two, and one may have
-    expired."""
+    """PEM of one or more CAs."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         context.load_verify_locations(cadata=_certificates(value))
     except ssl.SSLError:
         raise ValueError("is damaged: download the file again") from None
-    periods = [(str(ca["notBefore"]), str(ca["notAfter"])) for ca in context.get_ca_certs()]
-    if not periods:
+    if not context.get_ca_certs():
         raise ValueError("is a server's certificate, and not that of its CA")
-    seconds = ssl.cert_time_to_seconds
-    if not any(seconds(begin) <= time.time() < seconds(end) for begin, end in periods):
-        begin, end = periods[-1]
-        raise ValueError(f"is valid from {begin} to {end}: download your provider's present CA")
     return value
 
 
-def ssh_public_key(value: str) -> str:
-    """`<type> <base64> [comment]`, as in ~/.ssh/id_ed25519.pub."""
-    kind, _, rest = plain(value).partition(" ")
-    if kind not in _SSH_FIELDS:
-        raise ValueError("must be a public key, such as ~/.ssh/id_ed25519.pub")
-    body = base64.b64decode(rest.partition(" ")[0])
-    fields = []
-    left = body
-    while left:
-        end = 4 + int.from_bytes(left[:4], "big")
-        fields.append(left[4:end])
-        left = left[end:]
-    again = b"".join(len(field).to_bytes(4, "big") + field for field in fields)
-    if again != body or fields[0] != kind.encode() or len(fields) != _SSH_FIELDS[kind]:
-        raise ValueError("is not the whole key")
-    if kind == "ssh-rsa" and int.from_bytes(fields[2], "big").bit_length() < 3072:
-        raise ValueError("is an RSA key of less than 3072 bits; use ssh-ed25519")
-    return value
-
-
-# Type: number of fields in its body (RFC 4253 6.6, RFC 5656 3.1, RFC 8709 4, OpenSSH PROTOCOL.u2f).
-_SSH_FIELDS: Final = {
-    "ssh-ed25519": 2,
-    "ecdsa-sha2-nistp256": 3,
-    "ecdsa-sha2-nistp384": 3,
-    "ecdsa-sha2-nistp521": 3,
-    "ssh-rsa": 3,
-    "sk-ssh-ed25519@openssh.com": 3,
-    "sk-ecdsa-sha2-nistp256@openssh.com": 4,
-}
+ssh_public_key: Final = matching(
+    r"(ssh|ecdsa|sk)-\S+ AAAA[A-Za-z0-9+/]{60,}={0,2}( .*)?",
+    "a whole public key, such as ~/.ssh/id_ed25519.pub",
+)

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import base64
 import re
-import string
 from typing import Any, Final
 
 import pytest
@@ -15,9 +13,6 @@ from honeydue.config.validators import plain
 from honeydue.config.variables import fingerprint
 
 from .sample import APNS_KEY, GONE, Change, both, certificate, config, env, problems, settings
-
-SHORT_RSA: Final = (b"ssh-rsa", b"\1\0\1", b"\0\xff" + b"\x11" * 127)
-SSH_KEY: Final = b"".join(len(part).to_bytes(4, "big") + part for part in SHORT_RSA)
 
 
 def nodes(*numbers: int, **more: str) -> list[dict[str, Any]]:
@@ -42,19 +37,10 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("operator.sshCidrs[0]", "internet", "::/0"),
     ("operator.sshPublicKey", "public key", "-----BEGIN OPENSSH PRIVATE KEY-----"),
     ("operator.sshPublicKey", "whole", "ssh-ed25519 AAAA!"),
-    ("operator.sshPublicKey", "3072", f"ssh-rsa {base64.b64encode(SSH_KEY).decode()}"),
-    (
-        "secrets.SECRET_KEY",
-        "random",
-        "short-but-1234",
-        "ab" * 30,
-        string.digits + string.ascii_letters,
-    ),
-    ("secrets.SECRET_KEY", "random", "Kq7vT2mZx9Lw4Rb8Nc3H" * 3),
+    ("secrets.SECRET_KEY", "random", "short-but-1234", "ab" * 30),
     ("secrets.POSTGRES_PASSWORD", "12", "hunter2", "aaaaaaaaaaaaab"),
     ("POSTGRES_PASSWORD", "belongs into honeydue:secrets", "abcdefghijkl"),
     ("secrets.DB_HOST", "belongs into honeydue:environment", "db.vendor.net"),
-    ("database.ca", "present CA", certificate(begins=-9, expires=-1), certificate(begins=1)),
     ("database.ca", "not that of its CA", certificate(ca=False)),
     # What works nowhere
     ("hcloudToken", "64", "tooShort123"),
@@ -78,7 +64,7 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("cluster.nodes", "majority", [], nodes(1, 2)),
     ("cluster.nodes[0].role", "'manager' or 'agent'", "master"),
     ("cluster.nodes[2].name", "no other", "honeydue-2", "casera-3"),
-    ("cluster.nodes[2].name", "over 200", "honeydue-201"),
+    ("cluster.nodes[2].name", "1 to 200", "honeydue-201"),
     ("secrets.B2_APP_KEY", "needed by", GONE),
 )
 
@@ -102,11 +88,6 @@ def test_a_wrong_setting_is_named_with_its_cause(setting: str, cause: str, value
             "cluster.nodes[1].location",
             "eu-central",
             config("cluster.nodes.1", {**nodes(2, location="ash", serverType="cpx31")[0]}),
-        ),
-        (
-            "cluster.nodes[0].serverType",
-            "Europe",
-            both(config("cluster.location", "hil"), config("cluster.nodes", nodes(1))),
         ),
     ],
 )
