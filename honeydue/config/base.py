@@ -27,6 +27,11 @@ REMOVE: Final = "remove it"
 """Used in place of the right value when the fix is to remove the setting."""
 INHERITED: Final = "inherited"
 """The release of images that were taken over from an old cluster, and name no commit."""
+_CAUSES: Final = {
+    "model_type": "must have fields of its own, such as { name: value }",
+    "tuple_type": "must be a list, such as [first, second]",
+}
+"""For the errors in which pydantic would name a class of Python."""
 
 
 class Advice(str):
@@ -54,9 +59,7 @@ def errors_of(failure: ValidationError) -> Iterator[Error]:
     """Pydantic's errors, without the values that caused them."""
     for error in failure.errors(include_url=False, include_input=False):
         cause = error["msg"].removeprefix("Value error, ")
-        if error["type"] == "model_type":  # Pydantic names a class of Python.
-            cause = "must have fields of its own, such as { name: value }"
-        yield error["loc"], cause, error.get("ctx", {}).get("value") or ""
+        yield error["loc"], _CAUSES.get(error["type"], cause), error.get("ctx", {}).get("value", "")
 
 
 def text(pattern: str, wanted: str) -> AfterValidator:

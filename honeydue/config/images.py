@@ -10,6 +10,8 @@ from honeydue.config import validators
 from honeydue.config.base import Folder, Secret, Section, text
 
 Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
+Digests = dict[str, Digest]
+"""The images that were built, by the key of their build."""
 Namespace = Annotated[str, text(r"[a-z0-9]+([._/-][a-z0-9]+)*", "in lower case")]
 UserName = Annotated[str, text(r"[^\s:]+", "a user name of the registry")]
 

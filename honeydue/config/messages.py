@@ -44,7 +44,7 @@ class SettingsError(Exception):
     """All problems of a stack's settings, sorted by setting."""
 
     def __init__(self, stack: str, problems: Iterable[Problem]) -> None:
-        self.problems = sorted(problems, key=lambda problem: _numbered(problem.setting))
+        self.problems = sorted(problems, key=lambda problem: problem.setting)
         super().__init__(stack, self.problems)
 
     def __str__(self) -> str:
@@ -53,11 +53,6 @@ class SettingsError(Exception):
         if any("--secret" in problem.fix for problem in self.problems):
             text += "\n\n`pulumi config set --secret` without a value asks for it and hides it."
         return f"{text}\n`ops init` asks for everything that is missing."
-
-
-def _numbered(setting: str) -> str:
-    """A key for sorting, with which entry 9 comes before entry 10."""
-    return re.sub(r"\d+", lambda number: number[0].zfill(5), setting)
 
 
 def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> dict[Place, FieldInfo]:

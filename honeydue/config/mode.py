@@ -21,7 +21,3 @@ def is_set(option: str) -> bool:
 
 def is_rollback() -> bool:
     return is_set(ROLLBACK)
-
-
-def rollback_target() -> int | None:
-    return int(os.environ[ROLLBACK]) if is_rollback() else None

@@ -49,12 +49,6 @@ def _number_as_text(value: object) -> object:
     return str(value) if type(value) in (int, float) else value
 
 
-def _list(value: object) -> object:
-    if not isinstance(value, list | tuple):
-        raise ValueError("must be a list, such as [first, second]")
-    return value
-
-
 def _pattern(pattern: str, wanted: str) -> AfterValidator:
     """Unlike `text`, this takes no word for a placeholder: a service may be called todo."""
 
@@ -66,10 +60,9 @@ def _pattern(pattern: str, wanted: str) -> AfterValidator:
     return AfterValidator(check)
 
 
-_LIST: Final = BeforeValidator(_list)
 Text = Annotated[str, BeforeValidator(_exact_text)]
-Words = Annotated[tuple[Text, ...], _LIST]
-Ports = Annotated[tuple[Annotated[WholeNumber, Field(ge=1, le=65535)], ...], _LIST]
+Words = tuple[Text, ...]
+Ports = tuple[Annotated[WholeNumber, Field(ge=1, le=65535)], ...]
 DatabaseForm = Annotated[
     str, _pattern(database.FORM, f"{', '.join(database.PARTS)}, url, or a scheme such as ecto://")
 ]
@@ -104,9 +97,13 @@ class Build(Section):
     context: Annotated[str, _pattern(r"(?!.*\.\.)[^/~].*", "a folder of the repository")] = "."
     dockerfile: Annotated[str, _pattern(r"[^/~].*", "a path from the context")] = "Dockerfile"
     args: Variables = {}
-    secrets: Annotated[tuple[VariableName, ...], _LIST] = ()
+    secrets: tuple[VariableName, ...] = ()
     path: Folder | None = Field(default=None, examples=["../web"])
     commit: Commit | None = None
+
+    def key(self, row: str) -> str:
+        """Return `api/237c6b8/5d41402abc`. An image whose key has a digest is not built again."""
+        return f"{row}/{self.commit}/{self.fingerprint(row)}"
 
     def fingerprint(self, row: str) -> str:
         """With another one, the same commit has another image. A new token gives the same one, so
@@ -124,12 +121,12 @@ class PreDeploy(Section):
     command: Annotated[Words, Field(min_length=1)]
     entrypoint: Words = ()
     environment: Variables = {}
-    calls: Annotated[tuple[RowName, ...], _LIST] | None = None  # None: all that its row calls
+    calls: tuple[RowName, ...] | None = None  # None: all that its row calls
 
     @model_validator(mode="before")
     @classmethod
     def _command_alone(cls, given: object) -> object:
-        return given if isinstance(given, dict) else {"command": _list(given)}
+        return given if isinstance(given, dict) else {"command": given}
 
 
 class MountedFile(Section):
@@ -206,9 +203,9 @@ class Row(Section):
     port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
     expose: Ports = ()  # more ports, for its callers
     healthcheck: Annotated[str, _pattern(r"/\S*", "a path that begins with /")] = "/"
-    hosts: Annotated[tuple[HostAndPath, ...], _LIST] = ()
-    middlewares: Annotated[tuple[Middleware, ...], _LIST] = ()
-    calls: Annotated[tuple[RowName, ...], _LIST] = ()
+    hosts: tuple[HostAndPath, ...] = ()
+    middlewares: tuple[Middleware, ...] = ()
+    calls: tuple[RowName, ...] = ()
     egress: Ports = ()  # outside of the cluster, besides 443 and the database
     reads_pods: YesOrNo = False
     # What it gets.
@@ -218,7 +215,7 @@ class Row(Section):
     files: dict[AbsolutePath, MountedFile] = {}
     # Its container.
     user: WholeNumber = Field(default=1000, ge=1, lt=2**31)
-    writable: Annotated[tuple[AbsolutePath, ...], _LIST] = ()  # besides /tmp
+    writable: tuple[AbsolutePath, ...] = ()  # besides /tmp
     cpu: Cpu = "100m"  # requested, and not limited: a limit throttles a pod while the node idles
     memory: Size = "512Mi"  # request and limit
     disk: Size = "256Mi"  # the limit of each writable folder; above it the pod is evicted

@@ -16,7 +16,7 @@ from honeydue.config.base import Commit, Section, WholeNumber, YesOrNo, text
 from honeydue.config.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
 from honeydue.config.database import Connection, DatabaseSettings
 from honeydue.config.dns import CloudflareToken, DnsSettings
-from honeydue.config.images import App, Digest, Registry, RegistryAuth
+from honeydue.config.images import App, Digests, Registry, RegistryAuth
 from honeydue.config.redis import RedisSettings
 from honeydue.config.services import ALL, REDIS, Build, Service
 
@@ -62,8 +62,8 @@ class Settings(Section):
     release: Commit | None = Field(
         default=None, examples=['"$(git -C ../honeyDueAPI-go rev-parse --short HEAD)"']
     )
-    # Written by `ops deploy`: these images are not built again (digests.py).
-    images: dict[str, Digest] = {}
+    # Written by `ops deploy`: these images are not built again.
+    images: Digests = {}
     # Who has a kubeconfig. Another number makes a new one, and the old one opens nothing any more.
     kubeconfigs: dict[Person, WholeNumber] = {}  # the operator always has one
     environment: dict[str, str]  # the variables that the rows share, with honeyDue's defaults

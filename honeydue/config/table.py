@@ -288,11 +288,6 @@ def references(value: str) -> list[str]:
     return [name for name in re.findall(r"\$\$|\$\(([^)]+)\)", value) if name]
 
 
-def filled(text: str, values: Mapping[str, str]) -> str:
-    """Replaces each `$(NAME)` that `values` has, as Kubernetes does."""
-    return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
-
-
 def in_order(environment: Mapping[str, str]) -> list[str]:
     """The names, each after those that its value names: Kubernetes knows only earlier ones."""
     needs = {

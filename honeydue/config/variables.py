@@ -29,7 +29,8 @@ def fingerprint(name: object, value: object) -> str:
 
 def errors(values: Mapping[str, object], table: Table) -> Iterator[Error]:
     """Check the names and the types. Places begin with the variable."""
-    for name, value in ((str(name), value) for name, value in values.items()):
+    for key, value in values.items():
+        name = str(key)
         if not re.fullmatch(validators.VARIABLE, name):
             yield (name,), "is no name of a variable: letters, digits and _", REMOVE
         elif name in OF_REDIS and services.has_redis(table):

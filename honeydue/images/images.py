@@ -24,9 +24,9 @@ import pulumi
 import pulumi_command as command
 
 from honeydue.clients.registry import read_only_credentials
-from honeydue.config import digests, preset
-from honeydue.config.digests import Digests
+from honeydue.config import preset
 from honeydue.config.hashing import content_hash
+from honeydue.config.images import Digests
 from honeydue.config.services import Build
 from honeydue.config.settings import Settings
 from honeydue.images import build
@@ -79,7 +79,7 @@ class Images(pulumi.ComponentResource):
             images: pulumi.Output[dict[str, str]] = printed.apply(partial(self._as_served, builds))
             self.images |= {row: images[row] for row in builds}
         self.digests = {
-            digests.key(row, source): self.images[row].apply(lambda image: image.partition("@")[2])
+            source.key(row): self.images[row].apply(lambda image: image.partition("@")[2])
             for row, source in settings.builds.items()
         }
         self.register_outputs({"images": self.images})
@@ -136,7 +136,7 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
                 secrets=source.secrets,
                 has_pages=_has_pages(settings, row, serves_browsers=row in with_hosts),
                 serves_browsers=row in with_hosts,
-                digest=known.get(digests.key(row, source), ""),
+                digest=known.get(source.key(row), ""),
             )
             for row, source in builds.items()
         ],

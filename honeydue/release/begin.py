@@ -19,9 +19,9 @@ from honeydue.release.summary import summarize
 
 def read_plan() -> Plan:
     """Take the settings from the stack's file, or in a rollback from the record."""
-    if number := mode.rollback_target():
+    if mode.is_rollback():
         history = store.read_history(state.resources())
-        record = rollback.choose_record(history, str(number))
+        record = rollback.choose_record(history, os.environ[mode.ROLLBACK])
         code_only = mode.is_set(mode.CODE_ONLY)
         return rollback.plan_rollback(pulumi.get_stack(), history, record, code_only=code_only)
     wanted = parsing.load()

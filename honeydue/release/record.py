@@ -8,10 +8,10 @@ from typing import Any, Final
 from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
-from honeydue.config import changes, digests, middlewares, services
+from honeydue.config import changes, middlewares, services
 from honeydue.config.database import Connection
-from honeydue.config.digests import Digests
 from honeydue.config.hashing import content_hash
+from honeydue.config.images import Digests
 from honeydue.config.services import REDIS, Service
 from honeydue.config.settings import Settings
 
@@ -70,7 +70,7 @@ class Release(Stored):
     def of(settings: Settings, known: Digests) -> Release:
         """`known`: the digests of the images that are built."""
         builds = settings.builds
-        keys = {row: digests.key(row, build) for row, build in builds.items()}
+        keys = {row: build.key(row) for row, build in builds.items()}
         built = {row: known.get(key, key) for row, key in keys.items()}
         table = settings.services
         pods = {

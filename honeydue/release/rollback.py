@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from honeydue.config import changes, digests
+from honeydue.config import changes
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Config
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
@@ -87,4 +87,4 @@ def _with_images(stack: str, history: History, old: Release) -> dict[str, Any]:
     # Today's variables can be build arguments, and so give the same image another key.
     images = current.images | old.images
     builds = parse(stack, config).builds
-    return {**config, IMAGES: {digests.key(row, builds[row]): images[row] for row in builds}}
+    return {**config, IMAGES: {builds[row].key(row): images[row] for row in builds}}

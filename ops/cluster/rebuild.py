@@ -13,7 +13,6 @@ from pulumi.automation.events import EngineEvent
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import RegistryError
 from honeydue.clients.waiting import wait_until
-from honeydue.config import digests
 from honeydue.config.changes import IMAGES
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
@@ -209,7 +208,7 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
     built now, and not while users wait. `must_answer`: servers that have them are deleted next."""
     settings = stack.settings.checked()
     known = stack.releases().known_digests(settings)
-    needed: digests.Digests = {}
+    needed: dict[str, str] = {}
     for builds in by_command(settings).values():
         try:
             with variables(**credentials(settings, builds)), chdir(stack.folder):
@@ -219,7 +218,7 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
             raise NoAnswerError(f"the registry does not answer ({error})") from None
         except build.BuildError as error:
             raise OpsError(str(error), "correct that; nothing was deleted") from None
-        needed |= {digests.key(row, builds[row]): images[row].partition("@")[2] for row in builds}
+        needed |= {builds[row].key(row): images[row].partition("@")[2] for row in builds}
     stack.settings.write({IMAGES: needed or None})
 
 

@@ -7,7 +7,6 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 from honeydue.config.settings import HTTPS
-from honeydue.config.table import filled
 
 _SCHEMES: Final = {
     **{"postgres": 5432, "postgresql": 5432, "mysql": 3306, "mongodb": 27017, "http": 80},
@@ -18,6 +17,11 @@ _SCHEMES: Final = {
 _HOST: Final = r"(?<![\w.-])(?!0\.0\.0\.0|127\.)[\w-]+(?:\.[\w-]+)+"
 _WITH_PORT: Final = re.compile(rf"{_HOST}:(\d{{1,5}})\b(?!\S*@)|(?i:(?<![\w-])port=)(\d{{1,5}})\b")
 _WITHOUT_PORT: Final = re.compile(rf"\b([a-z]+)[\w+]*://(?:\S*@)?{_HOST}(?![\w.:-]|\S*@)")
+
+
+def filled(text: str, values: Mapping[str, str]) -> str:
+    """Replaces each `$(NAME)` that `values` has, as Kubernetes does."""
+    return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
 
 
 def named_ports(values: Mapping[str, str], more: Iterable[str] = ()) -> set[int]:

@@ -13,7 +13,7 @@ from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from honeydue.config import digests, preset, stacks, variables
+from honeydue.config import preset, stacks, variables
 from honeydue.config.changes import SERVICES, Config
 from honeydue.config.parsing import read_table
 from honeydue.config.preset import SECRETS
@@ -98,9 +98,7 @@ class TakeOver:
             if digest := self._sources.rows[row].digest:
                 build = Build.model_validate(fields["build"])
                 own = {"commit": self._sources.release, "args": self._build_arguments | build.args}
-                known[digests.key(row, build if build.path else build.model_copy(update=own))] = (
-                    digest
-                )
+                known[(build if build.path else build.model_copy(update=own)).key(row)] = digest
         return known
 
     @property

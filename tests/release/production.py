@@ -11,7 +11,7 @@ from functools import cache
 from hashlib import sha256
 from typing import Any, Final, Literal
 
-from honeydue.config import changes, digests
+from honeydue.config import changes
 from honeydue.config.changes import Config
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
@@ -80,6 +80,6 @@ class Production:
 def _built(plan: Plan) -> Release:
     if len(plan.release.digests) == len(plan.release.commits):
         return plan.release
-    keys = [digests.key(row, build) for row, build in plan.settings.builds.items()]
+    keys = [build.key(row) for row, build in plan.settings.builds.items()]
     built = {key: f"sha256:{sha256(key.encode()).hexdigest()}" for key in keys}
     return Release.of(plan.settings, built | plan.release.digests)
