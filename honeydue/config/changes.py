@@ -1,4 +1,4 @@
-"""Settings as plain data: their paths, their differences, and which of them make a release."""
+"""Settings as plain data: their paths, and their differences."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.config.base import as_text
-from honeydue.config.database import PARTS
 
 RELEASE: Final = "honeydue:release"
 IMAGES: Final = "honeydue:images"
@@ -21,22 +20,6 @@ ADMIN_EMAILS: Final = "honeydue:dns.adminEmails"
 PRESET: Final = "honeydue:preset"
 ENCRYPTED: Final = (SECRETS, "honeydue:database.password")
 """The secrets of a release."""
-OF_A_RELEASE: Final = (
-    PRESET,
-    RELEASE,
-    SERVICES,
-    ENVIRONMENT,
-    SECRETS,
-    INHERITED_VALUES,
-    ADMIN_HOSTS,
-    "honeydue:dns.suffix",
-    "honeydue:redis",
-    *(f"honeydue:database.{part}" for part in PARTS),
-    "honeydue:database.ca",
-    "honeydue:database.maxConnections",
-)
-"""A rollback brings these back. All others are infrastructure, apart from IMAGES."""
-
 Config = Mapping[str, Any]
 """Settings by their keys, such as `honeydue:release`."""
 Change = Mapping[str, Any]
@@ -97,21 +80,3 @@ def _has_parts(path: str, before: Any, after: Any) -> bool:
     if not all(isinstance(section, dict) for section in sections):
         return False
     return all(re.fullmatch(r"[A-Za-z_][\w-]*", key) for section in sections for key in section)
-
-
-def release_of(config: Config) -> dict[str, Any]:
-    """Return the settings that belong to the release."""
-    return applied({}, {path: value(config, path) for path in OF_A_RELEASE})
-
-
-def infrastructure_of(config: Config) -> dict[str, Any]:
-    """Return the settings that no rollback changes."""
-    return applied(config, dict.fromkeys((*OF_A_RELEASE, IMAGES)))
-
-
-def with_release(config: Config, release: Config) -> dict[str, Any]:
-    """Return the infrastructure of `config` with the whole of another release."""
-    change = {path: value(release, path) for path in OF_A_RELEASE}
-    if not change[ADMIN_HOSTS]:  # The settings refuse people who have no host to open.
-        change[ADMIN_EMAILS] = None
-    return applied(config, change)

@@ -21,7 +21,8 @@ from typing import Any, Final
 import yaml
 
 from honeydue.clients.registry import Credentials
-from honeydue.config import go_yaml, networks
+from honeydue.config import networks
+from honeydue.k3s import go_yaml
 from honeydue.k3s.releases import K3s
 
 LIMIT: Final = 32 * 1024

@@ -7,7 +7,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Any
 
-from honeydue.config import go_yaml
+from honeydue.k3s import go_yaml
 
 
 def group(person: str, public_key: str) -> str:

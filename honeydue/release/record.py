@@ -14,6 +14,7 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.images import Digests
 from honeydue.config.services import REDIS, Service
 from honeydue.config.settings import Settings
+from honeydue.release import sides
 
 KEPT: Final = 30
 """So many records are kept, and their images."""
@@ -79,7 +80,7 @@ class Release(Stored):
         if services.has_redis(table):
             pods[REDIS] = settings.redis.model_dump_json()
         return Release(
-            settings=changes.release_of(settings.config),
+            settings=sides.release_of(settings.config),
             commits={row: str(build.commit) for row, build in builds.items()},
             digests={key: known[key] for key in keys.values() if key in known},
             images={row.name: row.image or built[row.image_row] for row in table.values()},
@@ -180,7 +181,7 @@ class History(Stored):
         """The settings of `current`, with the infrastructure. Empty before the first release."""
         if not self.current:
             return {}
-        return changes.with_release(self.infrastructure, self.current.settings)
+        return sides.with_release(self.infrastructure, self.current.settings)
 
     @property
     def images(self) -> set[str]:

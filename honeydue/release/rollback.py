@@ -11,6 +11,7 @@ from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
+from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record, Release
 
@@ -63,7 +64,7 @@ def _settings(stack: str, history: History, record: Record, *, code_only: bool) 
         if code_only:
             config = _with_images(stack, history, release)
             return parse(stack, with_people(config, history.past[0].release.admin_emails))
-        config = changes.with_release(history.infrastructure, release.settings)
+        config = sides.with_release(history.infrastructure, release.settings)
         return parse(stack, with_people({**config, IMAGES: release.digests}, release.admin_emails))
     except SettingsError as error:
         problem = error.problems[0]

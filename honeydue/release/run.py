@@ -26,11 +26,11 @@ from honeydue.clients import jobs, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
 from honeydue.clients.waiting import Report
-from honeydue.config import changes, middlewares, mode
+from honeydue.config import middlewares, mode
 from honeydue.config.parsing import read_table
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.release import begin, drift, pruning, smoke_test, store, succession
+from honeydue.release import begin, drift, pruning, sides, smoke_test, store, succession
 from honeydue.release.background import Background
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release
@@ -113,7 +113,7 @@ class ReleaseRun:
     ) -> pulumi.Input[Sequence[pulumi.Resource]]:
         """Remember the infrastructure, and restore what was changed by hand. Return `nodes`."""
         at_vendors = self._resources.of("hcloud", "cloudflare")
-        settings = store.as_secret(changes.infrastructure_of(self._plan.settings.config))
+        settings = store.as_secret(sides.infrastructure_of(self._plan.settings.config))
 
         async def wait_for_vendors() -> None:
             await self._note.urn.future()

@@ -10,6 +10,7 @@ import typer
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.config import changes
 from honeydue.errors import OpsError
+from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record
 from honeydue.release.rollback import choose_record, plan_rollback, with_people
@@ -113,7 +114,7 @@ def _write_settings(stack: Stack, plan: Plan) -> None:
     file = stack.settings.file
     try:
         written = stack.settings.decrypted()
-        wanted = changes.with_release(written, plan.release.settings)
+        wanted = sides.with_release(written, plan.release.settings)
         change = changes.difference(written, with_people(wanted, plan.release.admin_emails))
         if change:
             copy = save_file(file.name, file.read_text())

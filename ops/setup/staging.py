@@ -6,13 +6,14 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from honeydue.config import go_yaml, preset, services, stacks
+from honeydue.config import preset, services, stacks
 from honeydue.config.base import INHERITED
 from honeydue.config.changes import ENVIRONMENT, PRESET, RELEASE, SECRETS, SERVICES, Config, value
 from honeydue.config.parsing import read_table
 from honeydue.config.services import Table
 from honeydue.config.validators import filled_in, matching
 from honeydue.errors import OpsError
+from honeydue.k3s import go_yaml
 from ops.pulumi.settings import K3S, READING_TOKEN, WRITING_TOKEN
 from ops.pulumi.stack import Stack
 from ops.terminal import aligned, ask

@@ -5,6 +5,7 @@ tests/production has them on a cluster.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -15,8 +16,9 @@ from unittest import mock
 import pytest
 import yaml
 
-from honeydue.config import changes, go_yaml, mode
+from honeydue.config import changes, mode
 from honeydue.errors import NoAnswerError, OpsError
+from honeydue.k3s import go_yaml
 from honeydue.release.record import History
 from ops.commands import releases
 from ops.commands.deploy import deploy
@@ -59,7 +61,7 @@ class FakeEngine(Engine):
 
     def up(self, *_: Any, **__: Any) -> None:
         production = self.fake.production
-        if number := mode.rollback_target():
+        if number := os.environ.get(mode.ROLLBACK):
             plan = production.plan_rollback(str(number), code_only=mode.is_set(mode.CODE_ONLY))
         else:
             plan = production.plan(yaml.safe_load(self.settings_file.read_text())["config"])

@@ -19,7 +19,7 @@ from typing import Any
 
 import yaml
 
-from honeydue.config import go_yaml
+from honeydue.k3s import go_yaml
 from rehearsal import serve
 from rehearsal.environment import variables
 from rehearsal.home import Home

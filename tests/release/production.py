@@ -15,6 +15,7 @@ from honeydue.config import changes
 from honeydue.config.changes import Config
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
+from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release
 from honeydue.release.rollback import choose_record, plan_rollback
@@ -64,7 +65,7 @@ class Production:
     def run(self, plan: Plan, end: End = "passes") -> Production:
         """A run that is killed leaves the same history as one that fails."""
         failing = ["https://api.myhoneydue.com/"] if end == "was broken" else []
-        infrastructure = changes.infrastructure_of(plan.settings.config)
+        infrastructure = sides.infrastructure_of(plan.settings.config)
         begun = {"attempt": plan.attempt(failing), "infrastructure": infrastructure}
         history = self.history.model_copy(update=begun)
         if end != "fails":

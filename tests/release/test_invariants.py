@@ -18,6 +18,7 @@ from hypothesis import strategies
 from honeydue.config import changes
 from honeydue.config.changes import Config
 from honeydue.errors import OpsError
+from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.summary import summarize
 from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited
@@ -156,7 +157,7 @@ def roll_back(
     assert plan.release.images["api"].startswith("sha256:"), "2: it builds nothing"
     assert not plan.migrations, "2: it migrates nothing"
     if end != "fails":
-        world = replace(world, file=changes.with_release(world.file, plan.release.settings))
+        world = replace(world, file=sides.with_release(world.file, plan.release.settings))
     return run(world, plan, end)
 
 

@@ -7,8 +7,9 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config import changes, messages
+from honeydue.config import messages
 from honeydue.config.settings import Settings
+from honeydue.release import sides
 from honeydue.release.record import KEPT
 from honeydue.release.summary import summarize
 from tests.release.production import FIRST, PASSWORD, USERS, Production, edited
@@ -34,7 +35,7 @@ def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
     paths = [
         place for place in places if len(place) == (2 if place[0] in ("dns", "database") else 1)
     ]
-    of_a_release = [path.removeprefix("honeydue:") for path in changes.OF_A_RELEASE]
+    of_a_release = [path.removeprefix("honeydue:") for path in sides.OF_A_RELEASE]
     chosen = sorted([*of_a_release, *INFRASTRUCTURE, *DERIVED])
     assert sorted(".".join(map(str, path)) for path in paths) == chosen
 

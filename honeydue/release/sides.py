@@ -1,0 +1,55 @@
+"""Which settings belong to a release, and which to the infrastructure."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from honeydue.config.changes import (
+    ADMIN_EMAILS,
+    ADMIN_HOSTS,
+    ENVIRONMENT,
+    IMAGES,
+    INHERITED_VALUES,
+    PRESET,
+    RELEASE,
+    SECRETS,
+    SERVICES,
+    Config,
+    applied,
+    value,
+)
+from honeydue.config.database import PARTS
+
+OF_A_RELEASE: Final = (
+    PRESET,
+    RELEASE,
+    SERVICES,
+    ENVIRONMENT,
+    SECRETS,
+    INHERITED_VALUES,
+    ADMIN_HOSTS,
+    "honeydue:dns.suffix",
+    "honeydue:redis",
+    *(f"honeydue:database.{part}" for part in PARTS),
+    "honeydue:database.ca",
+    "honeydue:database.maxConnections",
+)
+"""A rollback brings these back. All others are infrastructure, apart from IMAGES."""
+
+
+def release_of(config: Config) -> dict[str, Any]:
+    """Return the settings that belong to the release."""
+    return applied({}, {path: value(config, path) for path in OF_A_RELEASE})
+
+
+def infrastructure_of(config: Config) -> dict[str, Any]:
+    """Return the settings that no rollback changes."""
+    return applied(config, dict.fromkeys((*OF_A_RELEASE, IMAGES)))
+
+
+def with_release(config: Config, release: Config) -> dict[str, Any]:
+    """Return the infrastructure of `config` with the whole of another release."""
+    change = {path: value(release, path) for path in OF_A_RELEASE}
+    if not change[ADMIN_HOSTS]:  # The settings refuse people who have no host to open.
+        change[ADMIN_EMAILS] = None
+    return applied(config, change)
