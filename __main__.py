@@ -11,7 +11,6 @@ from honeydue.clients.registry import read_only_credentials
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
 from honeydue.cloudflare.provider import cloudflare_provider
-from honeydue.config.services import urls
 from honeydue.errors import hide_interrupt_traceback
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
@@ -25,6 +24,7 @@ from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
 from honeydue.moving import standby
 from honeydue.release.begin import read_plan
 from honeydue.release.run import ReleaseRun
+from honeydue.release.smoke_test import public_urls
 
 hide_interrupt_traceback()
 warn_of_a_newer_cli()
@@ -116,4 +116,4 @@ pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for no
 pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the commands
 for user in kubeconfigs.users:
     pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
-pulumi.export("urls", urls(settings.services))
+pulumi.export("urls", public_urls(settings.services))

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -17,6 +19,7 @@ from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArg
 from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.config import services
+from honeydue.config.services import IMAGE, Table
 from honeydue.config.settings import Settings
 from honeydue.images.images import Images
 from honeydue.k3s.releases import K3s, numbers
@@ -67,9 +70,7 @@ class Application(pulumi.ComponentResource):
             namespace=namespace, settings=settings, api=args.api, after=running
         )
         middlewares = Middlewares(middlewares_args, self)
-        admission_args = AdmissionArgs(
-            prefix=settings.image_prefix, others=services.foreign_images(table)
-        )
+        admission_args = AdmissionArgs(prefix=settings.image_prefix, others=_foreign_images(table))
         admission = Admission("admission", admission_args, child)
         redis = None
         if services.has_redis(table):
@@ -124,3 +125,10 @@ def _oldest_k3s(
         return min([K3s.read(settings.k3s).version, *versions], key=numbers)
 
     return pulumi.Output.unsecret(pulumi.Output.from_input(running).apply(oldest))
+
+
+def _foreign_images(table: Table) -> list[str]:
+    """Every image that the table names itself, also as another container in a `patch`."""
+    patches = json.dumps([service.patch for service in table.values()])
+    named = {service.image for service in table.values() if service.image}
+    return sorted(named.union(re.findall(f'"image": "({IMAGE})"', patches)))

@@ -14,6 +14,7 @@ from pulumi_kubernetes.batch import v1 as batch
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 
+from honeydue.config.database import DatabaseBackups
 from honeydue.config.settings import Settings
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.kubernetes import manifests
@@ -102,8 +103,19 @@ def job_credentials(settings: Settings) -> Credentials:
     backups = settings.database.backups
     if not backups:
         return {}
-    bucket = backups.restic(settings.cluster_identifier)
+    bucket = restic_variables(backups, settings.cluster_identifier)
     return {"database-login": libpq_variables(settings), "database-bucket": bucket}
+
+
+def restic_variables(backups: DatabaseBackups, folder: str) -> dict[str, str]:
+    """They lead to this stack's `folder` in the bucket."""
+    return {
+        "RESTIC_REPOSITORY": f"s3:https://{backups.endpoint}/{backups.bucket}/{folder}",
+        "RESTIC_PASSWORD": backups.password.get_secret_value(),
+        "AWS_DEFAULT_REGION": backups.region,
+        "AWS_ACCESS_KEY_ID": backups.access_key.get_secret_value(),
+        "AWS_SECRET_ACCESS_KEY": backups.secret_key.get_secret_value(),
+    }
 
 
 def libpq_variables(settings: Settings) -> dict[str, str]:

@@ -1,1 +1,1 @@
-"""The settings and their checks. Nothing here declares a resource or asks a server."""
+"""The settings and their checks. Nothing here uses Pulumi or asks a server."""

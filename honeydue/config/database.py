@@ -43,16 +43,6 @@ class DatabaseBackups(Section):
     # How long a statement that needs a table for itself waits for a dump. Then the dump gives way.
     lock_seconds: WholeNumber = Field(default=5, ge=0)
 
-    def restic(self, folder: str) -> dict[str, str]:
-        """The variables that restic needs. `folder`: of this stack, in the bucket."""
-        return {
-            "RESTIC_REPOSITORY": f"s3:https://{self.endpoint}/{self.bucket}/{folder}",
-            "RESTIC_PASSWORD": self.password.get_secret_value(),
-            "AWS_DEFAULT_REGION": self.region,
-            "AWS_ACCESS_KEY_ID": self.access_key.get_secret_value(),
-            "AWS_SECRET_ACCESS_KEY": self.secret_key.get_secret_value(),
-        }
-
 
 class DatabaseSettings(Section):
     """With the preset, honeyDue's own variables say the first six."""

@@ -6,12 +6,8 @@ import json
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from pathlib import Path
 from typing import Any, Final, TypeVar
 
-import pulumi
-import yaml
-from pulumi.runtime import config as pulumi_config
 from pydantic import ValidationError
 
 from honeydue.config import checks, preset, services, stacks, table, validators
@@ -24,28 +20,6 @@ from honeydue.config.settings import Settings
 
 _NO_ZONE: Final = "zone.invalid"
 OneSection = TypeVar("OneSection", bound=Section)
-
-
-def load() -> Settings:
-    """Reads the running stack's configuration; raises pulumi.RunError with every error at once."""
-    stack = pulumi.get_stack()
-    # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.
-    everything = {**pulumi_config.get_config_env(), **pulumi_config.CONFIG.get()}
-    # Pulumi calls a whole section secret when one of its values is. Only the file tells them apart.
-    file = Path(f"Pulumi.{stack}.yaml")
-    source = file.read_bytes() if file.exists() else b"{}"
-    written = yaml.safe_load(source).get("config")
-    spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as its text
-    try:
-        settings = parse(stack, everything, written=written, spelled=spelled)
-    except SettingsError as error:
-        problem = str(error)
-    else:
-        for doubt in checks.doubts(settings):
-            pulumi.log.warn(str(explain(doubt, fields(Settings), stack)).strip())
-        return settings
-    # Outside the except block: no chain of causes that could be printed with its values.
-    raise pulumi.RunError(problem)
 
 
 def parse(

@@ -223,8 +223,11 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
 
 def connections_of_a_pod(database: DatabaseSettings, rows: Table) -> int:
     """Return a pod's share of the database. PostgreSQL keeps three for its superuser."""
-    pods = sum(pod.most_pods for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL)
-    return max((database.max_connections - 3) // max(pods, 1), 1)
+    pods = [pod for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL]
+    # In a rolling update, the old pods still terminate while all new ones run.
+    twice = [pod for pod in pods if pod.name in rows and not (pod.singleton or pod.schedule)]
+    count = sum(pod.replicas for pod in (*pods, *twice)) or 1
+    return max((database.max_connections - 3) // count, 1)
 
 
 def mismatches(values: Mapping[str, object]) -> Iterator[Error]:

@@ -5,7 +5,6 @@ docs/book/06-services.md explains them. table.py reads the rows, and checks them
 
 from __future__ import annotations
 
-import json
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
@@ -298,12 +297,6 @@ class Service(Row):
         return self.secrets == ALL or bool(self.database)
 
     @property
-    def most_pods(self) -> int:
-        """In a rollout, old pods still terminate while all new ones run."""
-        once = self.singleton or self.schedule or self.name != self.row
-        return self.replicas if once else 2 * self.replicas
-
-    @property
     def pre_deploy_job(self) -> Service | None:
         """The Job of its `preDeploy`: the same pod with another command, which serves nobody."""
         if not self.pre_deploy:
@@ -342,13 +335,6 @@ def built(table: Table) -> list[Service]:
     return [row for row in table.values() if row.build and row.image_row == row.name]
 
 
-def foreign_images(table: Table) -> list[str]:
-    """Every image that the table names itself, also as another container in a `patch`."""
-    patches = json.dumps([service.patch for service in table.values()])
-    named = {service.image for service in table.values() if service.image}
-    return sorted(named.union(re.findall(f'"image": "({IMAGE})"', patches)))
-
-
 def routes(services: Iterable[Service]) -> list[Route]:
     return [route for service in services for route in service.routes]
 
@@ -366,17 +352,3 @@ def row_of(table: Table, host: str, path: str) -> str:
     """The row that answers this request, by the longest path that fits. Empty when none does."""
     fitting = [r for r in routes(table.values()) if r.host == host and path.startswith(r.path)]
     return max(fitting, key=lambda route: len(route.path)).row if fitting else ""
-
-
-def urls(table: Table) -> dict[str, list[str]]:
-    """Row → the public URLs of its health check. A route that leads only to another part of the
-    row, such as `@/ingest`, has none: nobody knows what it answers when it is well."""
-    return {
-        name: [
-            f"https://{host}{service.healthcheck}"
-            for host in hosts([service])
-            if row_of(table, host, service.healthcheck) == name
-        ]
-        for name, service in table.items()
-        if service.hosts and service.replicas
-    }

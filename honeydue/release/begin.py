@@ -6,10 +6,14 @@ import os
 from pathlib import Path
 
 import pulumi
+import yaml
+from pulumi.runtime import config as pulumi_config
 
 from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
-from honeydue.config import mode, parsing, services
+from honeydue.config import checks, mode, parsing, services
+from honeydue.config.messages import SettingsError, explain, fields
+from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.images.checkout import Checkout
 from honeydue.release import drift, rollback, store, upgrade
@@ -24,7 +28,7 @@ def read_plan() -> Plan:
         record = rollback.choose_record(history, os.environ[mode.ROLLBACK])
         code_only = mode.is_set(mode.CODE_ONLY)
         return rollback.plan_rollback(pulumi.get_stack(), history, record, code_only=code_only)
-    wanted = parsing.load()
+    wanted = load_settings()
     upgrade.require_declared_egress(wanted, state.of_type(":NetworkPolicy"))
     return Plan(
         settings=wanted,
@@ -32,6 +36,28 @@ def read_plan() -> Plan:
         no_backup=mode.is_set(mode.NO_BACKUP),
         no_migration=mode.is_set(mode.NO_MIGRATION),
     )
+
+
+def load_settings() -> Settings:
+    """Read the running stack's settings, and warn of doubtful ones. Raises pulumi.RunError."""
+    stack = pulumi.get_stack()
+    # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.
+    everything = {**pulumi_config.get_config_env(), **pulumi_config.CONFIG.get()}
+    # Pulumi calls a whole section secret when one of its values is. Only the file tells them apart.
+    file = Path(f"Pulumi.{stack}.yaml")
+    source = file.read_bytes() if file.exists() else b"{}"
+    written = yaml.safe_load(source).get("config")
+    spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as its text
+    try:
+        settings = parsing.parse(stack, everything, written=written, spelled=spelled)
+    except SettingsError as error:
+        problem = str(error)
+    else:
+        for doubt in checks.doubts(settings):
+            pulumi.log.warn(str(explain(doubt, fields(Settings), stack)).strip())
+        return settings
+    # Outside the except block: no chain of causes that could be printed with its values.
+    raise pulumi.RunError(problem)
 
 
 def announce(plan: Plan) -> None:

@@ -33,16 +33,29 @@ _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
 
 
 def checks(table: Table) -> list[UrlCheck]:
-    """Return the health check of each row on each of its hosts, and each route with a password."""
+    """Return the health check of each row on each of its hosts, and each route with a password.
+
+    Another route, such as `@/ingest`, is not asked: nobody knows what it answers when it is well.
+    """
+    serving = [row for row in table.values() if row.replicas]
     routes = [
-        Route(str(urlsplit(url).hostname), table[row].healthcheck, row)
-        for row, own in services.urls(table).items()
-        for url in own
+        Route(host, row.healthcheck, row.name)
+        for row in serving
+        for host in services.hosts([row])
+        if services.row_of(table, host, row.healthcheck) == row.name
     ]
     for route, chain in middlewares.chains(table).items():
-        if _has_a_password(chain) and table[route.row].replicas and route not in routes:
+        if _has_a_password(chain) and table[route.row] in serving and route not in routes:
             routes.append(route)
     return [_check(route, middlewares.passed_by(route, table)) for route in routes]
+
+
+def public_urls(table: Table) -> dict[str, list[str]]:
+    """Return the URLs of the checks, by their rows."""
+    by_row: dict[str, list[str]] = {}
+    for one in checks(table):
+        by_row.setdefault(one.row, []).append(one.url)
+    return by_row
 
 
 def _check(route: Route, chain: list[Middleware]) -> UrlCheck:

@@ -14,6 +14,7 @@ from typing import Any, Final
 import httpx
 from lightkube.resources.batch_v1 import CronJob
 
+from honeydue.application.database_jobs import restic_variables
 from honeydue.application.database_runs import BOOK
 from honeydue.clients.diagnosis import Finding
 from honeydue.clients.durations import ago
@@ -50,7 +51,7 @@ def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
     settings = stack.settings.backups
     if not settings:
         raise OpsError("no backups are set up", f"set honeydue:database.backups ({BOOK})")
-    credentials = settings.restic(f"{stack.settings.cluster_name}-{stack.name}")
+    credentials = restic_variables(settings, f"{stack.settings.cluster_name}-{stack.name}")
     if s3 := os.environ.get("HONEYDUE_S3"):  # another address of the vendor
         credentials["RESTIC_REPOSITORY"] = re.sub(
             "https://[^/]+", s3, credentials["RESTIC_REPOSITORY"]

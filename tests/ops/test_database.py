@@ -16,6 +16,7 @@ import pytest
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.batch_v1 import Job
 
+from honeydue.application.database_jobs import restic_variables
 from honeydue.config.database import DatabaseBackups
 from honeydue.errors import OpsError
 from ops.commands import database
@@ -35,7 +36,9 @@ class Bucket:
     """`stack` keeps its backups here, since `days` ago."""
 
     def __init__(self, url: str) -> None:
-        self.credentials = DatabaseBackups.model_validate(SETTINGS).restic("honeydue-prod")
+        self.credentials = restic_variables(
+            DatabaseBackups.model_validate(SETTINGS), "honeydue-prod"
+        )
         self.credentials["RESTIC_REPOSITORY"] = f"s3:{url}/honeydue/honeydue-prod"
         settings = SimpleNamespace(
             cluster_name="honeydue", backups=DatabaseBackups.model_validate(SETTINGS)

@@ -34,9 +34,9 @@ APPLE_KEY = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
 HCLOUD, CLOUDFLARE = "h" * 64, "c" * 40
 TOKENS = {"builds-token": ("read", "write"), "nodes-token": ("read",)}
 PROGRAM = """
-from honeydue.config.parsing import load
+from honeydue.release.begin import load_settings
 
-load()  # raises for what is missing, wrong, or in clear and should not be
+load_settings()  # raises for what is missing, wrong, or in clear and should not be
 """
 Answer = Callable[..., None]
 

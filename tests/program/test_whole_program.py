@@ -16,7 +16,6 @@ import pulumi
 import pytest
 
 from honeydue.cloudflare import check_zone
-from honeydue.config import parsing
 from honeydue.config.hashing import content_hash
 from tests.golden import agrees
 from tests.program.production import state_of, vendor
@@ -63,7 +62,7 @@ def run_anew(
 ) -> Recording:
     (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes)
-    monkeypatch.setattr(parsing, "load", lambda: settings)
+    monkeypatch.setattr("honeydue.release.begin.load_settings", lambda: settings)
     return record(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,
@@ -246,7 +245,7 @@ def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
 def test_an_interrupted_program_prints_no_traceback(error: str, is_shown: bool) -> None:
     script = f"""
 import runpy, unittest.mock
-with unittest.mock.patch("honeydue.config.parsing.load", side_effect={error}):
+with unittest.mock.patch("honeydue.release.begin.load_settings", side_effect={error}):
     runpy.run_path("__main__.py")
 """
     command = [sys.executable, "-c", script]

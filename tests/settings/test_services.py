@@ -9,7 +9,7 @@ import pytest
 from honeydue.config.checks import doubts
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
-from honeydue.config.services import urls
+from honeydue.release.smoke_test import public_urls
 
 from .sample import CONFIG, FOREIGN, GONE, GROWN, config, env, problems, row, settings
 
@@ -81,6 +81,6 @@ def test_jobs_and_replicas_share_the_connections_and_more_get_a_warning() -> Non
 
 
 def test_only_routes_that_lead_to_a_health_check_are_asked() -> None:
-    assert urls(settings(GROWN, config("cluster", {}), stack="staging").services)["web"] == [
+    assert public_urls(settings(GROWN, config("cluster", {}), stack="staging").services)["web"] == [
         "https://app-staging.myhoneydue.com/"
     ]

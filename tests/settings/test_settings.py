@@ -16,8 +16,9 @@ from pulumi.runtime import config as pulumi_config
 from pulumi.runtime import settings as pulumi_settings
 
 from honeydue.config.messages import SettingsError
-from honeydue.config.parsing import load, parse
+from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
+from honeydue.release.begin import load_settings
 
 from .sample import CONFIG, GONE, Change, both, certificate, config, env, problems, settings
 
@@ -151,7 +152,7 @@ def running(stack: str, values: dict[str, Any]) -> Iterator[None]:
 
 def loaded(stack: str = "prod", **changes: Any) -> Settings:
     with running(stack, {**CONFIG, **changes}):
-        return load()
+        return load_settings()
 
 
 def test_load_warns_with_the_line_that_fixes_it(monkeypatch: pytest.MonkeyPatch) -> None:
