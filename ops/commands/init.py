@@ -18,16 +18,20 @@ from typing import Annotated, Final
 import typer
 
 from honeydue.config import stacks
+from honeydue.config.cluster import ZONES
 from ops.cluster import old_cluster
 from ops.command import Commands, StackOption
 from ops.pulumi import passphrase
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.stack import Stack
 from ops.setup import answers, questions, staging
-from ops.setup.location import describe_location
 from ops.setup.questions import Question, fill
 
 MOVING_IN: Final = "docs/moving-in.md"
+_LOCATION: Final = """
+The servers will stand in {}. They belong near the database: across an ocean, each query takes
+100 ms longer. A server keeps its location. honeydue:cluster.location may be
+{}."""
 
 app = Commands(first=None)  # it makes the stack and the passphrase
 
@@ -88,7 +92,7 @@ def _open(stack: Stack) -> None:
 
 def _show_next_steps(stack: Stack) -> None:
     if not stack.outputs():
-        print(f"\n{describe_location(stack.settings)}")
+        print(_LOCATION.format(stack.settings.location, ", ".join(ZONES)))
     print(f"\nKeep the settings (git add {stack.settings.file.name}), then:")
     if passphrase.VALUE not in os.environ and passphrase.FILE in os.environ:
         print(f"    export {passphrase.FILE}={os.environ[passphrase.FILE]}")

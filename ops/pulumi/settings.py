@@ -134,10 +134,6 @@ class StackSettings(SettingsFile):
         return f"honeydue:{'.'.join(preset.database_place(part, self.table))}"
 
     @property
-    def database_host(self) -> str:
-        return self.get(self.database_path("host")) or ""
-
-    @property
     def backups(self) -> DatabaseBackups | None:
         section = value(self.decrypted(), "honeydue:database.backups")
         return DatabaseBackups.model_validate(section) if section else None

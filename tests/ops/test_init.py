@@ -18,7 +18,6 @@ from ops.commands import init
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from ops.setup import answers, questions
-from ops.setup.location import describe_location
 from rehearsal import images
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.hetzner import HetznerStandIn
@@ -200,11 +199,3 @@ def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
     values = settings.values_of(settings.services["api"])
     assert values == {"DB_NAME": "trial", "S3_BUCKET": "trial-media", "LANGUAGE": "de"}
     assert settings.cluster.name == "notes-staging"
-
-
-def test_init_says_that_a_database_in_america_is_far_from_nuremberg() -> None:
-    known = mock.Mock(location="nbg1", database_host="ep-a-pooler.us-east-1.aws.neon.tech")
-    assert "Nuremberg" in describe_location(known)
-    assert "honeydue:cluster.location ash" in describe_location(known)
-    known.location = "ash"
-    assert "pulumi" not in describe_location(known)
