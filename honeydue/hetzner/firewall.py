@@ -16,52 +16,29 @@ from honeydue.config.cluster import Operator
 ANYWHERE = ("0.0.0.0/0", "::/0")
 
 
-@dataclass(frozen=True, kw_only=True)
-class Rule:
-    """One inbound rule. `port` is None for ICMP, which has none."""
-
-    description: str
-    protocol: str
-    port: str | None
-    sources: tuple[str, ...]
-
-
-def rules(*, operator: Operator, cloudflare: Sequence[str]) -> list[Rule]:
-    """The whole inbound policy, in the order in which Hetzner's console shows it.
+def rules(operator: Operator, cloudflare: Sequence[str]) -> list[hcloud.FirewallRuleArgs]:
+    """Return the whole inbound policy. A port without a source stays closed.
 
     Hetzner counts effective rules (one per source, 500 in all); this makes about fifty.
     """
-    inbound = [
-        Rule(description="ping", protocol="icmp", port=None, sources=ANYWHERE),
-        Rule(
-            description="http from Cloudflare",
-            protocol="tcp",
-            port="80",
-            sources=tuple(cloudflare),
-        ),
-        Rule(
-            description="https from Cloudflare",
-            protocol="tcp",
-            port="443",
-            sources=tuple(cloudflare),
-        ),
-        Rule(
-            description="Kubernetes API from the operator",
-            protocol="tcp",
-            port="6443",
-            sources=tuple(str(cidr) for cidr in operator.api_cidrs),
-        ),
-    ]
-    if operator.ssh_cidrs:  # none given: 22 stays closed
-        inbound.append(
-            Rule(
-                description="ssh from the operator",
-                protocol="tcp",
-                port="22",
-                sources=tuple(str(cidr) for cidr in operator.ssh_cidrs),
-            )
+    inbound = (
+        ("ping", "icmp", None, ANYWHERE),
+        ("http from Cloudflare", "tcp", "80", cloudflare),
+        ("https from Cloudflare", "tcp", "443", cloudflare),
+        ("Kubernetes API from the operator", "tcp", "6443", operator.api_cidrs),
+        ("ssh from the operator", "tcp", "22", operator.ssh_cidrs),
+    )
+    return [
+        hcloud.FirewallRuleArgs(
+            direction="in",
+            description=description,
+            protocol=protocol,
+            port=port,
+            source_ips=[str(source) for source in sources],
         )
-    return inbound
+        for description, protocol, port, sources in inbound
+        if sources
+    ]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -88,23 +65,8 @@ class Firewall(pulumi.ComponentResource):
             f"{name}-firewall",
             name=args.name,
             labels=args.labels,
-            rules=cidrs.apply(
-                lambda ranges: _inputs(rules(operator=args.operator, cloudflare=ranges))
-            ),
+            rules=cidrs.apply(lambda ranges: rules(args.operator, ranges)),
             opts=pulumi.ResourceOptions(parent=self),
         )
         self.id = firewall.id.apply(int)
         self.register_outputs({"id": self.id})
-
-
-def _inputs(inbound: list[Rule]) -> list[hcloud.FirewallRuleArgs]:
-    return [
-        hcloud.FirewallRuleArgs(
-            direction="in",
-            description=rule.description,
-            protocol=rule.protocol,
-            port=rule.port,
-            source_ips=list(rule.sources),
-        )
-        for rule in inbound
-    ]
