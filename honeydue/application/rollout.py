@@ -90,6 +90,21 @@ def observed(cluster: Cluster, name: str, report: Report) -> Deployment:
     raise OpsError(f"Kubernetes does not report on the rollout of {name}", "ops status")
 
 
+def start_all_pods(cluster: Cluster, live: Deployment) -> None:
+    """Start every new pod of a rolling update now, and not one after the other.
+
+    The old pods still go only as new ones become available. This scales the new ReplicaSet ahead of
+    its controller, because another `maxSurge` would be drift after a killed run.
+    """
+    spec = filled(live.spec)
+    if is_singleton(live) or spec.paused:
+        return
+    replica_sets = cluster.all(ReplicaSet, labels={NAME: name_of(live)})
+    newest = max(replica_sets, key=lambda one: int(annotation(one, _REVISION) or 0), default=None)
+    if newest and filled(filled(newest.spec).template).spec == spec.template.spec:
+        cluster.patch(ReplicaSet, name_of(newest), spec={"replicas": spec.replicas})
+
+
 def wait(cluster: Cluster, name: str, report: Report) -> Deployment:
     """Return the Deployment when it is rolled out. Raises OpsError.
 

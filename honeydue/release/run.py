@@ -223,10 +223,13 @@ class ReleaseRun:
         """Wait for it, unless it is as in its last good rollout. `old`: the state's metadata."""
         history = self._plan.history
         good = history.rollouts.get(name, [])
-        now = rollout.identity(rollout.observed(self._cluster, name, report))
+        live = rollout.observed(self._cluster, name, report)
+        now = rollout.identity(live)
         declared = [old.get("uid"), old.get("annotations", {}).get(rollout.SPEC_HASH)]
         is_unchanged = now[:2] == good[:2] == declared
         if not is_unchanged or (history.is_unfinished and now != good):
+            if self._plan.rollback_to:  # These pods have run before, and users wait for them.
+                rollout.start_all_pods(self._cluster, live)
             good = rollout.identity(rollout.wait(self._cluster, name, report))
         self._rollouts[name] = good
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import pytest
 from lightkube.models.meta_v1 import ObjectMeta
-from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, CronJobStatus, Job
 from lightkube.resources.core_v1 import Namespace, Node, Pod
 
@@ -29,6 +29,7 @@ from tests.kubernetes.test_policies import until
 pytestmark = pytest.mark.cluster
 
 IMAGE: Final = DATABASE_IMAGES["restic"]  # Any admission policy of the tests beside admits it.
+ROLLING: Final = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
 SECURITY: Final = {
     "allowPrivilegeEscalation": False,
     "capabilities": {"drop": ["ALL"]},
@@ -100,6 +101,25 @@ def test_a_rollout_without_progress_ends_at_its_deadline(cluster: Cluster) -> No
     cluster.patch(Deployment, "unplaced", spec={"progressDeadlineSeconds": 1})
     with pytest.raises(OpsError, match="no progress for 2 seconds"):
         rollout.wait(cluster, "unplaced", no_report)
+
+
+@pytest.mark.parametrize(("change", "new"), [({}, 3), ({"paused": True}, 0)])
+def test_a_rollback_starts_all_pods_at_once_and_keeps_the_old_ones_until_they_are_ready(
+    cluster: Cluster, change: dict[str, bool], new: int
+) -> None:
+    def replicas() -> dict[str | None, int | None]:
+        specs = [filled(one.spec) for one in cluster.all(ReplicaSet, labels={NAME: name})]
+        return {filled(filled(one.template).spec).schedulerName: one.replicas for one in specs}
+
+    name = f"web-{new}"
+    create(cluster, name)
+    cluster.patch(Deployment, name, spec={"replicas": 3, "strategy": ROLLING})
+    rollout.wait(cluster, name, no_report)
+    never_ready = {"template": {"spec": {"schedulerName": "nobody"}}}
+    cluster.patch(Deployment, name, spec=never_ready | change)
+    rollout.start_all_pods(cluster, rollout.observed(cluster, name, no_report))
+    time.sleep(1)  # The Deployment's controller could take it back.
+    assert {"nobody": 0} | replicas() == {"default-scheduler": 3, "nobody": new}
 
 
 def test_a_job_that_has_run_does_not_run_again_for_another_time(cluster: Cluster) -> None:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
+from datetime import datetime
 
 import pytest
 
@@ -15,6 +17,14 @@ pytestmark = pytest.mark.cluster
 
 SET = ("pulumi", "config", "set", "--path")
 DATABASE = (*OPS, "database")
+
+
+def seconds_between_the_new_pods(operator: Operator) -> float:
+    """Of the api. In a rolling update, each pod is ready for five seconds before the next comes."""
+    words = ("get", "pods", "-l", "app.kubernetes.io/name=api", "--output=json")
+    pods = json.loads(operator.must("kubectl", "-n", "honeydue", *words))["items"]
+    times = sorted(datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) for pod in pods)
+    return (times[-1] - times[-3]).total_seconds()
 
 
 def test_a_release_comes_with_its_settings_and_a_rollback_brings_both_back(
@@ -30,6 +40,7 @@ def test_a_release_comes_with_its_settings_and_a_rollback_brings_both_back(
     assert operator.settings()["honeydue:release"] == second
     assert operator.changes() == {}
     operator.must(*OPS, "rollback", "--yes")
+    assert seconds_between_the_new_pods(operator) < 5, "they start at once"
     assert operator.settings()["honeydue:release"] == before["honeydue:release"]
     assert operator.settings()["honeydue:environment"] == before["honeydue:environment"]
     assert operator.changes() == {}

@@ -34,6 +34,7 @@ class Steps:
             "application.pre_deploy.run": lambda _, job, __: self.note(job.name),
             "application.rollout.wait": lambda _, name, __: self._roll_out(name),
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
+            "application.rollout.start_all_pods": lambda *_: self.note("all pods at once"),
             "release.smoke_test.run": lambda *_: self.note("smoke test"),
             "release.succession.make_room": lambda _, row, *__: self.note(f"room for {row.name}"),
             "release.succession.retire": lambda *_: self.note("retirement"),

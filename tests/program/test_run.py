@@ -62,6 +62,7 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
     ]
     assert history.records[0].changed == ["environment.EMAIL_PORT", "release"]
     assert not history.is_unfinished
+    assert "all pods at once" not in steps.done, "only a rollback may"
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
