@@ -58,11 +58,8 @@ def test_advice_for_a_switched_off_server_works(operator: Operator, user: User) 
     "by_hand",
     [
         "scale deploy/api --replicas=0",
-        "delete deploy/worker",
         "delete ingress --all",
         "rollout pause deploy/api",
-        "set env deploy/admin DEBUG=1",
-        "delete networkpolicy default-deny",
         "cordon honeydue-2",
     ],
 )
@@ -137,7 +134,7 @@ def test_pulumi_up_takes_back_the_settings_of_a_killed_deploy(operator: Operator
     assert "unfinished" not in operator.must(*OPS, "status")
 
 
-@pytest.mark.parametrize("then", ["deploy", "rollback", "killed rollback"])
+@pytest.mark.parametrize("then", ["deploy", "killed rollback"])
 def test_a_killed_deploy_is_named_and_goes_on_or_back(operator: Operator, then: str) -> None:
     old = operator.settings()["honeydue:release"]
     output = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out

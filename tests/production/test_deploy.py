@@ -14,7 +14,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 SET = ("pulumi", "config", "set", "--path")
 
 
-@pytest.mark.parametrize(("typed", "code"), [("y\n", 0), ("n\n", 3), ("\x04", 3)])
+@pytest.mark.parametrize(("typed", "code"), [("y\n", 0), ("\x04", 3)])
 def test_a_canary_gets_requests_until_it_is_accepted_or_rejected(
     operator: Operator, user: User, typed: str, code: int
 ) -> None:

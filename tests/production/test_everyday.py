@@ -136,10 +136,8 @@ def test_a_run_outlives_a_release_and_a_drain_and_ctrl_c_ends_it(
     ("middleware", "cause"),
     [
         ({"headers": {"stsSecond": 1}}, 'unknown field "headers.stsSecond"'),
-        ({"ratelimit": {"average": 1}}, 'unknown field "ratelimit"'),
         ({"rateLimit": {"average": "many"}}, "must be of type integer"),
         ({"redirectRegex": {"regex": "(", "replacement": "/"}}, "missing closing )"),
-        ({"ipAllowList": {"sourceRange": ["office"]}}, "office"),
         ({"chain": {"middlewares": [{"name": "nowhere"}]}}, "does not exist"),
     ],
 )

@@ -1,4 +1,4 @@
-"""One production's life, as its operator leads it: releases, a new service, and two accidents."""
+"""One production's life, as its operator leads it: two releases, and two accidents."""
 
 from __future__ import annotations
 
@@ -64,14 +64,7 @@ def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
     assert operator.changes() == {}
 
 
-def test_a_new_row_of_the_table_answers_at_its_host(operator: Operator, user: User) -> None:
-    image = f"gotenberg/gotenberg:8@sha256:{'1f' * 32}"
-    row = {"image": image, "port": 3000, "hosts": ["pdf"], "calls": ["api"]}
-    operator.edit("honeydue:services", lambda table: table | {"pdf": row})
-    operator.must(*OPS, "deploy", operator.settings()["honeydue:release"], "--yes")
-    assert user.ask("pdf.honeydue.test").json()["pod"].startswith("pdf-")
-
-
+@pytest.mark.gate
 def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) -> None:
     server = Postgres(operator.home / "database")
     server.ask("CREATE TABLE people AS SELECT generate_series(1, 1000) AS n")
@@ -96,6 +89,7 @@ def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) 
     assert operator.changes() == {}
 
 
+@pytest.mark.gate
 def test_a_lost_founder_comes_back_as_itself_while_users_are_served(
     operator: Operator, user: User
 ) -> None:

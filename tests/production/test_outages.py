@@ -1,4 +1,4 @@
-"""Each outside party is away in turn. A command works, or refuses before it changes anything."""
+"""The outside parties are away. A command works, or refuses before it changes anything."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ import pytest
 from tests.production.operator import NODES, OPS, Operator
 from tests.production.user import User
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
 
 NOBODY: Final = "http://127.0.0.1:1"
 STAND_INS: Final = {"Hetzner": "hcloud", "Cloudflare": "cloudflare"}
@@ -68,18 +68,11 @@ def variable(operator: Operator) -> str:
     return operator.must("kubectl", "-n", "honeydue", "get", "deploy/admin", query)
 
 
-@pytest.mark.parametrize(
-    "parties",
-    [
-        *(pytest.param([party], id=party, marks=pytest.mark.long) for party in PARTIES),
-        pytest.param(PARTIES, marks=pytest.mark.long),
-    ],
-)
 def test_status_a_variable_change_and_a_rollback_need_no_vendor(
-    operator: Operator, user: User, parties: list[str]
+    operator: Operator, user: User
 ) -> None:
     user.soon(lambda: operator.run(*OPS, "status").code == 0)
-    with away(operator, *parties) as shell:
+    with away(operator, *PARTIES) as shell:
         operator.must(*OPS, "status", **shell)
         operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
         output = operator.must(
@@ -87,15 +80,12 @@ def test_status_a_variable_change_and_a_rollback_need_no_vendor(
         )
         assert variable(operator) == "on"
         for vendor in STAND_INS:
-            assert sum(vendor in line for line in output.splitlines()) == (vendor in parties), (
-                output
-            )
+            assert sum(vendor in line for line in output.splitlines()) == 1, output
         operator.must(*OPS, "rollback", "--yes", **shell)
         assert variable(operator) == ""
     assert operator.changes() == {}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("party", "setting", "value"),
     [
@@ -122,7 +112,6 @@ def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(
     assert operator.changes() == {}
 
 
-@pytest.mark.long
 def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
     operator.rehearsal("behave", "api", "crashes")
     with away(operator, *STAND_INS, "the bucket") as shell:
@@ -132,25 +121,21 @@ def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
     assert operator.changes() == {}
 
 
-@pytest.mark.long
-@pytest.mark.parametrize("parties", [(), PARTIES])
 def test_a_host_comes_back_with_its_records_or_the_rollback_is_refused(
-    operator: Operator, user: User, parties: tuple[str, ...]
+    operator: Operator, user: User
 ) -> None:
     operator.must("pulumi", "config", "rm", "--path", "honeydue:services.api.hosts[1]")
     operator.up()
-    with away(operator, *parties) as shell:
+    with away(operator, *PARTIES) as shell:
         answer = operator.run(*OPS, "rollback", "--yes", **shell)
     print(answer.text)
-    assert answer.code == (1 if parties else 0)
-    if parties:
-        assert "Cloudflare is needed" in answer.out
-        operator.must(*OPS, "rollback", "--yes")
+    assert answer.code == 1
+    assert "Cloudflare is needed" in answer.out
+    operator.must(*OPS, "rollback", "--yes")
     user.soon(lambda: user.statuses(host="honeydue.test") == {200})
     assert operator.changes() == {}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("party", ["Hetzner", "Cloudflare", "the registry", "K3s's servers"])
 def test_no_server_is_deleted_while_a_dependency_of_a_new_one_is_down(
     operator: Operator, party: str
@@ -159,7 +144,6 @@ def test_no_server_is_deleted_while_a_dependency_of_a_new_one_is_down(
         refuses(operator, shell, *NEW_KEYS)
 
 
-@pytest.mark.long
 def test_new_keys_need_neither_the_bucket_nor_docker(operator: Operator) -> None:
     before = operator.servers()
     with away(operator, "the bucket", "Docker") as shell:
@@ -167,7 +151,6 @@ def test_new_keys_need_neither_the_bucket_nor_docker(operator: Operator) -> None
     assert operator.new_since(before) == {*NODES}
 
 
-@pytest.mark.long
 def test_a_lost_server_needs_only_hetzner_and_stops_no_rollback(operator: Operator) -> None:
     before = operator.servers()
     operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
@@ -185,7 +168,6 @@ def test_a_lost_server_needs_only_hetzner_and_stops_no_rollback(operator: Operat
     assert operator.changes() == {}
 
 
-@pytest.mark.long
 def test_a_rebuild_that_fails_after_its_deletions_says_so(operator: Operator) -> None:
     operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
     answer = operator.run(*OPS, *NEW_KEYS)

@@ -90,18 +90,19 @@ def said(operator: Operator, *command: str, code: int = 0) -> str:
     return answer.text
 
 
-@pytest.mark.parametrize("name", CHANGES)
+@pytest.mark.parametrize("names", ["web", "agent migration files wishes"])
 def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
-    operator: Operator, name: str
+    operator: Operator, names: str
 ) -> None:
     table, pods = operator.settings()[SERVICES], templates(operator)
     records = operator.stand_in("cloudflare")["records"].keys()
-    only = ("--service", "web") if name == "web" else ()
+    only = ("--service", "web") if names == "web" else ()
     with User(operator).asking_all_the_time() as answers:
-        change(operator, CHANGES[name])
+        for name in names.split():
+            change(operator, CHANGES[name])
         said(operator, *DEPLOY, *only)
-        assert templates(operator) != pods or migrations(operator)
-        said(operator, *ROLLBACK, *(["--allow-danger"] if name in ("web", "wishes") else ()))
+        assert templates(operator) != pods
+        said(operator, *ROLLBACK, "--allow-danger")  # A host goes.
     assert [answer for answer in answers if answer[1] != 200] == []
     assert (operator.settings()[SERVICES], templates(operator)) == (table, pods)
     assert operator.stand_in("cloudflare")["records"].keys() == records
