@@ -7,6 +7,7 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import cache
 from itertools import takewhile
 from types import UnionType
 from typing import Final, Union, get_args, get_origin
@@ -55,7 +56,8 @@ class SettingsError(Exception):
         return f"{text}\n`ops init` asks for everything that is missing."
 
 
-def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> dict[Place, FieldInfo]:
+@cache
+def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> Fields:
     """Every setting by its place, without the numbers of lists."""
     by_place: dict[Place, FieldInfo] = {}
     for field in section.model_fields.values():

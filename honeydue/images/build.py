@@ -313,8 +313,7 @@ def export(app: str, release: str, folder: Path) -> Path:
         )
     for member in members:
         if member.isfile() and member.size < LFS_POINTER_BYTES:
-            file = context / member.name
-            file.write_bytes(from_lfs(app, member.name, file.read_bytes()))
+            fetch_from_lfs(app, member.name, context / member.name)
     return context
 
 
@@ -335,10 +334,11 @@ def write_archive(app: str, release: str, archive: Path) -> None:
     run("git", f"--git-dir={bare}", "-c", "tar.umask=022", "archive", f"--output={archive}", tree)
 
 
-def from_lfs(app: str, name: str, content: bytes) -> bytes:
-    """The file that a pointer of Git LFS stands for. Any other content stays as it is."""
+def fetch_from_lfs(app: str, name: str, file: Path) -> None:
+    """If this file is a pointer of Git LFS, replace it with what it stands for."""
+    content = file.read_bytes()
     if not (pointer := re.fullmatch(LFS_POINTER, content)):
-        return content
+        return
     output = ""
     try:
         content = run_binary(["git", "-C", app, "lfs", "smudge", "--", name], stdin=content)
@@ -350,7 +350,7 @@ def from_lfs(app: str, name: str, content: bytes) -> bytes:
             f"install git-lfs ({install('git-lfs')}), then: git -C {app} lfs fetch --all",
             output,
         )
-    return content
+    file.write_bytes(content)
 
 
 def left_out(app: str) -> list[str]:
