@@ -5,19 +5,24 @@ Each program writes down how it was called, and fails when the test says so."""
 from __future__ import annotations
 
 import hashlib
+import io
 import json
 import os
 import re
 import shutil
 import subprocess
 import sys
+import tempfile
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import redirect_stderr
 from dataclasses import replace
+from functools import partial
 from itertools import zip_longest
 from pathlib import Path
 from typing import Any, Final
+from unittest import mock
 
 import pytest
 
@@ -128,17 +133,28 @@ class Workspace:
         self.git("commit", "--quiet", "--no-gpg-sign", "--allow-empty", "--message", "a commit")
         return self.git("rev-parse", "--short", "HEAD")
 
-    def run(self, release: str = "", *digests: str) -> subprocess.CompletedProcess[str]:
+    def prepare(self, release: str = "", *digests: str) -> str:
+        """Return the command's argument."""
         (self.folder / "fails.json").write_text(json.dumps(self.fails))
         (self.folder / "calls").write_text("")
         wanted = request(release or self.release, PREFIX, str(self.app), digests, self.arguments)
         if self.rows:
             wanted = replace(BuildRequest.read(wanted), images=self.rows).as_json()
-        words = ["-m", "honeydue.images.build", wanted]
-        return subprocess.run(
-            [sys.executable, *words], cwd=ROOT, env=self.environment,
-            capture_output=True, text=True, check=False,
-        )  # fmt: skip
+        return wanted
+
+    def run(self, release: str = "", *digests: str) -> subprocess.CompletedProcess[str]:
+        """Run the command in this process, because its imports take longer than its work."""
+        wanted = BuildRequest.read(self.prepare(release, *digests))
+        with (
+            mock.patch.dict(os.environ, self.environment, clear=True),
+            mock.patch.object(tempfile, "tempdir", str(self.folder)),
+            redirect_stderr(io.StringIO()) as errors,
+        ):
+            try:
+                printed = json.dumps(build.main(wanted))
+            except build.BuildError as failed:
+                return subprocess.CompletedProcess([], 1, "", f"{errors.getvalue()}{failed}\n")
+        return subprocess.CompletedProcess([], 0, printed, errors.getvalue())
 
     def prints(self, release: str = "", *digests: str) -> dict[str, Any]:
         done = self.run(release, *digests)
@@ -427,6 +443,8 @@ def test_a_build_waits_for_the_one_that_a_killed_run_has_left(workspace: Workspa
     (workspace.folder / "bin/trivy").write_text(
         f"#!/bin/sh\nmkdir {cache} && sleep 0.3 && rmdir {cache}"
     )
+    command = [sys.executable, "-m", "honeydue.images.build", workspace.prepare()]
+    run = partial(subprocess.check_output, cwd=ROOT, env=workspace.environment)
     with ThreadPoolExecutor() as pool:
-        first, second = pool.map(workspace.images, ["", ""])
-    assert first == second
+        first, second = pool.map(run, [command, command])
+    assert json.loads(first)["images"] == json.loads(second)["images"]
