@@ -64,7 +64,7 @@ ifdef IMAGES
 	@$(PYTEST) -m images
 endif
 
-test-gate: $(STAMP) ## what .ci/run adds: failures of releases and backups, real images, a real pod network
+test-gate: $(STAMP) ## what .ci/run adds: accidents, and the tests on real servers, images and a pod network
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
 	@$(BIN)/python -m rehearsal.tools images
 	@$(PYTEST) -m gate
@@ -86,7 +86,7 @@ endif
 
 test-program: $(STAMP) ## the program's own tests: two minutes, no Go, no network
 	@$(BIN)/python -m rehearsal.tools.system rehearsal
-	@$(PYTEST) tests/program tests/settings
+	@$(PYTEST) -m "not gate" tests/program tests/settings
 
 lint: $(STAMP) ## ruff, import-linter, and mypy --strict, for a Mac too
 	@$(BIN)/ruff check .

@@ -23,7 +23,7 @@ from tests.program.conftest import _vendors, cloudflare, hetzner
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 
 class Production:

@@ -33,7 +33,7 @@ from tests.settings import sample
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 PAGE: Final = Path(__file__).parents[2] / "docs/book/15-metrics-and-logs.md"
 BOOK: Final = sample.both(

@@ -13,7 +13,7 @@ from tests.program.conftest import _vendors, cloudflare, hetzner
 
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 
 def test_the_api_server_keeps_every_object_as_the_program_spells_it(kubeconfig: str) -> None:

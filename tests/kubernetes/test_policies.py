@@ -13,7 +13,7 @@ import pytest
 from honeydue.kubernetes.admission_policy import binding, policy
 from rehearsal.cluster.clients import APPLY, Api, Refused
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 Object = dict[str, Any]
 

@@ -26,7 +26,7 @@ from honeydue.kubernetes.manifests import labels
 from honeydue.release import succession
 from tests.kubernetes.test_policies import until
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 IMAGE: Final = DATABASE_IMAGES["restic"]  # Any admission policy of the tests beside admits it.
 ROLLING: Final = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}

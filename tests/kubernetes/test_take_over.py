@@ -27,7 +27,7 @@ from rehearsal import old as rehearsals
 from rehearsal.traffic.definitions import definitions
 from tests.settings import sample
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 HOST = "myhoneydue.com"
 SHAPES = Path(__file__).with_name("other_shapes.yaml")

@@ -23,6 +23,8 @@ from honeydue.config.redis import RedisSettings
 from rehearsal.tools import binaries, cache
 from rehearsal.tools.system import dying_with_parent
 
+pytestmark = pytest.mark.gate
+
 PASSWORD = "password"
 
 

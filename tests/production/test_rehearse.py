@@ -49,6 +49,7 @@ def test_one_line_leads_a_shell_to_the_rehearsal(operator: Operator) -> None:
     assert "rehearsal" in result
 
 
+@pytest.mark.gate
 def test_a_refresh_changes_nothing(operator: Operator) -> None:
     operator.must("pulumi", "preview", "--refresh", "--expect-no-changes")
 

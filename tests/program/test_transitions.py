@@ -116,6 +116,7 @@ def policies(recording: Recording) -> dict[str, Any]:
     return {policy.name: policy.inputs["spec"] for policy in recording.all(POLICY)}
 
 
+@pytest.mark.gate
 @settings(
     max_examples=8,
     deadline=None,

@@ -18,6 +18,8 @@ from tests.ops.conftest import programs
 from tests.program.test_build import Workspace, workspace
 from tests.settings import sample
 
+pytestmark = pytest.mark.gate
+
 __all__ = ["programs", "workspace"]
 
 NOTHING: Final = "tcp://127.0.0.1:9"

@@ -33,6 +33,8 @@ from rehearsal.traffic.chart import DAEMON_SET, render
 from rehearsal.traffic.pods import Pods
 from rehearsal.traffic.way import CLOUDFLARE, listening
 
+pytestmark = pytest.mark.gate
+
 POD: Final = ("10.42.0.5", 8000)
 HOST: Final = "api.honeydue.test"
 TIMEOUT_SECONDS: Final = 60.0  # seconds; only a machine that stands still needs more than a few
