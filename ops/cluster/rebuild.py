@@ -127,7 +127,7 @@ def _check_stock(settings: Settings, hetzner: Hetzner) -> None:
 
 
 def _show(stack: Stack, settings: Settings, losses: Losses, to_delete: Sequence[str]) -> None:
-    answers = {answer.row: answer for answer in smoke_test.ask(settings.services)}.values()
+    answers = smoke_test.ask(settings.services)
     rows = [
         ("backend", stack.backend.url()),
         (
