@@ -23,6 +23,7 @@ from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import (
     Object,
     annotation,
+    created,
     filled,
     is_true,
     metadata,
@@ -91,18 +92,27 @@ def observed(cluster: Cluster, name: str, report: Report) -> Deployment:
 
 
 def start_all_pods(cluster: Cluster, live: Deployment) -> None:
-    """Start every new pod of a rolling update now, and not one after the other.
+    """If an earlier ReplicaSet comes back, start all its pods now, and not one after the other.
 
-    The old pods still go only as new ones become available. This scales the new ReplicaSet ahead of
-    its controller, because another `maxSurge` would be drift after a killed run.
+    The others still go only as these become available. This scales the ReplicaSet ahead of its
+    controller, because another `maxSurge` would be drift after a killed run.
     """
     spec = filled(live.spec)
     if is_singleton(live) or spec.paused:
         return
-    replica_sets = cluster.all(ReplicaSet, labels={NAME: name_of(live)})
-    newest = max(replica_sets, key=lambda one: int(annotation(one, _REVISION) or 0), default=None)
-    if newest and filled(filled(newest.spec).template).spec == spec.template.spec:
-        cluster.patch(ReplicaSet, name_of(newest), spec={"replicas": spec.replicas})
+    with suppress(OpsError):  # The rollout ends without this, too.
+        replica_sets = cluster.all(ReplicaSet, labels={NAME: name_of(live)})
+        wanted = max(replica_sets, key=_revision, default=None)
+        serving = [one for one in replica_sets if one is not wanted and filled(one.spec).replicas]
+        # Kubernetes takes surplus pods from the oldest, which must not be the one that serves.
+        if not wanted or any(created(one) <= created(wanted) for one in serving):
+            return
+        if filled(filled(wanted.spec).template).spec == spec.template.spec:
+            cluster.patch(ReplicaSet, name_of(wanted), spec={"replicas": spec.replicas})
+
+
+def _revision(replica_set: ReplicaSet) -> int:
+    return int(annotation(replica_set, _REVISION) or 0)
 
 
 def wait(cluster: Cluster, name: str, report: Report) -> Deployment:

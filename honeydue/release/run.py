@@ -228,7 +228,7 @@ class ReleaseRun:
         declared = [old.get("uid"), old.get("annotations", {}).get(rollout.SPEC_HASH)]
         is_unchanged = now[:2] == good[:2] == declared
         if not is_unchanged or (history.is_unfinished and now != good):
-            if self._plan.rollback_to:  # These pods have run before, and users wait for them.
+            if self._plan.rollback_to:  # Users wait for these pods.
                 rollout.start_all_pods(self._cluster, live)
             good = rollout.identity(rollout.wait(self._cluster, name, report))
         self._rollouts[name] = good

@@ -103,23 +103,31 @@ def test_a_rollout_without_progress_ends_at_its_deadline(cluster: Cluster) -> No
         rollout.wait(cluster, "unplaced", no_report)
 
 
-@pytest.mark.parametrize(("change", "new"), [({}, 3), ({"paused": True}, 0)])
-def test_a_rollback_starts_all_pods_at_once_and_keeps_the_old_ones_until_they_are_ready(
-    cluster: Cluster, change: dict[str, bool], new: int
+@pytest.mark.parametrize(
+    ("name", "scheduler", "paused", "started"),
+    [("back", "earlier", False, 3), ("paused", "earlier", True, 0), ("untried", "other", False, 1)],
+)
+def test_only_pods_that_come_back_start_at_once_and_never_displace_those_that_serve(
+    cluster: Cluster, name: str, scheduler: str, paused: bool, started: int
 ) -> None:
-    def replicas() -> dict[str | None, int | None]:
+    """Only the default scheduler exists, so the pods of the others never get ready."""
+
+    def sizes(**change: Any) -> dict[str | None, int | None]:
+        cluster.patch(Deployment, name, spec=change)
+        live = rollout.observed(cluster, name, no_report)
+        if "paused" in change:
+            rollout.start_all_pods(cluster, live)
+        time.sleep(1.5)  # The controller could take it back. And creation times have whole seconds.
         specs = [filled(one.spec) for one in cluster.all(ReplicaSet, labels={NAME: name})]
         return {filled(filled(one.template).spec).schedulerName: one.replicas for one in specs}
 
-    name = f"web-{new}"
-    create(cluster, name)
-    cluster.patch(Deployment, name, spec={"replicas": 3, "strategy": ROLLING})
+    create(cluster, name, schedulerName="earlier")
+    sizes(replicas=3, strategy=ROLLING)
+    sizes(template={"spec": {"schedulerName": "default-scheduler"}})
     rollout.wait(cluster, name, no_report)
-    never_ready = {"template": {"spec": {"schedulerName": "nobody"}}}
-    cluster.patch(Deployment, name, spec=never_ready | change)
-    rollout.start_all_pods(cluster, rollout.observed(cluster, name, no_report))
-    time.sleep(1)  # The Deployment's controller could take it back.
-    assert {"nobody": 0} | replicas() == {"default-scheduler": 3, "nobody": new}
+    after = sizes(template={"spec": {"schedulerName": scheduler}}, paused=paused)
+    assert (after["default-scheduler"], after[scheduler]) == (3, started)
+    assert sizes(replicas=1)["default-scheduler"]
 
 
 def test_a_job_that_has_run_does_not_run_again_for_another_time(cluster: Cluster) -> None:
