@@ -43,7 +43,7 @@ class ResticSnapshot:
     at: datetime
     note: str
     purpose: str
-    """Of a backup: "nightly", "by hand", or "before deploy 237c6b8"."""
+    """Of a backup: "nightly", "by hand", or "before 237c6b8"."""
 
 
 def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
