@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
-import hmac
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -15,7 +13,7 @@ from honeydue.application.pods import CA_FILE, PodConfiguration, text_files
 from honeydue.clients.kubernetes import PULL_SECRET
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import services
-from honeydue.config.hashing import DIGITS, canonical, content_hash
+from honeydue.config.hashing import content_hash, keyed_hash
 from honeydue.config.services import ALL, Service
 from honeydue.config.settings import Settings
 from honeydue.kubernetes.manifests import encoded, metadata, name_of
@@ -130,14 +128,3 @@ class Configuration(pulumi.ComponentResource):
             )
             self._secrets[title] = name_of(secret)
         return self._secrets.get(title)
-
-
-def keyed_hash(data: Mapping[str, str], key: str) -> str:
-    """Like `content_hash`, but HMAC-SHA256 with a key that only the stack's secrets hold.
-
-    A Secret's name is readable by everyone who may list pods. A plain hash in it would let them
-    test guesses of a weak password offline; without the key this one says only "changed".
-    """
-    if not key:
-        raise ValueError("keyed_hash without a key would be a plain hash of secrets")
-    return hmac.new(key.encode(), canonical(data), hashlib.sha256).hexdigest()[:DIGITS]

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from honeydue.application.configuration import keyed_hash
+from honeydue.config.hashing import keyed_hash
 from tests.settings import sample
 
 from .cluster_program import declared, pod, workloads
