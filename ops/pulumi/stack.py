@@ -23,6 +23,8 @@ from typing import Any, Final
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.state import ROOT
+from honeydue.config.parsing import read_table
+from honeydue.config.services import Table
 from honeydue.errors import OpsError
 from honeydue.release.record import History
 from honeydue.release.store import read_history
@@ -76,6 +78,10 @@ class Stack:
 
     def releases(self) -> History:
         return read_history(self.backend.state()["resources"])
+
+    def table_of(self, history: History) -> Table:
+        """Return the table of the last release, or else that of the settings."""
+        return read_table(self.name, history.config or self.settings.written())[0]
 
     def connect(self) -> Cluster:
         """Return the client of its cluster, with the program's own certificate."""

@@ -19,7 +19,6 @@ from honeydue.clients.diagnosis import Objects
 from honeydue.clients.kubernetes import ALL_NAMESPACES
 from honeydue.clients.lock import Operation, current
 from honeydue.config import services
-from honeydue.config.parsing import read_table
 from honeydue.errors import OpsError
 from honeydue.release import drift, smoke_test
 from honeydue.release.record import History
@@ -65,8 +64,7 @@ class Snapshot:
 
     @cached_property
     def table(self) -> services.Table:
-        """That of the last release, or else that of the settings."""
-        return read_table(self.stack.name, self.history.config or self.stack.settings.written())[0]
+        return self.stack.table_of(self.history)
 
     @contextmanager
     def asking(self, whom: str) -> Iterator[None]:
