@@ -38,7 +38,8 @@ SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
 ClusterName = Annotated[
     str, text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
 ]
-NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-([1-9]\d?|1\d\d|200)", "<name>-<1 to 200>")]
+# Its private address follows from the number.
+NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-([1-9][0-9]?|1[0-9]{2}|200)", "<name>-<1 to 200>")]
 # Images are built for amd64 (CAX is Arm), and a manager with workloads needs 4 GB.
 ServerType = Annotated[
     str, text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")

@@ -45,7 +45,7 @@ def checks(table: Table) -> list[UrlCheck]:
         if services.row_of(table, host, row.healthcheck) == row.name
     ]
     for route, chain in middlewares.chains(table).items():
-        if _has_a_password(chain) and table[route.row] in serving and route not in routes:
+        if _has_a_password(chain) and table[route.row].replicas and route not in routes:
             routes.append(route)
     return [_check(route, middlewares.passed_by(route, table)) for route in routes]
 

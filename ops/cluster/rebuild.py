@@ -14,6 +14,7 @@ from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import RegistryError
 from honeydue.clients.waiting import wait_until
 from honeydue.config.changes import IMAGES
+from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.check_plan import sold_out
@@ -208,7 +209,7 @@ def _find_images(stack: Stack, *, must_answer: bool) -> None:
     built now, and not while users wait. `must_answer`: servers that have them are deleted next."""
     settings = stack.settings.checked()
     known = stack.releases().known_digests(settings)
-    needed: dict[str, str] = {}
+    needed: Digests = {}
     for builds in by_command(settings).values():
         try:
             with variables(**credentials(settings, builds)), chdir(stack.folder):

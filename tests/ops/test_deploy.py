@@ -62,7 +62,7 @@ class FakeEngine(Engine):
     def up(self, *_: Any, **__: Any) -> None:
         production = self.fake.production
         if number := os.environ.get(mode.ROLLBACK):
-            plan = production.plan_rollback(str(number), code_only=mode.is_set(mode.CODE_ONLY))
+            plan = production.plan_rollback(number, code_only=mode.is_set(mode.CODE_ONLY))
         else:
             plan = production.plan(yaml.safe_load(self.settings_file.read_text())["config"])
         self.changes.append("api")
