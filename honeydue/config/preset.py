@@ -123,6 +123,13 @@ SECRETS: Final = (
 )
 # fmt: on
 
+_PLACEHOLDER: Final = re.compile(
+    # x and TODO only as words of their own: a random token may contain them. <…> has no @: it may
+    # be a mail address.
+    r"change[_-]?me|replace[_-]?me|your[-_]|example\.(com|org|net)"
+    r"|(?<![a-z0-9])(x{3,}|todo|tbd|fixme)(?![a-z0-9])|<[a-z0-9 _./…-]*>",
+    re.IGNORECASE,
+)
 _B2: Final = {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"}  # all or none
 _DOUBTFUL: Final = (
     ("DEBUG", ("true",), "shows the application's settings to visitors", "false"),
@@ -215,6 +222,8 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
             name = variable.name
             if name in values and place != setting:
                 yield (name,), f"belongs into honeydue:{place}", REMOVE
+            elif _PLACEHOLDER.search(str(values.get(name))):
+                yield (name,), "is still a placeholder", ""
             elif name in values:
                 yield from checked(name, str(values[name]), variable.check)
             elif place == setting and variable.required and not variable.default:

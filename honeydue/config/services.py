@@ -48,33 +48,22 @@ def _number_as_text(value: object) -> object:
     return str(value) if type(value) in (int, float) else value
 
 
-def _pattern(pattern: str, wanted: str) -> AfterValidator:
-    """Unlike `text`, this takes no word for a placeholder: a service may be called todo."""
-
-    def check(value: str) -> str:
-        if not re.fullmatch(pattern, value, re.ASCII):
-            raise ValueError(f"must be {wanted}")
-        return value
-
-    return AfterValidator(check)
-
-
 Text = Annotated[str, BeforeValidator(_exact_text)]
 Words = tuple[Text, ...]
 Ports = tuple[Annotated[WholeNumber, Field(ge=1, le=65535)], ...]
 DatabaseForm = Annotated[
-    str, _pattern(database.FORM, f"{', '.join(database.PARTS)}, url, or a scheme such as ecto://")
+    str, text(database.FORM, f"{', '.join(database.PARTS)}, url, or a scheme such as ecto://")
 ]
-RowName = Annotated[str, _pattern(ROW_NAME, "the name of a row")]
-VariableName = Annotated[str, _pattern(validators.VARIABLE, "the name of a variable")]
-Variables = dict[Annotated[str, _pattern(r"[A-Za-z_][\w.-]*", "the name of a variable")], Text]
-Image = Annotated[str, _pattern(IMAGE, "<name>:<tag>@sha256:<digest>: anybody may move a tag")]
+RowName = Annotated[str, text(ROW_NAME, "the name of a row")]
+VariableName = Annotated[str, text(validators.VARIABLE, "the name of a variable")]
+Variables = dict[Annotated[str, text(r"[A-Za-z_][\w.-]*", "the name of a variable")], Text]
+Image = Annotated[str, text(IMAGE, "<name>:<tag>@sha256:<digest>: anybody may move a tag")]
 AbsolutePath = Annotated[
-    str, _pattern(r"/[^\s:]*", "a path that begins with /"), AfterValidator(posixpath.normpath)
+    str, text(r"/[^\s:]*", "a path that begins with /"), AfterValidator(posixpath.normpath)
 ]
 HostAndPath = Annotated[
     str,
-    _pattern(
+    text(
         r"(@|[a-z0-9]([a-z0-9.-]*[a-z0-9])?)(/[\w.~-]+)*/?",
         'a name such as app, or "@" for the domain itself, with a path if needed',
     ),
@@ -92,9 +81,9 @@ Size = Annotated[
 class Build(Section):
     """How an image is built. Without `path`, from the application's repository and release."""
 
-    target: Annotated[str, _pattern(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
-    context: Annotated[str, _pattern(r"(?!.*\.\.)[^/~].*", "a folder of the repository")] = "."
-    dockerfile: Annotated[str, _pattern(r"[^/~].*", "a path from the context")] = "Dockerfile"
+    target: Annotated[str, text(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
+    context: Annotated[str, text(r"(?!.*\.\.)[^/~].*", "a folder of the repository")] = "."
+    dockerfile: Annotated[str, text(r"[^/~].*", "a path from the context")] = "Dockerfile"
     args: Variables = {}
     secrets: tuple[VariableName, ...] = ()
     path: Folder | None = Field(default=None, examples=["../web"])
@@ -150,7 +139,7 @@ class Middleware(Section):
     kind: str
     options: dict[str, Any] = {}
     host: HostAndPath | None = None
-    path: Annotated[str, _pattern(r"(/[\w.~-]+)*/?", "a path such as /login")] = "/"
+    path: Annotated[str, text(r"(/[\w.~-]+)*/?", "a path such as /login")] = "/"
 
     @model_validator(mode="before")
     @classmethod
@@ -201,7 +190,7 @@ class Row(Section):
     # Who reaches it, and whom it reaches.
     port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
     expose: Ports = ()  # more ports, for its callers
-    healthcheck: Annotated[str, _pattern(r"/\S*", "a path that begins with /")] = "/"
+    healthcheck: Annotated[str, text(r"/\S*", "a path that begins with /")] = "/"
     hosts: tuple[HostAndPath, ...] = ()
     middlewares: tuple[Middleware, ...] = ()
     calls: tuple[RowName, ...] = ()

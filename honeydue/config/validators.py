@@ -24,17 +24,10 @@ _LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _HOST = rf"({_LABEL}\.)+[a-z]([a-z0-9-]*[a-z0-9])?"
 _PORT = r":([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
 _QUOTES = "\"'`“”‘’«»"  # noqa: RUF001 - what word processors make of them
-_PLACEHOLDER = re.compile(
-    # x and TODO only as words of their own: a random token may contain them. <…> has no @: it may
-    # be a mail address.
-    r"change[_-]?me|replace[_-]?me|your[-_]|example\.(com|org|net)"
-    r"|(?<![a-z0-9])(x{3,}|todo|tbd|fixme)(?![a-z0-9])|<[a-z0-9 _./…-]*>",
-    re.IGNORECASE,
-)
 
 
 def plain(value: str) -> str:
-    """Checks that a value was written on purpose, and is no placeholder."""
+    """Checks a value for the slips of copying and pasting."""
     # A PEM is the only value of several lines.
     line = value.replace("\n", "") if value.startswith("-----BEGIN") else value
     if not line.strip():
@@ -45,9 +38,7 @@ def plain(value: str) -> str:
         raise ValueError("begins or ends with a blank or a quote mark")
     if len(value) > 16384:
         raise ValueError("is longer than 16384 characters")
-    if _PLACEHOLDER.search(value):
-        raise ValueError("is still a placeholder")
-    return value
+    return filled_in(value)
 
 
 def filled_in(value: str) -> str:
@@ -63,7 +54,7 @@ def matching(pattern: str, wanted: str) -> Check:
     """Requires the whole value to match. `wanted` completes the error "must be …"."""
 
     def check(value: str) -> str:
-        if not re.fullmatch(pattern, plain(value)):
+        if not re.fullmatch(pattern, plain(value), re.ASCII):
             raise ValueError(f"must be {wanted}")
         return value
 

@@ -7,9 +7,6 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config.messages import fields
-from honeydue.config.settings import Settings
-from honeydue.config.validators import plain
 from honeydue.config.variables import fingerprint
 
 from .sample import APNS_KEY, GONE, Change, both, certificate, config, env, problems, settings
@@ -45,6 +42,8 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     # What works nowhere
     ("hcloudToken", "64", "tooShort123"),
     ("registry.token", "placeholder", "CHANGE_ME"),
+    ("EMAIL_HOST", "placeholder", "smtp.example.com", "your-server.net"),
+    ("secrets.EMAIL_HOST_PASSWORD", "placeholder", "<the password>", "REPLACE_ME"),
     ("docker:registryAuth[0].username", "quote", '"admin"'),
     ("docker:registryAuth[0].username", "invisible", "admin\r\n"),
     ("registry.namespace", "string", True),
@@ -129,7 +128,7 @@ BACKUPS: Final = {
         ),
         (
             f"{SET} --path 'honeydue:dns.adminEmails[0]' \"$(git config user.email)\"",
-            config("dns.adminEmails", ["you@example.com"]),
+            config("dns.adminEmails", ["me at myhoneydue.com"]),
         ),
         (f"{SET} --path honeydue:services.api.port 8080", config("services.api.port", "x")),
         (
@@ -155,7 +154,5 @@ def test_the_fix_is_a_line_to_paste(fix: str, change: Change) -> None:
     assert [problem.fix for problem in problems(change)] == [fix]
 
 
-def test_no_fix_writes_a_placeholder_that_the_next_preview_refuses() -> None:
-    for field in fields(Settings).values():
-        for example in field.examples or ():
-            plain(example.strip('"'))
+def test_a_product_may_have_a_name_that_looks_like_a_placeholder() -> None:
+    settings(config("cluster", {"name": "todo"}), config("app.path", "../your-list"))
