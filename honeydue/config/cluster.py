@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from ipaddress import IPv4Address, IPv4Network, IPv6Network
-from typing import Annotated, Final, Literal
+from itertools import count
+from typing import Annotated, Final, Literal, Self
 
 from pydantic import (
     AfterValidator,
     BeforeValidator,
     Field,
     SecretStr,
-    ValidationInfo,
     field_validator,
+    model_validator,
 )
 
 from honeydue.config import networks, validators, versions
@@ -90,24 +91,12 @@ class ClusterSettings(Section):
     # Servers, network and images are named after it. Each stack needs its own.
     name: ClusterName
     location: Location = "nbg1"
-    nodes: tuple[NodeSettings, ...] = (
-        NodeSettings(name="honeydue-1"),
-        NodeSettings(name="honeydue-2"),
-        NodeSettings(name="honeydue-3"),
-    )
+    nodes: tuple[NodeSettings, ...]  # by default three managers
 
-    @field_validator("nodes")
-    @classmethod
-    def _one_cluster(
-        cls, nodes: tuple[NodeSettings, ...], earlier: ValidationInfo
-    ) -> tuple[NodeSettings, ...]:
-        if sum(node.role == "manager" for node in nodes) not in (1, 3, 5, 7):
-            raise ValueError("must have 1, 3, 5 or 7 managers: etcd needs a majority")
-        refuse(
-            *_name_errors(nodes, earlier.data.get("name")),
-            *_location_errors(nodes, earlier.data.get("location")),
-        )
-        return nodes
+    @model_validator(mode="after")
+    def _one_cluster(self) -> Self:
+        refuse(*_node_errors(self))
+        return self
 
     @property
     def managers(self) -> tuple[NodeSettings, ...]:
@@ -130,18 +119,16 @@ class ClusterSettings(Section):
         return node.location or self.location
 
 
-def _name_errors(nodes: tuple[NodeSettings, ...], cluster: str | None) -> Iterator[Error]:
-    """`cluster` is None when its name is wrong."""
-    names = [node.name for node in nodes]
-    for i, node in enumerate(nodes):
-        prefix = cluster or node.name.rpartition("-")[0]
-        free = next(f"{prefix}-{n}" for n in range(1, 202) if f"{prefix}-{n}" not in names)
-        if node.name != f"{prefix}-{node.number}" or node.name in names[:i]:
-            yield (i, "name"), f"must be {prefix}- and a number that no other has", free
-
-
-def _location_errors(nodes: tuple[NodeSettings, ...], location: str | None) -> Iterator[Error]:
-    """`location` is the cluster's, and None when that is wrong."""
-    for i, node in enumerate(nodes):
-        if location and ZONES[node.location or location] != ZONES[location]:
-            yield (i, "location"), f"is not in {ZONES[location]}, the zone of {location}", ""
+def _node_errors(cluster: ClusterSettings) -> Iterator[Error]:
+    if len(cluster.managers) not in (1, 3, 5, 7):
+        yield ("nodes",), "must have 1, 3, 5 or 7 managers: etcd needs a majority", ""
+    names = [node.name for node in cluster.nodes]
+    possible = (f"{cluster.name}-{number}" for number in count(1))
+    free = next(name for name in possible if name not in names)
+    for index, node in enumerate(cluster.nodes):
+        if node.name != f"{cluster.name}-{node.number}" or node.name in names[:index]:
+            cause = f"must be {cluster.name}- and a number that no other has"
+            yield ("nodes", index, "name"), cause, free
+        if ZONES[cluster.location_of(node)] != cluster.network_zone:
+            cause = f"is not in {cluster.network_zone}, the zone of {cluster.location}"
+            yield ("nodes", index, "location"), cause, ""

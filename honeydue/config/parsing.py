@@ -155,7 +155,8 @@ def _with_names(stack: str, sections: Mapping[str, Any]) -> dict[str, Any]:
     if isinstance(cluster := named["cluster"], dict):
         name = cluster.get("name") or stacks.cluster(stack)
         nodes = [{"name": f"{name}-{number}"} for number in (1, 2, 3)]
-        named["cluster"] = {"nodes": nodes, **cluster, "name": name}
+        written = {key: value for key, value in cluster.items() if value is not None}
+        named["cluster"] = {"nodes": nodes, **written, "name": name}
     if isinstance(dns := named["dns"], dict) and dns.get("suffix") is None:
         named["dns"] = {**dns, "suffix": stacks.suffix(stack)}
     return named
