@@ -44,6 +44,7 @@ update: $(STAMP) ## newer packages, programs, images and actions, with their che
 ifdef ALL
 IMAGES   := 1
 endif
+bench: IMAGES := 1
 
 # These need Linux. Elsewhere, and with CONTAINER=1, they run in a container.
 IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill picture faults)
@@ -70,7 +71,8 @@ test-gate: $(STAMP) ## what .ci/run adds: accidents, and the tests on real serve
 	@$(PYTEST) -m gate
 
 bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (twenty minutes)
-	@$(BIN)/python -m rehearsal.tools
+	@$(BIN)/python -m rehearsal.tools.system rehearsal images
+	@$(BIN)/python -m rehearsal.tools images
 	@$(BIN)/python -m tests.bench
 
 drill: rehearse ## lose everything in the rehearsal, rebuild it, and write docs/drill.md (some minutes)

@@ -158,9 +158,8 @@ def deploy_against_by_hand(operator: Operator) -> float:
 
 def measure(operator: Operator, folder: Path) -> str:
     """The text of the page."""
-    no_images = service.why_not()
     print("a rehearsal from nothing", flush=True)
-    rehearsed = operator.rehearsal(*([] if no_images else ["--images"]))
+    rehearsed = operator.rehearsal("--images")
     assert rehearsed.code == 0, rehearsed.text
     measurements: dict[str, Callable[[Operator], float]] = {
         "rollback": rollback_against_by_hand,
@@ -170,10 +169,10 @@ def measure(operator: Operator, folder: Path) -> str:
         "services": thirty_services_against_three,
         "nodes": more_nodes_against_three,
     }
-    figures = dict.fromkeys(("deploy", "rollback") if no_images else (), "needs root")
-    for name in [name for name in measurements if name not in figures]:
+    figures = {}
+    for name, measurement in measurements.items():
         print(f"{name}: ", end="", flush=True)
-        figures[name] = f"{measurements[name](operator):.2f}"
+        figures[name] = f"{measurement(operator):.2f}"
         print(figures[name], flush=True)
     date = f"{datetime.now(UTC):%Y-%m-%d}"
     return PAGE.format(
@@ -182,6 +181,8 @@ def measure(operator: Operator, folder: Path) -> str:
 
 
 def main() -> None:
+    if why := service.why_not():
+        sys.exit(f"error: {why}")
     with tempfile.TemporaryDirectory(prefix="honeydue-bench-") as folder:
         checkout = Operator.in_folder(Path(folder)).checkout
         home = checkout / ".rehearsal"  # where the stack's settings look for the application
