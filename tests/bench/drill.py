@@ -54,6 +54,7 @@ def drill(home: Home) -> int:
     with tempfile.TemporaryDirectory() as folder:
         clone = Path(folder) / "honeydue"
         subprocess.run(["git", "clone", "--quiet", REPOSITORY, clone], check=True)
+        subprocess.run(["make", "setup"], cwd=clone, check=True)
         shutil.copy(REPOSITORY / f"Pulumi.{STACK}.yaml", clone)
         # It writes the images' digests into the settings, which an operator then commits.
         ops(clone, "deploy", release(home), "--yes")
@@ -105,7 +106,8 @@ def clock(seconds: float) -> str:
 
 def ops(checkout: Path, *words: str) -> list[tuple[float, str]]:
     """Runs a command, and returns the lines that it prints, each with its time."""
-    command, lines = [sys.executable, "-m", "ops", *words], []
+    command = [str(checkout / ".venv" / "bin" / "ops"), *words]
+    lines = []
     with subprocess.Popen(command, cwd=checkout, stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None  # it is a pipe
         for line in process.stdout:
