@@ -67,7 +67,7 @@ def drill(home: Home) -> int:
         phases.append((time.monotonic(), "the database, from last night's backup"))
         output = ops(clone, "database", "restore", "latest", "restored", "--yes")
         subprocess.run(shlex.split(output[-2][1]), cwd=clone, check=True)
-        ops(clone, "deploy", release(home), "--yes")
+        subprocess.run([*shlex.split(output[-1][1]), "--yes"], cwd=clone, check=True)
         phases.append((time.monotonic(), "users have their data again"))
     put_back(server)
     if missing := before - objects():
