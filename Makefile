@@ -70,12 +70,12 @@ test-gate: $(STAMP) ## what .ci/run adds: accidents, and the tests on real serve
 	@$(BIN)/python -m rehearsal.tools images
 	@$(PYTEST) -m gate
 
-bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (twenty minutes)
+bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (half an hour)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
 	@$(BIN)/python -m rehearsal.tools images
 	@$(BIN)/python -m tests.bench
 
-drill: rehearse ## lose everything in the rehearsal, rebuild it, and write docs/drill.md (some minutes)
+drill: rehearse ## lose everything in the rehearsal, rebuild it, and write docs/drill.md (five minutes)
 	@$(BIN)/python -m tests.bench.drill
 
 picture: rehearse ## deploy a commit that crashes, and draw that for the README
