@@ -13,7 +13,6 @@ Ports and addresses are chosen once per home and kept in serve.json: they stand 
 import contextlib
 import fcntl
 import hashlib
-import http.client
 import json
 import os
 import shutil
@@ -26,6 +25,8 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from typing import Any, Final
+
+import httpx
 
 from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 
@@ -180,18 +181,15 @@ def serving(home: Home, how: int = ANSWERS) -> int | None:
 
 def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
     """The operator's side of the stand-in on this port."""
-    connection = http.client.HTTPConnection("127.0.0.1", port, timeout=seconds)
+    url = f"http://127.0.0.1:{port}/_rehearsal{path}"
     try:
-        connection.request(method, f"/_rehearsal{path}")
-        answer = connection.getresponse()
-        content = json.loads(answer.read())
-    except (OSError, http.client.HTTPException, ValueError) as error:
+        answer = httpx.request(method, url, timeout=seconds, verify=False, trust_env=False)
+        content = answer.json()
+    except (httpx.HTTPError, ValueError) as error:
         raise RehearsalError(
             f"the stand-ins do not answer ({error})\n  fix: make rehearse"
         ) from None
-    finally:
-        connection.close()
-    if answer.status >= 400:
+    if answer.is_error:
         raise RehearsalError(f"the stand-in refused {method} {path}: {content}")
     return content
 

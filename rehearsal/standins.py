@@ -156,6 +156,7 @@ def _started(forge: Forge) -> dict[str, str]:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s")
+    logging.getLogger("httpx").setLevel(logging.WARNING)  # It would name each request.
     try:
         serve(Home.current())
     except RehearsalError as error:

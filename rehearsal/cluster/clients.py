@@ -6,7 +6,6 @@ its kubeconfig loader writes keys to /tmp.
 
 import base64
 import contextlib
-import http.client
 import json
 import socket
 import ssl
@@ -17,6 +16,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final, Self
 
+import httpx
 import yaml
 
 from rehearsal.cluster.certificates import Pair
@@ -53,26 +53,27 @@ class Https:
         content_type: str = "application/json",
     ) -> Any:
         """The parsed answer (text when it is not JSON). Raises NoAnswer or Refused."""
-        connection = http.client.HTTPSConnection(
-            self.host, self.port, context=self.context, timeout=self.seconds
-        )
+        payload = None if body is None else json.dumps(body).encode()
+        headers = {"Content-Type": content_type}
         try:
-            payload = None if body is None else json.dumps(body).encode()
-            connection.request(method, path, payload, {"Content-Type": content_type})
-            answer = connection.getresponse()
-            raw = answer.read()
-        except (OSError, http.client.HTTPException) as error:
+            with self.connect() as client:
+                answer = client.request(method, path, content=payload, headers=headers)
+        except (OSError, httpx.HTTPError) as error:
             raise NoAnswer(f"{self.host}:{self.port}: {error}") from None
-        finally:
-            connection.close()
         try:
-            content: Any = json.loads(raw)
+            content: Any = answer.json()
         except ValueError:
-            content = raw.decode(errors="replace")
-        if answer.status >= 400:
+            content = answer.text
+        if answer.is_error:
             message = content.get("message") if isinstance(content, dict) else str(content)[:500]
-            raise Refused(answer.status, str(message))
+            raise Refused(answer.status_code, str(message))
         return content
+
+    def connect(self) -> httpx.Client:
+        url = f"https://{self.host}:{self.port}"
+        return httpx.Client(
+            base_url=url, verify=self.context, timeout=self.seconds, trust_env=False
+        )
 
 
 def tls_context(ca: Pair, client: Pair) -> ssl.SSLContext:
@@ -160,19 +161,18 @@ class Watch:
     """What changes after `version`, until the API server ends it, as it does every few minutes."""
 
     def __init__(self, api: Api, path: str, version: str) -> None:
-        self._connection = http.client.HTTPSConnection(
-            api.host, api.port, context=api.context, timeout=WATCH_SECONDS + 30
-        )
+        self._client = api.connect()
         query = f"watch=true&resourceVersion={version}&timeoutSeconds={WATCH_SECONDS}"
-        self._connection.request("GET", f"{path}{'&' if '?' in path else '?'}{query}")
-        self._socket = self._connection.sock
+        url = f"{path}{'&' if '?' in path else '?'}{query}"
+        request = self._client.build_request("GET", url, timeout=WATCH_SECONDS + 30)
+        self._answer = self._client.send(request, stream=True)
+        self._socket = self._answer.extensions["network_stream"].get_extra_info("socket")
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
-        with contextlib.closing(self._connection):
-            answer = self._connection.getresponse()
-            if answer.status >= 400:
-                raise Refused(answer.status, answer.reason)
-            while line := answer.readline():
+        with contextlib.closing(self._client):
+            if self._answer.is_error:
+                raise Refused(self._answer.status_code, self._answer.reason_phrase)
+            for line in self._answer.iter_lines():
                 event = json.loads(line)
                 if event["type"] == "ERROR":  # the version is too old: list again
                     return

@@ -1,7 +1,6 @@
 """Programs that are kept running until they are stopped."""
 
 import contextlib
-import http.client
 import os
 import signal
 import socket
@@ -11,6 +10,8 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final, Self
+
+import httpx
 
 from rehearsal.home import RehearsalError
 from rehearsal.tools.system import dying_with_parent
@@ -142,14 +143,12 @@ def refuse_taken(*ports: int) -> None:
 
 def answers(host: str, port: int, path: str) -> bool:
     """Whether a plain GET succeeds there."""
-    connection = http.client.HTTPConnection(host, port, timeout=2)
     try:
-        connection.request("GET", path)
-        return connection.getresponse().status < 400
-    except (OSError, http.client.HTTPException):
+        # Without `verify`, httpx would read all root certificates for each request.
+        answer = httpx.get(f"http://{host}:{port}{path}", timeout=2, verify=False, trust_env=False)
+    except httpx.HTTPError:
         return False
-    finally:
-        connection.close()
+    return not answer.is_error
 
 
 def last_log_lines(log: Path) -> str:

@@ -5,7 +5,6 @@ are in force for it. With IMAGES=1 a real kubelet beside it has the application'
 """
 
 import contextlib
-import http.client
 import ipaddress
 import shutil
 import ssl
@@ -15,6 +14,8 @@ from collections.abc import Callable, Iterator
 from itertools import cycle
 from pathlib import Path
 from typing import Any, Final, Self
+
+import httpx
 
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair
@@ -127,7 +128,7 @@ class Kubelet:
         while not self._off.is_set():
             # A connection is closed under its reader when the node loses its power.
             with contextlib.suppress(
-                NoAnswer, Refused, OSError, http.client.HTTPException, ValueError, AttributeError
+                NoAnswer, Refused, OSError, httpx.HTTPError, ValueError, AttributeError
             ):
                 if not begun:
                     self._begin()
@@ -172,6 +173,8 @@ class Kubelet:
 
     def _watch(self, version: str) -> None:
         self._watching = Watch(self.api, self._path, version)
+        if self._off.is_set():  # while it connected
+            self._watching.stop()
         for event in self._watching:
             if self._off.is_set():
                 return
