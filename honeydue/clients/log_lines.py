@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import base64
+import json
 import re
 from collections.abc import Callable
 from typing import Final
+from urllib.parse import quote, quote_plus
 
 from lightkube.resources.core_v1 import Secret
 
@@ -15,6 +17,7 @@ from honeydue.clients.objects import name_of
 Mask = Callable[[str], str]
 _SHORTEST: Final = 6  # characters; a port or "true" is no secret
 _CREDENTIALS: Final = re.compile(r"(?<=://)([^\s/:@]*):[^\s/@]+(?=@)")
+_GO_ESCAPES: Final = str.maketrans({"&": r"\u0026", "<": r"\u003c", ">": r"\u003e"})
 _COLORS: Final = re.compile(r"\x1b\[[0-9;]*m")
 # The kubelet writes its own errors into an answer of status 200. Only they have no timestamp.
 _CONTAINER_LINE: Final = re.compile(r"(?m)^\d{4}-\S+ (.*\S.*)")
@@ -27,7 +30,8 @@ def plain(text: str) -> str:
 
 def sanitize(text: str) -> str:
     """Text of a pod or a server, without the characters that could draw on the terminal."""
-    return "".join(letter if letter.isprintable() else " " for letter in plain(text))
+    text = "".join(letter if letter.isprintable() else " " for letter in plain(text))
+    return text.replace("<{%", "<{ %")  # Pulumi reads a color there, and panics at an unknown one.
 
 
 def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) -> tuple[str, ...]:
@@ -55,12 +59,25 @@ def masking(cluster: Kubernetes) -> Mask:
         for line in base64.b64decode(value).decode(errors="replace").splitlines()
         if len(line.strip()) >= _SHORTEST and not line.startswith("-----")
     }
-    known = re.compile(
-        "|".join(re.escape(value) for value in sorted(values, key=len, reverse=True))
-    )
+    spellings = {spelling for value in values for spelling in _spellings(value)}
+    known = re.compile("|".join(map(re.escape, sorted(spellings, key=len, reverse=True))))
 
     def mask(text: str) -> str:
         text = known.sub("[secret]", text) if values else text
         return sanitize(_CREDENTIALS.sub(r"\1:[secret]", text))
 
     return mask
+
+
+def _spellings(value: str) -> set[str]:
+    """Return the value as it stands in plain text, in JSON and in a URL."""
+    in_json = json.dumps(value, ensure_ascii=False)[1:-1]
+    return {
+        value,
+        in_json,
+        in_json.translate(_GO_ESCAPES),
+        json.dumps(value)[1:-1],
+        quote(value),
+        quote(value, safe=""),
+        quote_plus(value),
+    }
