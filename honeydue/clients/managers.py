@@ -34,7 +34,7 @@ class Failover(httpx2.BaseTransport):
             if _is_usable(request, response):
                 self.answering = name
                 return response
-            problems.append(f"{name}: {response.status_code}")
+            problems.append(f"{name}: {_refusal(response)}")
         raise NoAnswerError(f"no API server answers ({'; '.join(problems)})", "ops status")
 
     def prefer_another(self) -> None:
@@ -56,6 +56,14 @@ def _is_usable(request: httpx2.Request, response: httpx2.Response) -> bool:
     if response.status_code == 429:
         return request.url.path.endswith("/eviction")
     return not response.is_server_error
+
+
+def _refusal(response: httpx2.Response) -> str:
+    """Return the status, with the API server's message if it has sent one."""
+    try:
+        return f"{response.status_code} {response.json()['message']}"
+    except (ValueError, LookupError, TypeError):
+        return str(response.status_code)
 
 
 def cause_of(error: httpx2.TransportError) -> str:

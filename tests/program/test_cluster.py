@@ -6,12 +6,14 @@ import ssl
 from pathlib import Path
 from typing import Any
 
+import httpx2
 import pytest
 from werkzeug.wrappers import Request, Response
 
 from honeydue.clients import cluster
 from honeydue.clients.cluster import Cluster, quorum_problem
 from honeydue.clients.kubernetes import Answer
+from honeydue.clients.managers import Failover
 from honeydue.errors import NoAnswerError, NodeError
 from honeydue.k3s.kubeconfig import kubeconfig
 from rehearsal.clouds.http import Listener
@@ -172,6 +174,15 @@ def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     assert answer == Answer(
         0, "no API server answers (honeydue-1: its certificate is another cluster's)"
     )
+
+
+def test_a_failing_api_server_is_quoted() -> None:
+    full = httpx2.Response(500, json={"message": "database space exceeded"})
+    answers = {"one": full, "two": httpx2.Response(503, text="no")}
+    transport = httpx2.MockTransport(lambda request: answers[request.url.host])
+    managers = Failover({name: f"https://{name}" for name in answers}, transport)
+    with pytest.raises(NoAnswerError, match="one: 500 database space exceeded; two: 503"):
+        managers.handle_request(httpx2.Request("GET", "https://any/api"))
 
 
 def test_a_kubeconfig_quotes_a_name_that_kubectl_would_read_as_a_number() -> None:
