@@ -41,13 +41,17 @@ class SettingsFile:
     def written(self) -> dict[str, Any]:
         """Return all settings by their keys. A secret stays encrypted, as `{"secure": "v1:…"}`."""
         try:
-            with self.file.open() as file:
-                return (yaml.safe_load(file) or {}).get("config") or {}
+            with self.file.open("rb") as file:
+                content = yaml.safe_load(file) or {}
         except FileNotFoundError:
             raise self._missing() from None
         except yaml.YAMLError as error:
             why = " ".join(str(error).split())
             raise OpsError(f"{self.file.name} is not valid YAML", f"edit it: {why}") from None
+        config = (content.get("config") or {}) if isinstance(content, dict) else None
+        if not isinstance(config, dict):
+            raise OpsError(f"{self.file.name} has no map of settings", "put them under `config:`")
+        return config
 
     def _missing(self) -> OpsError:
         name = self._cli.stack

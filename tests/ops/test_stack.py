@@ -65,6 +65,13 @@ def test_a_full_disk_leaves_the_settings_whole(tmp_path: Path) -> None:
     assert [file.read_text() for file in tmp_path.iterdir()] == [text]
 
 
+@pytest.mark.parametrize("content", [b"# caf\xe9\n", b"- a list\n", b"config: text\n"])
+def test_a_file_without_settings_is_refused(tmp_path: Path, content: bytes) -> None:
+    (tmp_path / "Pulumi.prod.yaml").write_bytes(content)
+    with pytest.raises(OpsError, match=r"Pulumi\.prod\.yaml (is not valid|has no map)"):
+        Stack("prod", tmp_path).settings.written()
+
+
 def test_pulumi_errors_name_their_fix(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
