@@ -71,7 +71,7 @@ def explain(stack: str, stderr: str) -> OpsError:
         (
             "no stack named",
             f"the backend that you are logged in to has no stack {stack}",
-            "log in to the backend of its state: pulumi login\n"
+            "compare the name: pulumi stack ls; or log in to its backend: pulumi login\n"
             "       For a new stack: ops init. For a lost state: docs/rebuild.md",
         ),
         (
