@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from itertools import count
-from typing import Any, Final
+from typing import Any, Final, NotRequired, TypedDict
 
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError, RefusedError
@@ -21,10 +21,20 @@ PERMISSIONS: Final = {
 }
 """A word of a request's path → the permission that the token needs for it."""
 
-Record = Mapping[str, Any]
-"""A DNS record as the API shows it."""
 MADE_BY: Final = ", made by Pulumi stack "
 """Stands in the comment of each of our records, between the node's name and the stack's."""
+
+
+class Record(TypedDict):
+    """A DNS record as the API shows it: the fields that are read here."""
+
+    id: str
+    type: str
+    name: str
+    content: str
+    ttl: int
+    proxied: NotRequired[bool]
+    comment: NotRequired[str | None]
 
 
 def is_ours(record: Record) -> bool:

@@ -91,11 +91,8 @@ def _made_by_hand(problem: str, type_: str) -> str:
 
 
 def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
-    def key(record: Record) -> tuple[str, str]:
-        return record["name"], record["content"]
-
-    ours = {key(record) for record in state.of_type(":DnsRecord")}
-    return [record for record in records if key(record) not in ours]
+    ours = {(record["name"], record["content"]) for record in state.of_type(":DnsRecord")}
+    return [record for record in records if (record["name"], record["content"]) not in ours]
 
 
 def _owner(record: Record) -> tuple[str, str] | None:

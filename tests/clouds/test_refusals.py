@@ -11,7 +11,7 @@ import pytest
 from werkzeug.wrappers import Request, Response
 
 from honeydue.clients import registry, tools, urls
-from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
@@ -108,8 +108,9 @@ def test_cloudflare_client_explains_each_documented_refusal(
     cloud = cloudflare.CloudflareStandIn(tmp_path / "cloudflare.json", None, ZONES)
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
     cloud.app.refuse(code, "POST */dns_records/*", times=99)
+    record = Record(id="1", type="A", name="old", content="192.0.2.1", ttl=1)
     with pytest.raises(OpsError, match=OF_CLOUDFLARE[code].message) as refused:
-        Cloudflare("c" * 40, *ZONES).rename([({"id": "1", "type": "A", "ttl": 1}, "api")])
+        Cloudflare("c" * 40, *ZONES).rename([(record, "api")])
     fix, repeated = CLOUDFLARE[code]
     assert fix in refused.value.fix
     assert bool(slept) == repeated

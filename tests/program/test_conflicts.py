@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.cloudflare import check_zone
 from honeydue.cloudflare.check_conflicts import HostClaim
 from honeydue.errors import OpsError, RefusedError
@@ -20,8 +20,10 @@ rate_limit_problem = partial(check_zone.rate_limit_problem, ZONE, "prod", "honey
 access_problem = partial(check_zone.access_problem, ZONE, "prod")
 
 
-def record(name: str, content: str, comment: str = "", type_: str = "A") -> dict[str, Any]:
-    return {"name": name, "type": type_, "content": content, "comment": comment, "proxied": True}
+def record(name: str, content: str, comment: str = "", type_: str = "A") -> Record:
+    return Record(
+        id="", name=name, type=type_, content=content, ttl=1, comment=comment, proxied=True
+    )
 
 
 def test_conflicting_records_are_reported_with_their_effect() -> None:
