@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from typing import Any, Final, TypeVar
@@ -14,6 +15,7 @@ from honeydue.config import checks, preset, services, stacks, table, validators
 from honeydue.config.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
 from honeydue.config.database import DatabaseSettings
 from honeydue.config.dns import DnsSettings
+from honeydue.config.images import App
 from honeydue.config.messages import SettingsError, explain, fields, is_secret
 from honeydue.config.services import Service, Table
 from honeydue.config.settings import Settings
@@ -71,7 +73,9 @@ def _read_sections(
         names["connections"] = str(min(share, preset.USUAL_CONNECTIONS))
     errors += _read_variables(sections, rows, names)
     if not sections.get("release") and _builds_the_application(rows):
-        errors.append((("release",), "is required", ""))
+        app = _if_right(App, sections["app"])
+        head = f'"$(git -C {shlex.quote(app.path)} rev-parse --short HEAD)"' if app else ""
+        errors.append((("release",), "is required", head))
     config = {key if ":" in key else f"honeydue:{key}": given[key] for key in given}
     try:
         context = {"stack": stack, "config": config}

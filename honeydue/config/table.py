@@ -212,7 +212,7 @@ def _calls(row: Row, given: Mapping[str, Any]) -> Iterator[Error]:
         if name == REDIS:
             continue
         if name not in given:
-            fix = Advice(f"add a row {name}, or take it out of calls")
+            fix = Advice(f"correct that name, or add a row {name}")
             yield ("calls", index), f"names {name}, and there is no such row", fix
         elif isinstance(given[name], dict) and given[name].get("port") is None:
             yield (

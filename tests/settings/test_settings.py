@@ -65,6 +65,11 @@ def test_a_release_is_a_short_commit(written: object) -> None:
     assert settings(config("release", written)).release == str(written)[:7]
 
 
+def test_a_missing_release_is_read_from_the_operators_own_checkout() -> None:
+    (problem,) = problems(config("release", None), config("app.path", "../my notes"))
+    assert "git -C '../my notes' rev-parse" in problem.fix
+
+
 def test_what_follows_from_the_domain_is_no_setting_of_its_own() -> None:
     environment = settings().environment
     assert environment["ALLOWED_HOSTS"] == "api.myhoneydue.com,myhoneydue.com"
