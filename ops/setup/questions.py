@@ -22,6 +22,7 @@ from ops.terminal import ask
 from ops.vendors import k3s
 
 MISSING: Final = "CHANGE_ME"
+BACKUP_PASSWORD: Final = "honeydue:database.backups.password"
 _AUTH: Final = "docker:registryAuth"
 BUCKET: Final = {
     "endpoint": "The S3 endpoint for the backups, such as s3.us-west-004.backblazeb2.com",
@@ -115,7 +116,7 @@ def about_the_database(stack: Stack) -> Iterator[Question]:
         for part, question in BUCKET.items():
             yield _about_a_field(f"database.backups.{part}", question)
         random = partial(secrets.token_urlsafe, 48)
-        yield Question("honeydue:database.backups.password", random, secret=True)
+        yield Question(BACKUP_PASSWORD, random, secret=True)
 
 
 def _about_a_field(setting: str, question: str) -> Question:
