@@ -233,6 +233,7 @@ class Copy:
         for source, section, key in self._sources():
             source["path"] = str(folder)
             section[key] = DoubleQuotedScalarString(images.head(folder))
+            self.replaced["Commits"] = "that of an empty checkout"
             self.untried["Your code"] = "its pods run nothing. IMAGES=1 builds and runs it"
 
 
