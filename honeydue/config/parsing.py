@@ -13,7 +13,7 @@ from pydantic import ValidationError
 
 from honeydue.config import checks, preset, services, stacks, table, validators
 from honeydue.config.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
-from honeydue.config.database import DatabaseSettings
+from honeydue.config.database import PARTS, DatabaseSettings
 from honeydue.config.dns import DnsSettings
 from honeydue.config.images import App
 from honeydue.config.messages import SettingsError, explain, fields, is_secret
@@ -21,6 +21,7 @@ from honeydue.config.services import Service, Table
 from honeydue.config.settings import Settings
 
 _NO_ZONE: Final = "zone.invalid"
+_ADDRESS: Final = [("database", part) for part in PARTS]
 OneSection = TypeVar("OneSection", bound=Section)
 
 
@@ -176,6 +177,8 @@ def wrongly_encrypted(written: Mapping[str, object]) -> Iterator[Error]:
         elif encrypted and place[0] in ("environment", "services"):
             cause = "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets"
             yield place, cause, REMOVE
+        elif encrypted and place not in secrets and (place[0] == "redis" or place in _ADDRESS):
+            yield place, "is encrypted, but is no secret: a rollback would write it in clear", ""
 
 
 def _misread(spelled: Mapping[str, object], given: Mapping[str, object]) -> Iterator[Error]:

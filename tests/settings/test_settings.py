@@ -121,6 +121,7 @@ def test_each_value_must_be_encrypted_or_not_whatever_its_neighbours_are() -> No
     encrypted = {"secure": "v1:a:b"}
     written = {
         "docker:registryAuth": [{"password": "in-clear"}],
+        "honeydue:database": {"host": encrypted, "password": encrypted, "ca": encrypted},
         "honeydue:environment": {"DB_HOST": encrypted, "DB_PORT": 5432},
         "honeydue:secrets": {"SECRET_KEY": encrypted, "STRIPE_KEY": "in-clear"},
     }
@@ -128,6 +129,7 @@ def test_each_value_must_be_encrypted_or_not_whatever_its_neighbours_are() -> No
         parse("prod", CONFIG, written=written)
     assert [problem.setting for problem in caught.value.problems] == [
         "docker:registryAuth[0].password",
+        "honeydue:database.host",
         "honeydue:environment.DB_HOST",
         "honeydue:secrets.STRIPE_KEY",
     ]
