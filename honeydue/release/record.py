@@ -118,6 +118,8 @@ class Record(Stored):
     changed: list[str]
     """The names of the settings that differ from the record before it."""
     rollback_to: int | None = None
+    code_only: bool = False
+    """The rollback has taken only the images of its target."""
     release: Release
 
     def __str__(self) -> str:
@@ -213,6 +215,7 @@ class History(Stored):
             who=who,
             changed=[path.removeprefix("honeydue:") for path in changed],
             rollback_to=self.attempt.rollback_to,
+            code_only=self.attempt.code_only,
             release=release,
         )
         if failing_urls:

@@ -30,6 +30,7 @@ def show(stack: StackOption) -> None:
 def _row(record: Record) -> tuple[str, ...]:
     changed = ", ".join("commit" if name == "release" else name for name in record.changed) or "-"
     if record.rollback_to:
-        changed = f"back to {record.rollback_to}: {changed}"
+        part = "the images of " if record.code_only else ""
+        changed = f"back to {part}{record.rollback_to}: {changed}"
     time = f"{datetime.fromisoformat(record.time):%Y-%m-%d %H:%M}"
     return str(record.number), time, record.who, record.release.commit or "-", changed

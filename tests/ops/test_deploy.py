@@ -156,6 +156,7 @@ def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
     assert stack.running() == "aaaaaaa"
     assert {path: stack.running(path) for path in edits} == edits
     assert stack.is_as_its_file()
+    assert stack.releases().records[0].code_only
 
 
 def test_a_commit_with_basic_auth_and_another_host_for_admin(
