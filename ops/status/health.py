@@ -144,8 +144,16 @@ def _pods(service: Deployment | DaemonSet) -> str:
     ready, wanted = _ready_and_wanted(service)
     pods = f"{ready} of {wanted} ready"
     commit = annotation(service, TAG_ANNOTATION)
-    text = f"{pods}, commit {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods
+    label = "not yet all of commit" if _has_old_pods(service) else "commit"
+    text = f"{pods}, {label} {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods
     return text if ready >= wanted else paint(text, "red")
+
+
+def _has_old_pods(service: Deployment | DaemonSet) -> bool:
+    if isinstance(service, DaemonSet):
+        return False
+    status = filled(service.status)
+    return (status.replicas or 0) > (status.updatedReplicas or 0)
 
 
 def screen(status: Status) -> str:

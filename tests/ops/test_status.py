@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from lightkube.resources.apps_v1 import Deployment
 
 from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.errors import OpsError
@@ -16,7 +17,7 @@ from tests.clouds.hetzner_cloud import BASE, TOKEN, running
 from tests.ops.production import Production
 from tests.ops.test_diagnosis import crash
 from tests.ops.test_lock import begun
-from tests.program.fake_cluster import SILENT
+from tests.program.fake_cluster import SILENT, typed
 
 ASK_HETZNER = Losses.of
 
@@ -76,6 +77,16 @@ def test_kubelet_error_is_not_taken_for_the_log_of_a_crash(
     screen = health.screen(health.read(production.stack))
     assert "| the schema is old" in screen
     assert error not in screen
+
+
+@pytest.mark.parametrize(("pods", "label"), [(3, "commit"), (4, "not yet all of commit")])
+def test_old_pods_are_not_taken_for_the_new_commit(pods: int, label: str) -> None:
+    api = {
+        "metadata": {"annotations": {TAG_ANNOTATION: "abc1234"}},
+        "spec": {"replicas": 3, "selector": {}, "template": {}},
+        "status": {"replicas": pods, "readyReplicas": 3, "updatedReplicas": 3},
+    }
+    assert health._pods(typed(Deployment, api)) == f"3 of 3 ready, {label} abc1234"
 
 
 def test_node_under_maintenance_raises_no_alarm(
