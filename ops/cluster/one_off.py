@@ -231,5 +231,9 @@ def _has_started(pod: Pod) -> bool:
 
 
 def _write(data: bytes) -> None:
-    sys.stdout.buffer.write(data)
-    sys.stdout.buffer.flush()
+    try:
+        sys.stdout.buffer.write(data)
+        sys.stdout.buffer.flush()
+    except BrokenPipeError:  # `| head` must not end a change of the database half way.
+        os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+        note("Nobody reads its output any more. The command goes on; Ctrl-C ends it.")

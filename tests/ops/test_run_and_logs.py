@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import io
+import os
 from collections.abc import Iterator
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext, redirect_stdout, suppress
 from itertools import chain, repeat
 from typing import Any
 from unittest import mock
@@ -89,6 +90,20 @@ def one_off(*states: str) -> OneOff:
     cluster = mock.Mock(**{"find.side_effect": chain(pods, repeat(pods[-1]))})
     cluster.lines.side_effect = OpsError("the kubelet does not know this pod")
     return OneOff(cluster, "api-run-1", "api")
+
+
+def test_a_closed_pipe_ends_no_command(capsys: pytest.CaptureFixture[str]) -> None:
+    reader, writer = os.pipe()
+    os.close(reader)
+    run = one_off("running", "terminated")
+    with (
+        open(writer, "w") as pipe,
+        redirect_stdout(pipe),
+        mock.patch.object(ContainerLog, "read", return_value=[mock.Mock(text=b"a row\n")]),
+    ):
+        run.copy_output(with_input=False)
+    assert run.exit_code() == 7
+    assert capsys.readouterr().err.count("The command goes on") == 1
 
 
 def test_a_log_that_is_refused_ends_no_command_and_loses_no_exit_code(
