@@ -31,7 +31,7 @@ from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog
 from ops.cluster.kubectl import started_kubectl
-from ops.terminal import note
+from ops.terminal import note, waiting
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod
 _TRIES: Final = 10
@@ -59,7 +59,8 @@ def run_once(
     container.tty = is_terminal
     spec.restartPolicy = "Never"
     run = OneOff(cluster, name, container.name)
-    delete_ended(cluster)
+    with waiting("Asking the cluster for its pods", only_on_a_terminal=True):
+        delete_ended(cluster)
     try:
         run.create({NAME: row + RUN}, spec, variables or {})
         run.wait_for_its_start()
