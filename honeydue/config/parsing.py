@@ -21,7 +21,7 @@ from honeydue.config.services import Service, Table
 from honeydue.config.settings import Settings
 
 _NO_ZONE: Final = "zone.invalid"
-_ADDRESS: Final = [("database", part) for part in PARTS]
+_PLAIN: Final = {("redis",), *(("database", part) for part in PARTS if part != "password")}
 OneSection = TypeVar("OneSection", bound=Section)
 
 
@@ -171,13 +171,13 @@ def wrongly_encrypted(written: Mapping[str, object]) -> Iterator[Error]:
     """Secrets that anybody can read in the settings file, and encrypted plain values."""
     secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
     for place, value in _values({_short(key): section for key, section in written.items()}):
-        encrypted = isinstance(value, dict)
-        if value and not encrypted and (names_in(place) in secrets or place[0] == "secrets"):
-            yield place, "is not encrypted; if it was ever committed, revoke it", ""
-        elif encrypted and place[0] in ("environment", "services"):
+        if not isinstance(value, dict):
+            if value and (names_in(place) in secrets or place[0] == "secrets"):
+                yield place, "is not encrypted; if it was ever committed, revoke it", ""
+        elif place[0] in ("environment", "services"):
             cause = "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets"
             yield place, cause, REMOVE
-        elif encrypted and place not in secrets and (place[0] == "redis" or place in _ADDRESS):
+        elif _PLAIN & {place[:1], place}:
             yield place, "is encrypted, but is no secret: a rollback would write it in clear", ""
 
 
