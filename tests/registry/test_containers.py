@@ -101,8 +101,13 @@ def test_hardened_pod_becomes_ready(forge: Forge, home: Home) -> None:
     assert "api" in kubectl("logs", "deployment/api")
     # The image has one program, and its port is taken.
     assert "address already in use" in kubectl("exec", "deployment/api", "--", "/api")
-    pid = subprocess.check_output(["pgrep", "--exact", "api"], text=True)
-    process = Path("/proc") / pid.split()[0]
+    named = kubectl(
+        "get", "pods", "-o=jsonpath={.items[0].status.containerStatuses[0].containerID}"
+    )
+    container = named.partition("://")[2]
+    pids = subprocess.check_output(["pgrep", "--exact", "api"], text=True).split()
+    processes = [Path("/proc") / pid for pid in pids]  # Another rehearsal may run an api, too.
+    (process,) = (one for one in processes if container in (one / "cgroup").read_text())
     fields = dict(re.findall(r"(\w+):\s+(\S+)", (process / "status").read_text()))
     assert [fields[name] for name in ("Uid", "NoNewPrivs", "Seccomp")] == ["1000", "1", "2"]
     assert int(fields["CapEff"], 16) == 0
