@@ -71,6 +71,10 @@ def gitea(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
     programs.mkdir()
     for name in ("kubectl", "docker", "trivy", "restic"):
         (programs / name).symlink_to(str(shutil.which(name, path=led["PATH"])))
+    # A real runner downloads the official plugins. This one finds them on its PATH.
+    plugins = {file.name: file for file in home.pulumi.glob("plugins/*/pulumi-resource-*")}
+    for name, plugin in plugins.items():
+        (programs / name).symlink_to(plugin)
     machine = {"aarch64": "arm64"}.get(platform.machine(), "x64")
     pulumi = folder / f"pulumi-v9.9.9-linux-{machine}.tar.gz"
     (programs / "curl").write_text(
