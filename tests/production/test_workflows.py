@@ -131,6 +131,7 @@ def test_push_previews_and_the_manual_workflow_deploys(
     gitea.pulumi.unlink()  # later jobs need no other download
     assert second in shown
     assert "Nothing was changed" in shown
+    assert "\x1b[2K" not in shown, "a line is drawn again and again"
     assert state.read_bytes() == before
 
     checkout = gitea.checkout(tmp_path / "button")

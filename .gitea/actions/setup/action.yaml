@@ -13,6 +13,7 @@ runs:
         tools="$all/$(cat ops/requirements.lock "$checksums" | sha256sum | cut --characters=1-12)"
         echo "$tools/bin" >> "$GITHUB_PATH"
         printf '%s\n' "PULUMI_HOME=$tools/pulumi" PULUMI_STACK=prod >> "$GITHUB_ENV"
+        echo TERM=dumb >> "$GITHUB_ENV" # A step has a terminal, whose log would keep each spinner.
         [ -e "$tools/done" ] && exit
 
         rm -rf "$all"
