@@ -144,7 +144,7 @@ def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
     User(operator).soon(lambda: redis_status()["restartCount"] > 1)
     operator.edit("honeydue:redis", lambda _: {"memory": "1Gi"})
     said(operator, *UP)
-    assert re.search("the files of .* are copied", operator.must(*KUBECTL, "logs", "deploy/redis"))
+    assert int(operator.must(*REDIS, "redis-cli", "STRLEN", "large")) > 400 * 2**20
     assert operator.must(*REDIS, "redis-cli", "GET", "session") == "somebody\n"
     operator.must(*REDIS, "redis-cli", "DEL", "large")
 
