@@ -14,11 +14,12 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 
+from honeydue.clients.waiting import waiting_for
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
-from ops.terminal import report, waiting
+from ops.terminal import report
 
 
 def prepare_this_process() -> None:
@@ -45,8 +46,7 @@ def check(stack: Stack) -> None:
     """The stack's file, Pulumi, its backend, the stack in it, and the passphrase."""
     stack.settings.written()
     # Each takes half a second, and most commands need both.
-    what = "Pulumi reads the state and the settings"
-    with waiting(what, only_on_a_terminal=True), ThreadPoolExecutor() as pool:
+    with waiting_for("the state and the settings"), ThreadPoolExecutor() as pool:
         pool.submit(stack.backend.state)
         stack.settings.decrypted()
 

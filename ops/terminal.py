@@ -9,8 +9,9 @@ import re
 import sys
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import UTC, datetime
+from functools import partial
 from threading import Timer
 from typing import Final
 
@@ -25,11 +26,14 @@ from rich.text import Text
 from honeydue.clients.durations import duration
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.urls import UrlAnswer
+from honeydue.clients.waiting import Report, hiding_waits, showing_waits
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
 
 QUIET_SECONDS: Final = 2
 """Without a terminal, a wait that is shorter prints nothing."""
+SPINNER_SECONDS: Final = 0.4
+"""The same in a terminal, where a spinner for each request would flicker."""
 _console: Final = Console(markup=False, emoji=False, highlight=False, soft_wrap=True)
 _waits: Final[list[Live]] = []
 
@@ -73,20 +77,15 @@ def say(text: str, color: str = "") -> None:
 
 
 @contextmanager
-def waiting(what: str, *, only_on_a_terminal: bool = False) -> Iterator[Callable[[str], None]]:
+def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
     """Show what the command waits for. Meanwhile it must print by `say`.
 
     A terminal shows that in its last line, and the yielded function changes the line. Elsewhere it
     is one plain line, unless that function is called before.
     """
     if not (sys.stdout.isatty() and _console.is_interactive):
-        timer = Timer(QUIET_SECONDS, say, [f"{what} …"])
-        if not only_on_a_terminal:
-            timer.start()
-        try:
+        with hiding_waits(), _after(QUIET_SECONDS, partial(print_line, f"{what} …")) as timer:
             yield lambda _: timer.cancel()
-        finally:
-            timer.cancel()
         return
     live = Live(
         _last_line(what),
@@ -95,15 +94,37 @@ def waiting(what: str, *, only_on_a_terminal: bool = False) -> Iterator[Callable
         redirect_stdout=False,
         redirect_stderr=False,
     )
-    _waits.append(live)
-    try:
+
+    def start() -> None:
         with suppress(OSError):
             live.start(refresh=True)
-        yield lambda line: live.update(_last_line(line))
+
+    _waits.append(live)
+    try:
+        with hiding_waits(), _after(SPINNER_SECONDS, start):
+            yield lambda line: live.update(_last_line(line))
     finally:
         _waits.remove(live)
         with suppress(OSError):
             live.stop()
+
+
+def showing_slow_answers() -> AbstractContextManager[None]:
+    """Show whom the clients wait for. Plain lines go to standard error, so a pipe gets none."""
+    return showing_waits(partial(waiting, print_line=note))
+
+
+@contextmanager
+def _after(seconds: float, action: Callable[[], None]) -> Iterator[Timer]:
+    """Call the action if the block lasts so long."""
+    timer = Timer(seconds, action)
+    timer.daemon = True
+    timer.start()
+    try:
+        yield timer
+    finally:
+        timer.cancel()
+        timer.join()
 
 
 def _last_line(line: str) -> Table:
@@ -182,7 +203,8 @@ def phase(what: str) -> Iterator[None]:
     began = time.monotonic()
     print(f"  {what:<44}", end="", flush=True)
     try:
-        yield
+        with hiding_waits():
+            yield
     except BaseException:
         print()
         raise

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from itertools import count
 from typing import Any, Final, NotRequired, TypedDict
 
+from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
@@ -96,6 +97,7 @@ class Cloudflare:
         """The `result` of one request."""
         return self._request(method, path, **({} if body is None else {"body": body}))["result"]
 
+    @waiting_for("Cloudflare")
     def _request(self, method: str, path: str, **request: Any) -> Any:
         send = getattr(self._client, method.lower())
         try:

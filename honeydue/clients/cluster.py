@@ -42,7 +42,7 @@ from honeydue.clients.objects import (
     namespace_of,
     uid_of,
 )
-from honeydue.clients.waiting import Report, no_report, wait_until
+from honeydue.clients.waiting import Report, no_report, wait_until, waiting_for
 from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NoAnswerError, NodeError
 
@@ -129,6 +129,7 @@ def _describe(node: core_v1.Node, readyz: Answer | None) -> Node:
 class Cluster(Kubernetes):
     """The Kubernetes client, with the health of nodes, their drain and their removal."""
 
+    @waiting_for("the nodes")
     def nodes(self) -> dict[str, Node]:
         """Every node that the cluster knows, and members of etcd without one. Raises
         NoAnswerError."""

@@ -10,6 +10,7 @@ from urllib.parse import urlencode
 
 import hcloud
 
+from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
@@ -76,6 +77,7 @@ class Hetzner:
         done = self.call("DELETE", f"/{kind}/{resource['id']}")
         self._wait(done["action"], f"delete {resource['name']}")
 
+    @waiting_for("Hetzner")
     def _wait(self, done: Resource, what: str) -> None:
         deadline = time.monotonic() + ACTION_SECONDS
         while done["status"] == "running" and time.monotonic() < deadline:
@@ -92,6 +94,7 @@ class Hetzner:
                 kind, resource, "change_protection", **dict.fromkeys(resource["protection"], on)
             )
 
+    @waiting_for("Hetzner")
     def call(self, method: str, path: str, body: Resource | None = None) -> Any:
         attempt = 0
         while True:

@@ -25,6 +25,7 @@ from lightkube.resources.core_v1 import Pod
 from lightkube.types import PatchType
 
 from honeydue.clients.managers import Failover, cause_of, tls_context
+from honeydue.clients.waiting import waiting_for
 from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
 NAMESPACE: Final = "honeydue"
@@ -213,6 +214,7 @@ class Kubernetes:
             return Answer(0, error.what)
         return _answer(response)
 
+    @waiting_for("the cluster")
     def ask_one(self, server: str, where: str) -> Answer:
         """Get a page of the API server with this URL, and raise nothing."""
         try:

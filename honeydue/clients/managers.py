@@ -10,6 +10,7 @@ from collections.abc import Mapping
 
 import httpx2
 
+from honeydue.clients.waiting import waiting_for
 from honeydue.errors import NoAnswerError
 
 
@@ -22,6 +23,7 @@ class Failover(httpx2.BaseTransport):
         self.answering = next(iter(servers))
         """The manager that has answered last, and is asked first."""
 
+    @waiting_for("the cluster")
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
         problems = []
         for name in sorted(self._servers, key=lambda manager: manager != self.answering):

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from honeydue.clients.tools import environment, install
+from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError
 
 
@@ -27,16 +28,17 @@ def run(
     TimeoutExpired after `timeout` seconds.
     """
     require(program)
-    return subprocess.run(
-        [program, *arguments],
-        input=stdin,
-        cwd=folder,
-        env=environment(program, **variables or {}),
-        timeout=timeout,
-        text=not isinstance(stdin, bytes),
-        capture_output=True,
-        check=False,
-    )
+    with waiting_for(program):
+        return subprocess.run(
+            [program, *arguments],
+            input=stdin,
+            cwd=folder,
+            env=environment(program, **variables or {}),
+            timeout=timeout,
+            text=not isinstance(stdin, bytes),
+            capture_output=True,
+            check=False,
+        )
 
 
 @contextmanager

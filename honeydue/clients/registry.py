@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
+from honeydue.clients.waiting import waiting_for
 
 if TYPE_CHECKING:  # A build does not need the settings, which are slow to import.
     from honeydue.config.settings import Settings
@@ -75,6 +76,7 @@ class Credentials:
         """Returns False when the registry does not have this path."""
         return self.ask(method, path).is_success
 
+    @waiting_for("the registry")
     def ask(self, method: str, path: str) -> httpx.Response:
         """Raises RegistryError for every error but 404."""
         host = "registry-1.docker.io" if self.server == "docker.io" else self.server

@@ -17,6 +17,7 @@ from typing import Final
 import httpx
 
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
+from honeydue.clients.waiting import waiting_for
 
 TIMEOUT_SECONDS: Final = 30.0
 """How long DNS, Cloudflare and Traefik may lag behind a rollout."""
@@ -69,6 +70,7 @@ class UrlAnswer:
         return self.connected and (self.status < 520 or self.status == 524)
 
 
+@waiting_for("the public URLs")
 def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlAnswer]:
     """Ask all at once. One that fails is asked again, for at most `timeout` seconds."""
     limit = time.monotonic() + timeout

@@ -1,8 +1,10 @@
-"""Polls until a condition holds, and reports what it waits for."""
+"""Waits for an answer or for a condition, and tells the operator what it waits for."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextvars import ContextVar
 from time import monotonic, sleep
 from typing import Final
 
@@ -11,6 +13,32 @@ REPORT_SECONDS: Final = 10.0  # between two lines when nothing changes
 
 Report = Callable[[str], None]
 """Shows one line of progress to the operator."""
+Display = Callable[[str], AbstractContextManager[object]]
+"""Shows one line while its block runs."""
+_display: Final[ContextVar[Display]] = ContextVar("display", default=nullcontext)
+
+
+@contextmanager
+def showing_waits(display: Display) -> Iterator[None]:
+    """Show each `waiting_for` of this thread on that display. By default nothing is shown."""
+    token = _display.set(display)
+    try:
+        yield
+    finally:
+        _display.reset(token)
+
+
+def hiding_waits() -> AbstractContextManager[None]:
+    """Show no `waiting_for` in a block that reports its own progress, or must print nothing."""
+    return showing_waits(nullcontext)
+
+
+@contextmanager
+def waiting_for(subject: str) -> Iterator[None]:
+    """Name what a block or a function waits for. Only the outermost wait is shown."""
+    display = _display.get()
+    with display(f"Waiting for {subject}"), hiding_waits():
+        yield
 
 
 def no_report(_line: str) -> None:

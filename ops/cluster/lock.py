@@ -29,7 +29,7 @@ from honeydue.clients.log_lines import sanitize
 from honeydue.errors import OpsError
 from ops.pulumi.failures import IF_KILLED
 from ops.pulumi.stack import Stack
-from ops.terminal import confirmed, waiting
+from ops.terminal import confirmed
 
 
 def _holder(title: str) -> str:
@@ -80,8 +80,7 @@ def break_locks(stack: Stack, *, force: bool) -> None:
 def break_cluster_lock(stack: Stack, *, force: bool) -> None:
     """Raises OpsError unless the lock is free, or its command was killed."""
     try:
-        with waiting("Asking the cluster for its lock", only_on_a_terminal=True):
-            other = current(stack.connect())
+        other = current(stack.connect())
     except OpsError:  # There is no cluster, or none that answers.
         return
     if other is None or other.killed:

@@ -20,6 +20,7 @@ from lightkube.resources.core_v1 import Pod
 from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, Kubernetes
 from honeydue.clients.log_lines import masking
 from honeydue.clients.objects import container_statuses, has_ended, label, name_of, state_of
+from honeydue.clients.waiting import waiting_for
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog, LogLine
@@ -84,6 +85,7 @@ class Reader:
         log = ContainerLog(self._cluster, pod, container, self._since)
         return Container(name, container, prefix, log)
 
+    @waiting_for("the logs")
     def read(self, containers: Sequence[Container], options: dict[str, object]) -> list[Entry]:
         """Return their lines, oldest first. `options` are Kubernetes' own."""
         with ThreadPoolExecutor(8) as pool:

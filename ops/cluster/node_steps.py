@@ -15,7 +15,7 @@ from honeydue.clients.cluster import WHERE_TO_LOOK, Node
 from honeydue.clients.hetzner import Resource
 from honeydue.clients.kubernetes import SYSTEM, TRAEFIK_PODS
 from honeydue.clients.objects import annotation, label, node_of
-from honeydue.clients.waiting import wait_until
+from honeydue.clients.waiting import wait_until, waiting_for
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
@@ -155,6 +155,7 @@ class Maintenance:
 
     # What is behind
 
+    @waiting_for("the nodes")
     def behind(self, nodes: Mapping[str, Node]) -> dict[str, tuple[str, str]]:
         """Node → what brings it up to date, and why."""
         servers = {server["name"]: server for server in self._hetzner.all("servers")}

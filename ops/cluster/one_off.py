@@ -27,11 +27,12 @@ from honeydue.clients.kubernetes import NAME, NAMESPACE, Kubernetes, path
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import filled, is_terminating, main_state, name_of, status_of, uid_of
 from honeydue.clients.processes import require
+from honeydue.clients.waiting import hiding_waits
 from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog
 from ops.cluster.kubectl import started_kubectl
-from ops.terminal import note, waiting
+from ops.terminal import note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod
 _TRIES: Final = 10
@@ -59,18 +60,18 @@ def run_once(
     container.tty = is_terminal
     spec.restartPolicy = "Never"
     run = OneOff(cluster, name, container.name)
-    with waiting("Asking the cluster for its pods", only_on_a_terminal=True):
-        delete_ended(cluster)
-    try:
-        run.create({NAME: row + RUN}, spec, variables or {})
-        run.wait_for_its_start()
-        if is_terminal:
-            run.attach_the_terminal()
-        else:
-            run.copy_output(with_input=is_piped)
-        return run.exit_code()
-    finally:
-        run.delete()
+    delete_ended(cluster)
+    with hiding_waits():  # A spinner would draw over the command's last line.
+        try:
+            run.create({NAME: row + RUN}, spec, variables or {})
+            run.wait_for_its_start()
+            if is_terminal:
+                run.attach_the_terminal()
+            else:
+                run.copy_output(with_input=is_piped)
+            return run.exit_code()
+        finally:
+            run.delete()
 
 
 def verbatim(words: Iterable[str]) -> list[str]:

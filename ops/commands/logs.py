@@ -17,7 +17,7 @@ from honeydue.kubernetes.manifests import DATABASE
 from ops.cluster.log_reader import TRAEFIK, Entry, Reader
 from ops.command import Commands, StackOption
 from ops.pulumi.stack import Stack
-from ops.terminal import note, waiting
+from ops.terminal import note
 
 TAIL: Final = 100  # lines
 _UNREAD: Final = "Kubernetes serves only each container's newest file, and none of a deleted pod."
@@ -74,9 +74,8 @@ def logs(
         raise OpsError(
             "a container that has terminated writes no more", "leave out -f or --previous"
         )
-    with waiting("Asking the cluster for its pods", only_on_a_terminal=True):
-        reader = Reader(stack.connect(), service, since, grep)
-        containers = reader.new_containers(previous=previous)
+    reader = Reader(stack.connect(), service, since, grep)
+    containers = reader.new_containers(previous=previous)
     if not containers:
         _require_service(stack, service)
     is_filtered = bool(since or grep)

@@ -38,7 +38,7 @@ from ops.cluster.rebuild import Rebuild, before_a_deletion
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
-from ops.terminal import confirmed, paint, table, waiting
+from ops.terminal import confirmed, paint, table
 from ops.vendors import images, k3s
 from ops.vendors.state import note_applied
 
@@ -62,9 +62,8 @@ app = Commands()
 def list_(stack: StackOption) -> None:
     """What each node runs, and what is behind."""
     maintenance = Maintenance(stack)
-    with waiting("The nodes are asked", only_on_a_terminal=True):
-        nodes = maintenance.cluster.nodes()
-        behind = maintenance.behind(nodes)
+    nodes = maintenance.cluster.nodes()
+    behind = maintenance.behind(nodes)
     rows = [
         (
             name,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from ops.command import Commands, StackOption, check_this_machine
 from ops.status.health import read, screen
-from ops.terminal import waiting
 
 app = Commands(first=check_this_machine)
 
@@ -12,7 +11,6 @@ app = Commands(first=check_this_machine)
 @app.add
 def status(stack: StackOption) -> bool:
     """Is production well? If not: the cause, and the line that fixes it. Exit code 1: not well."""
-    with waiting("The cluster, the vendors and the public URLs are asked", only_on_a_terminal=True):
-        result = read(stack)
+    result = read(stack)
     print(screen(result))
     return result.verdict == "well"

@@ -18,6 +18,7 @@ import httpx
 import typer
 
 from honeydue.clients.log_lines import plain
+from honeydue.clients.waiting import hiding_waits
 from honeydue.errors import OpsError
 from ops.command import Commands
 from ops.local_files import local_folder
@@ -82,7 +83,8 @@ def watch(
 def _look(stack: Stack) -> tuple[str, str]:
     """The verdict, and the text of `status`."""
     try:
-        status = read(stack)
+        with hiding_waits():  # cron would send each line by mail.
+            status = read(stack)
     except OpsError as error:
         return "unknown", f"error: {error}"
     # Log lines can name users, and leave production nowhere else.

@@ -12,6 +12,7 @@ from typing import Any
 from pulumi import automation
 
 from honeydue.clients.state import SECRET
+from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError
 from ops.pulumi.cli import Cli
 from ops.pulumi.failures import LockedError, explained
@@ -38,6 +39,7 @@ class Backend:
     def url(self) -> str:
         return self._cli.backend_url()
 
+    @waiting_for("pulumi")
     def history(self, limit: int) -> list[Update]:
         """Return past updates, newest first."""
         with explained(self._cli.stack):

@@ -10,7 +10,7 @@ import signal
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import chdir, contextmanager, suppress
+from contextlib import chdir, contextmanager, nullcontext, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -18,6 +18,7 @@ from typing import Any
 from pulumi import RunError, log
 from pulumi.automation import errors, events
 
+from honeydue.clients.waiting import waiting_for
 from ops.local_files import save_file
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli
@@ -146,7 +147,8 @@ class Engine:
 
         show = self._write_to_log if quiet else _print
         color = "always" if has_colors() and not quiet else "never"
-        with explained(self._cli.stack), _pulumi_ends_first():
+        wait = waiting_for("pulumi") if quiet else nullcontext()
+        with explained(self._cli.stack), wait, _pulumi_ends_first():
             try:
                 return run(on_event=watch, on_output=show, on_error=show, color=color, **options)
             except errors.CommandError as error:

@@ -16,6 +16,7 @@ from pydantic import TypeAdapter, ValidationError
 from honeydue.clients import processes, registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.waiting import waiting_for
 from honeydue.config import services, validators
 from honeydue.config.cluster import HcloudToken
 from honeydue.config.dns import CloudflareToken
@@ -185,7 +186,8 @@ def own_address() -> str:
         try:
             url = httpx.URL(os.environ.get("CLOUDFLARE_BASE_URL") or "https://cloudflare.com")
             url = url.copy_with(path="/cdn-cgi/trace")
-            echoed = re.search(r"^ip=(.*)$", client.get(url).text, re.MULTILINE)
+            with waiting_for("Cloudflare"):
+                echoed = re.search(r"^ip=(.*)$", client.get(url).text, re.MULTILINE)
             return check(echoed[1] if echoed else "")
         except (httpx.HTTPError, ValueError):
             return ask("Your public IPv4 address, as https://ifconfig.me/ip shows it", check)

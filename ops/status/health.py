@@ -16,6 +16,7 @@ from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import annotation, filled, is_ours, name_of
+from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
@@ -45,6 +46,7 @@ class Status:
         return "unknown" if critical else "well"
 
 
+@waiting_for("the cluster, the vendors and the public URLs")
 def read(stack: Stack) -> Status:
     """Takes a snapshot, and runs all checks. A source that fails becomes a finding."""
     snapshot = take_snapshot(stack)

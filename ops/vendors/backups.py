@@ -21,6 +21,7 @@ from honeydue.clients.durations import ago
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import created, filled
 from honeydue.clients.processes import run
+from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi.stack import Stack
@@ -62,6 +63,7 @@ def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
     return by_path
 
 
+@waiting_for("the bucket of the backups")
 def _ask_restic(credentials: Mapping[str, str]) -> list[Any]:
     _must_answer(credentials["RESTIC_REPOSITORY"].removeprefix("s3:"))
     words = ("snapshots", "--json", "--no-lock")

@@ -10,6 +10,7 @@ from urllib.parse import quote, unquote
 import httpx
 
 from honeydue.clients.https import HEADERS
+from honeydue.clients.waiting import waiting_for
 from honeydue.config.versions import K3S_NEWEST_ON, K3S_PATTERN, SUPPORTED_UNTIL
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import CARRIED, K3s, minor, numbers
@@ -70,6 +71,7 @@ def _version_of(channel: str) -> str:
     return version
 
 
+@waiting_for("the list of K3s's releases")
 def _get(host: str, path: str, *, follow: bool = False) -> httpx.Response:
     url = os.environ.get("HONEYDUE_K3S", f"https://{host}") + path
     try:

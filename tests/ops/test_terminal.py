@@ -15,6 +15,7 @@ import time
 from ops import terminal
 
 terminal.QUIET_SECONDS = 0
+terminal.SPINNER_SECONDS = 0
 with terminal.waiting("Pulumi makes its preview") as describe:
     time.sleep(0.5)
     describe("api: 1 of 2 ready [bold]")

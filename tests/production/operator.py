@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import select
 import shutil
 import signal
@@ -153,7 +154,9 @@ class Operator:
             command, cwd=self.checkout, env=environment, capture_output=True, text=True,
             timeout=1800, input=typed, check=False,
         )  # fmt: skip
-        return Answer(done.returncode, done.stdout, done.stderr)
+        # Which answers are slow depends on the machine's load. tests/ops/test_waits.py has these.
+        errors = re.sub(r"(?m)^Waiting for .* …\n", "", done.stderr)
+        return Answer(done.returncode, done.stdout, errors)
 
     def must(self, *command: str, typed: str = "", **environment: str) -> str:
         """Runs a command that has to work; what it printed."""

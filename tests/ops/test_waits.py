@@ -1,0 +1,83 @@
+"""Each client names whom it waits for, so no command has to."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext, suppress
+from typing import Final
+
+import pytest
+
+from honeydue.clients import processes, urls
+from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.registry import Credentials, RegistryError
+from honeydue.clients.waiting import showing_waits, waiting_for
+from honeydue.errors import OpsError
+from ops import cli, terminal
+from ops.commands import watch
+from ops.vendors import k3s
+from tests.ops.healthchecks import healthchecks
+from tests.program.fake_cluster import FakeCluster
+
+NOBODY: Final = "http://127.0.0.1:1"
+REQUESTS: Final[dict[str, Callable[[], object]]] = {
+    "the cluster": lambda: FakeCluster(listed={}).text("/api/v1/nodes"),
+    "Hetzner": lambda: Hetzner("token", optional=True).all("servers"),
+    "Cloudflare": lambda: Cloudflare("token", optional=True).zones(),
+    "the registry": lambda: Credentials("registry.test", "anna", "token").answers("GET", "/v2/"),
+    "the public URLs": lambda: urls.check([urls.UrlCheck("api", NOBODY)]),
+    "the list of K3s's releases": lambda: k3s.published("v1.36.6+k3s1"),
+    "git": lambda: processes.run("git", "--version"),
+}
+
+
+def shown_by(request: Callable[[], object]) -> list[str]:
+    lines = []
+
+    def display(line: str) -> AbstractContextManager[None]:
+        lines.append(line)
+        return nullcontext()
+
+    with showing_waits(display), suppress(OpsError, RegistryError):
+        request()
+    return lines
+
+
+@pytest.mark.parametrize("subject", REQUESTS)
+def test_a_client_names_whom_it_waits_for(subject: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("HCLOUD_ENDPOINT", "CLOUDFLARE_BASE_URL", "HONEYDUE_REGISTRY", "HONEYDUE_K3S"):
+        monkeypatch.setenv(name, NOBODY)
+    assert shown_by(REQUESTS[subject]) == [f"Waiting for {subject}"]
+
+
+def test_only_the_outermost_wait_is_shown() -> None:
+    assert shown_by(waiting_for("the commit")(REQUESTS["git"])) == ["Waiting for the commit"]
+    for step in (terminal.phase, terminal.waiting):
+        assert shown_by(step("the commit is read")(REQUESTS["git"])) == []
+
+
+def test_a_quick_answer_prints_nothing(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(terminal, "QUIET_SECONDS", 600)
+    with terminal.showing_slow_answers():
+        REQUESTS["git"]()
+    assert capsys.readouterr() == ("", "")
+
+
+@pytest.mark.usefixtures("production")
+def test_a_slow_answer_reaches_neither_a_pipe_nor_the_mail_of_cron(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(terminal, "QUIET_SECONDS", 0)
+    assert cli.main(["releases"]) == 0
+    output = capsys.readouterr()
+    assert output.err == "Waiting for pulumi …\n"
+    assert "Waiting" not in output.out
+
+    monkeypatch.setattr(watch, "AGAIN", 0)
+    with healthchecks() as service:
+        monkeypatch.setenv(watch.PING_URL, service.url)
+        assert cli.main(["watch"]) == 0
+    assert capsys.readouterr() == ("", "")
