@@ -178,7 +178,7 @@ class Cluster(Kubernetes):
                 "usage-bootstrap-authentication": "true",
             },
         }
-        answer = self.ask("POST", "/api/v1/namespaces/kube-system/secrets", token)
+        answer = self.try_request("POST", "/api/v1/namespaces/kube-system/secrets", token)
         return answer.status in (201, 409)  # 409: it knows the key already
 
     # How a node leaves
@@ -213,7 +213,7 @@ class Cluster(Kubernetes):
             pods = [pod for pod in self._traefik_pods(name) if uid_of(pod) in old]
             for pod in pods:
                 if not is_terminating(pod):
-                    self.ask("DELETE", _path(pod))
+                    self.try_request("DELETE", _path(pod))
             return [name_of(pod) for pod in pods]
 
         _wait(f"Traefik does not terminate on {name}", left, DRAIN_SECONDS, report)
@@ -250,19 +250,21 @@ class Cluster(Kubernetes):
             if not is_terminating(pod):
                 about = {"name": name_of(pod), "namespace": namespace_of(pod)}
                 eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": about}
-                self.ask("POST", f"{_path(pod)}/eviction", eviction)
+                self.try_request("POST", f"{_path(pod)}/eviction", eviction)
         return [name_of(pod) for pod in left]
 
     def remove(self, name: str, report: Report = no_report) -> None:
         """Deletes the Node. K3s then removes its member from etcd, and keeps the Node until that is
         done (k3s-io/k3s, pkg/etcd/member_controller.go)."""
         node = path(core_v1.Node, name)
-        if self.ask("GET", node).status == 404 and name in (members := self._members()):
-            self.ask("POST", path(core_v1.Node), _node_of(name, members[name]).to_dict())
-        self.ask("DELETE", node)
+        if self.try_request("GET", node).status == 404 and name in (members := self._members()):
+            self.try_request("POST", path(core_v1.Node), _node_of(name, members[name]).to_dict())
+        self.try_request("DELETE", node)
         _wait(
             f"{name} is still a member of etcd",
-            lambda: [] if self.ask("GET", node).status == 404 else ["its Node is still there"],
+            lambda: (
+                [] if self.try_request("GET", node).status == 404 else ["its Node is still there"]
+            ),
             JOIN_SECONDS,
             report,
         )
@@ -281,7 +283,7 @@ class Cluster(Kubernetes):
     def _ask_etcd(self) -> Answer:
         """Ask K3s's own page about etcd, which no certificate opens."""
         password = self.config["users"][0]["user"].get("password", "")
-        return self.ask("GET", "/db/info", auth=("server", password))
+        return self.try_request("GET", "/db/info", auth=("server", password))
 
     def _pods(self, node: str, labels: LabelSelector | None = None) -> list[Pod]:
         return self.all(Pod, ALL_NAMESPACES, labels=labels, fields={"spec.nodeName": node})
@@ -295,7 +297,7 @@ class Cluster(Kubernetes):
             return None
         for address in (node.status or NodeStatus()).addresses or ():
             if address.type == "ExternalIP":
-                return self.ask_one(f"https://{address.address}:6443", "/readyz?verbose")
+                return self.try_server(f"https://{address.address}:6443", "/readyz?verbose")
         return Answer(0, "it has no address yet")
 
 

@@ -1,7 +1,7 @@
 """Kubernetes' API, for the program and the commands. Whichever manager answers is asked.
 
-Objects have lightkube's types, and objects.py reads them. `ask` and `must` are for the requests
-that lightkube lacks, and for kinds that are known only when the program runs.
+Objects have lightkube's types, and objects.py reads them. `request` and `try_request` are for
+what lightkube lacks, and for kinds that are known only when the program runs.
 """
 
 from __future__ import annotations
@@ -156,7 +156,7 @@ class Kubernetes:
         if uid:
             options["preconditions"] = {"uid": uid}
         gone = (404, 409) if uid else (404,)
-        self.must("DELETE", path(kind, name, namespace), options, also_ok=gone)
+        self.request("DELETE", path(kind, name, namespace), options, also_ok=gone)
 
     def log(self, pod: str, namespace: str = NAMESPACE, **options: object) -> str:
         """Return "" instead of an error. `options` are Kubernetes' own."""
@@ -184,21 +184,21 @@ class Kubernetes:
 
     def text(self, where: str) -> str:
         """Return a page, or "" instead of an error."""
-        answer = self.ask("GET", where)
+        answer = self.try_request("GET", where)
         return answer.text if answer.ok else ""
 
-    def must(
+    def request(
         self, method: str, where: str, body: Any = None, *, also_ok: Collection[int] = ()
     ) -> Answer:
         """Send a request that has to succeed, or to get one of the statuses `also_ok`."""
-        answer = self.ask(method, where, body)
+        answer = self.try_request(method, where, body)
         if answer.ok or answer.status in also_ok:
             return answer
         if not answer.status:
             raise NoAnswerError(answer.text, "ops status")
         raise _refusal(method, where, answer)
 
-    def ask(
+    def try_request(
         self, method: str, where: str, body: Any = None, auth: tuple[str, str] | None = None
     ) -> Answer:
         """Send a request, and raise nothing."""
@@ -215,7 +215,7 @@ class Kubernetes:
         return _answer(response)
 
     @waiting_for("the cluster")
-    def ask_one(self, server: str, where: str) -> Answer:
+    def try_server(self, server: str, where: str) -> Answer:
         """Get a page of the API server with this URL, and raise nothing."""
         try:
             return _answer(self._one.get(server + where))

@@ -74,10 +74,10 @@ class Credentials:
 
     def answers(self, method: str, path: str) -> bool:
         """Returns False when the registry does not have this path."""
-        return self.ask(method, path).is_success
+        return self.request(method, path).is_success
 
     @waiting_for("the registry")
-    def ask(self, method: str, path: str) -> httpx.Response:
+    def request(self, method: str, path: str) -> httpx.Response:
         """Raises RegistryError for every error but 404."""
         host = "registry-1.docker.io" if self.server == "docker.io" else self.server
         url = os.environ.get("HONEYDUE_REGISTRY", f"https://{host}") + path
@@ -132,10 +132,10 @@ def may(credentials: Credentials, image: str, right: Literal["read", "write"]) -
     try:
         if right == "read":
             return credentials.answers("GET", "/v2/")
-        upload = credentials.ask("POST", f"/v2/{image}/blobs/uploads/")
+        upload = credentials.request("POST", f"/v2/{image}/blobs/uploads/")
         if location := upload.headers.get("Location"):
             with suppress(RegistryError):  # It expires by itself, too.
-                credentials.ask("DELETE", httpx.URL(location).raw_path.decode())
+                credentials.request("DELETE", httpx.URL(location).raw_path.decode())
         return upload.is_success
     except CredentialsError:
         return False

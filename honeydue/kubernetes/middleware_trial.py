@@ -31,7 +31,9 @@ _TRIALS: Final = f"{_PATH}/ingressroutes?labelSelector={NAME}%3Dmiddleware-trial
 def check_schema(cluster: Kubernetes, setting: str, name: str, spec: Mapping[str, Any]) -> None:
     """A dry run. A cluster that is silent, or has no Traefik yet, is asked by the real one."""
     body = {"apiVersion": VERSION, "kind": "Middleware", "metadata": {"name": name}, "spec": spec}
-    answer = cluster.ask("POST", f"{_PATH}/middlewares?dryRun=All&fieldValidation=Strict", body)
+    answer = cluster.try_request(
+        "POST", f"{_PATH}/middlewares?dryRun=All&fieldValidation=Strict", body
+    )
     if answer.status in (400, 422):
         message = re.sub(r".*?(strict decoding error|is invalid): ", "", answer.json["message"])
         raise _wrong(setting, message.replace('"spec.', '"').replace("spec.", ""))
@@ -67,13 +69,13 @@ def _trial(cluster: Kubernetes, names: list[str], report: Report) -> list[tuple[
     _traefiks(cluster)
     try:
         for number, name in enumerate([*names, "none"]):
-            cluster.must("POST", f"{_PATH}/ingressroutes", _route(f"{trial}-{number}", name))
+            cluster.request("POST", f"{_PATH}/ingressroutes", _route(f"{trial}-{number}", name))
         if left := wait_until(problems, SECONDS, report):
             raise OpsError(f"the middlewares are not in use, because {left[0]}", "ops status")
         time.sleep(0.5)  # It logs the errors of one configuration in any order.
         problems()
     finally:
-        cluster.ask("DELETE", _TRIALS)
+        cluster.try_request("DELETE", _TRIALS)
     return _refusals(trial, names, "\n".join(logs.values()))
 
 

@@ -135,13 +135,13 @@ def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
 @cache
 def _resources(cluster: Cluster, root: str) -> dict[str, Manifest]:
     """Kind → its entry in the discovery document of an API version."""
-    answer = cluster.must("GET", root, also_ok=(404,))
+    answer = cluster.request("GET", root, also_ok=(404,))
     resources = answer.json["resources"] if answer.ok else []
     return {resource["kind"]: resource for resource in resources if "/" not in resource["name"]}
 
 
 def _list(cluster: Cluster, collection: str) -> dict[str, Manifest]:
-    answer = cluster.must("GET", collection, also_ok=(404,))
+    answer = cluster.request("GET", collection, also_ok=(404,))
     return {name_in(item): item for item in (answer.json["items"] if answer.ok else ())}
 
 
@@ -166,7 +166,7 @@ def _compare_one(
     if any(_differences(manifest, live, whole=True)):  # Perhaps only by its defaults.
         method, force = ("PUT", "") if is_whole else (APPLY, "&force=true")
         dry_run = f"{where}?dryRun=All&{_AS_PULUMI}{force}"
-        answer = cluster.must(method, dry_run, manifest, also_ok=_REFUSED)
+        answer = cluster.request(method, dry_run, manifest, also_ok=_REFUSED)
         # It is refused when an immutable field differs. Then only the declared fields count.
         expected = answer.json if answer.ok else manifest
         fields[:0] = _differences(expected, live, whole=answer.ok)
@@ -233,18 +233,18 @@ def restore(cluster: Cluster, drift: Drift) -> None:
     """Applies the declared manifest as Pulumi's plugin does, or deletes what is left over."""
     if not drift.manifest or (drift.is_whole and drift.live.get("immutable")):
         options = {"preconditions": {"uid": drift.live["metadata"]["uid"]}}
-        cluster.must("DELETE", drift.path, options, also_ok=(404, 409))
+        cluster.request("DELETE", drift.path, options, also_ok=(404, 409))
         drift = replace(drift, is_whole=False)
     if drift.manifest:
         if drift.is_whole:
             _take_over_fields(cluster, drift)
-        cluster.must(APPLY, f"{drift.path}?{_AS_PULUMI}&force=true", drift.manifest)
+        cluster.request(APPLY, f"{drift.path}?{_AS_PULUMI}&force=true", drift.manifest)
 
 
 def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
     """A server-side apply removes only fields of its own manager. So those that kubectl has added
     become ours (kubernetes.io/docs/reference/using-api/server-side-apply)."""
-    answer = cluster.must("GET", drift.path, also_ok=(404,))
+    answer = cluster.request("GET", drift.path, also_ok=(404,))
     writers = _writers(answer.json) if answer.ok else []
     foreign = [*filter(_is_foreign, writers)]
     if not foreign:
@@ -262,7 +262,7 @@ def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
             ours["fieldsV1"] = _union(ours["fieldsV1"], writer["fieldsV1"])
         else:
             others.append(writer)
-    cluster.must("PATCH", drift.path, {"metadata": {"managedFields": [ours, *others]}})
+    cluster.request("PATCH", drift.path, {"metadata": {"managedFields": [ours, *others]}})
 
 
 def _union(first: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:

@@ -79,7 +79,9 @@ def _prune_migrations(cluster: Cluster, declared: Collection[tuple[str, str]]) -
 
 def _in_use(cluster: Cluster) -> str:
     """Return the text of all objects that may name an image, a ConfigMap or a Secret."""
-    return "".join(cluster.must("GET", path(kind)).text for kind in (ReplicaSet, CronJob, Job, Pod))
+    return "".join(
+        cluster.request("GET", path(kind)).text for kind in (ReplicaSet, CronJob, Job, Pod)
+    )
 
 
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
@@ -107,13 +109,13 @@ def prune_repository(registry: Credentials, name: str, commits: Set[str], needed
 
     An image that somebody has tagged by hand stays.
     """
-    answer = registry.ask("GET", f"/v2/{name}/tags/list")
+    answer = registry.request("GET", f"/v2/{name}/tags/list")
     tags = {*(answer.json()["tags"] or ())} if answer.is_success else set()
     digests = {
-        tag: registry.ask("HEAD", f"/v2/{name}/manifests/{tag}").headers.get(_DIGEST, "")
+        tag: registry.request("HEAD", f"/v2/{name}/manifests/{tag}").headers.get(_DIGEST, "")
         for tag in tags - commits
     }
     by_hand = {digests[tag] for tag in digests if not re.fullmatch("[0-9a-f]{7,40}", tag)}
     for digest in {*digests.values()} - by_hand:
         if digest not in needed:
-            registry.ask("DELETE", f"/v2/{name}/manifests/{digest}")
+            registry.request("DELETE", f"/v2/{name}/manifests/{digest}")

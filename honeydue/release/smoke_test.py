@@ -69,7 +69,9 @@ def _has_a_password(chain: list[Middleware]) -> bool:
     return any(entry.kind in PASSWORDS for entry in chain)
 
 
-def ask(table: Table, hosts: Collection[str] | None = None, timeout: float = 0) -> list[UrlAnswer]:
+def check_urls(
+    table: Table, hosts: Collection[str] | None = None, timeout: float = 0
+) -> list[UrlAnswer]:
     """Ask the URLs on these hosts, or on all. One that fails is asked for `timeout` seconds."""
     own = [one for one in checks(table) if hosts is None or urlsplit(one.url).hostname in hosts]
     return urls.check(own, timeout=timeout)
@@ -77,10 +79,12 @@ def ask(table: Table, hosts: Collection[str] | None = None, timeout: float = 0) 
 
 def failing_urls(table: Table, hosts: Collection[str]) -> list[str]:
     """Return the URLs that fail twice in a row. A single error may be an accident."""
-    failing = {answer.url for answer in ask(table, hosts) if answer.wrong and answer.connected}
+    failing = {
+        answer.url for answer in check_urls(table, hosts) if answer.wrong and answer.connected
+    }
     if failing:
         time.sleep(PAUSE_SECONDS)
-        failing &= {answer.url for answer in ask(table, hosts) if answer.wrong}
+        failing &= {answer.url for answer in check_urls(table, hosts) if answer.wrong}
     return sorted(failing)
 
 
@@ -91,7 +95,7 @@ def run(
     began = time.monotonic()
     report("smoke test")
     while True:
-        answers = ask(table, hosts)
+        answers = check_urls(table, hosts)
         waited = time.monotonic() - began
         failing = [a for a in answers if a.wrong and waited < _timeout(a, new_hosts)]
         if not failing:

@@ -54,7 +54,7 @@ def acquire_lock(stack: Stack, title: str) -> Iterator[None]:
 def acquire_lock_if_possible(stack: Stack, title: str) -> AbstractContextManager[object]:
     """Takes the lock if its namespace exists. `repair`, `rebuild` and `move` also work when no
     cluster answers, and when the cluster is still empty."""
-    possible = stack.outputs() and stack.connect().ask("GET", path(Namespace, NAMESPACE)).ok
+    possible = stack.outputs() and stack.connect().try_request("GET", path(Namespace, NAMESPACE)).ok
     return acquire_lock(stack, title) if possible else nullcontext()
 
 

@@ -69,7 +69,7 @@ def _own_servers(stack: Stack, project: Mapping[str, Resource]) -> list[str]:
 
 def _require_silence(cluster: Cluster, lost: Sequence[str]) -> None:
     for name, url in cluster.servers.items():
-        if name in lost and cluster.ask_one(url, "/readyz").ok:
+        if name in lost and cluster.try_server(url, "/readyz").ok:
             raise OpsError(
                 f"{name} answers, but Hetzner shows no server with that name: it was renamed, or "
                 "the token is for another project",

@@ -89,7 +89,7 @@ def refuse_during_maintenance(stack: Stack) -> None:
     refuse_other_plan(plan)
 
 
-def begin(
+def create_plan(
     cluster: Cluster, command: str, steps: Mapping[str, str], k3s: str = ""
 ) -> MaintenancePlan:
     """Fails when another operator was faster."""
@@ -104,5 +104,5 @@ def mark_done(cluster: Cluster, node: str) -> None:
     cluster.patch(ConfigMap, PLAN, SYSTEM, data={node: None})
 
 
-def end(cluster: Cluster) -> None:
+def delete_plan(cluster: Cluster) -> None:
     cluster.delete(ConfigMap, PLAN, SYSTEM)

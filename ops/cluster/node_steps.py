@@ -20,7 +20,7 @@ from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import numbers
-from ops.cluster.maintenance import end
+from ops.cluster.maintenance import delete_plan
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import phase
@@ -41,7 +41,7 @@ class Maintenance:
         self.k3s = self._settings.k3s
         self._hetzner = self._settings.hetzner()
 
-    def do(self, work: str, name: str, boot_id: str) -> None:
+    def maintain_node(self, work: str, name: str, boot_id: str) -> None:
         {"rebuild": self.rebuild, "reboot": self.reboot, "traefik": self.renew}[work](name, boot_id)
 
     def reboot(self, name: str, boot_id: str) -> None:
@@ -93,7 +93,7 @@ class Maintenance:
                     self.cluster.require_quorum_without(name, leaves=for_good)  # still?
         except OpsError:
             with suppress(OpsError):
-                end(self.cluster)
+                delete_plan(self.cluster)
                 if node and node.ready:
                     self.cluster.patch(core_v1.Node, name, spec={"unschedulable": None})
                     self._send_users(name, serves=True)

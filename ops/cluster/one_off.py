@@ -106,7 +106,7 @@ class OneOff:
             spec.containers[0].envFrom = [EnvFromSource(secretRef=SecretEnvSource(name=self._name))]
         # When a manager's answer is lost, the next one has the pod already.
         pod = Pod(metadata=about, spec=spec).to_dict()
-        self._cluster.must("POST", path(Pod), pod, also_ok=(409,))
+        self._cluster.request("POST", path(Pod), pod, also_ok=(409,))
         if variables:  # So it goes with the pod, also when this process is killed.
             uid = uid_of(self._pod())
             owner = {"apiVersion": "v1", "kind": "Pod", "name": self._name, "uid": uid}

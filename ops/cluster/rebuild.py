@@ -128,7 +128,7 @@ def _check_stock(settings: Settings, hetzner: Hetzner) -> None:
 
 
 def _show(stack: Stack, settings: Settings, losses: Losses, to_delete: Sequence[str]) -> None:
-    answers = smoke_test.ask(settings.services)
+    answers = smoke_test.check_urls(settings.services)
     rows = [
         ("backend", stack.backend.url()),
         (
@@ -239,7 +239,7 @@ def _bring_back(stack: Stack) -> None:
     except UpdateError as error:
         raise OpsError(error.what, error.fix or "ops status") from None
     clock.say_once("the public URLs")
-    answers = smoke_test.ask(stack.settings.table, timeout=_TIMEOUT_SECONDS)
+    answers = smoke_test.check_urls(stack.settings.table, timeout=_TIMEOUT_SECONDS)
     print(url_table(answers))
     unhealthy = stack.connect().join_problems(stack.outputs()["nodes"])
     if left := unhealthy + [f"{answer.url}: {answer.wrong}" for answer in answers if answer.wrong]:

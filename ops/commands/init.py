@@ -69,7 +69,7 @@ def init(
 
 def _create(stack: Stack) -> None:
     """Create the stack. A second one gets production's settings and passphrase."""
-    shared = staging.begin(stack) if stack.name != stacks.PRODUCTION else {}
+    shared = staging.copy_settings(stack) if stack.name != stacks.PRODUCTION else {}
     if not shared and "encryptionsalt:" not in stack.settings.file.read_text():
         passphrase.for_a_new_stack()
     _open(stack)

@@ -27,8 +27,8 @@ from ops.cluster.lock import acquire_lock, break_cluster_lock
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import (
     MaintenancePlan,
-    begin,
-    end,
+    create_plan,
+    delete_plan,
     mark_done,
     refuse_other_plan,
     unfinished,
@@ -172,7 +172,9 @@ def run(
             stack.settings.set(K3S, version)
         if len(managers) == 1 and rebuilt & managers:
             return _make_the_cluster_anew(stack, yes=yes, break_lock=break_lock)
-        _carry_out(maintenance, plan or begin(maintenance.cluster, command, steps, version), order)
+        _carry_out(
+            maintenance, plan or create_plan(maintenance.cluster, command, steps, version), order
+        )
         if command == "upgrade":
             note_applied(stack, {K3S: version})
     return True
@@ -229,8 +231,8 @@ def _carry_out(maintenance: Maintenance, plan: MaintenancePlan, order: list[str]
         print(paint(f"\n{name}", "bold"))
         work, _, boot_id = plan.steps[name].partition(" ")
         try:
-            maintenance.do(work, name, boot_id)
+            maintenance.maintain_node(work, name, boot_id)
         except OpsError as error:
             raise OpsError(error.what, error.fix or AGAIN) from None
         mark_done(maintenance.cluster, name)
-    end(maintenance.cluster)
+    delete_plan(maintenance.cluster)

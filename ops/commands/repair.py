@@ -29,7 +29,7 @@ def repair(
 ) -> bool:
     """Complete what a killed or failed command has left: its lock, Pulumi's state, the rest."""
     refuse_during_maintenance(stack)
-    answers = stack.outputs() and stack.connect().ask("GET", "/version").ok
+    answers = stack.outputs() and stack.connect().try_request("GET", "/version").ok
     if not answers and (losses := Losses.of(stack)).cluster_lost:
         raise OpsError(f"this is more than a killed command: {losses}", "ops status")
     break_locks(stack, force=break_lock)

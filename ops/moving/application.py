@@ -71,15 +71,15 @@ class OldApplication:
 
     def _list_everything(self) -> dict[str, dict[str, Object]]:
         """Asks the cluster which kinds there are, so that none is missed."""
-        groups = self.cluster.must("GET", "/apis").json["groups"]
+        groups = self.cluster.request("GET", "/apis").json["groups"]
         roots = ["/api/v1", *(f"/apis/{g['preferredVersion']['groupVersion']}" for g in groups)]
 
         def items(path: str, field: str) -> list[Object]:
-            answer = self.cluster.ask("GET", path)
+            answer = self.cluster.try_request("GET", path)
             for _ in range(3):  # A kind that nobody has listed before answers 429 at first.
                 if not answer.status:
                     time.sleep(1)
-                    answer = self.cluster.ask("GET", path)
+                    answer = self.cluster.try_request("GET", path)
             if not answer.ok and "metrics.k8s.io" not in path:
                 self.unread.append(path)
             return list(answer.json[field] or ()) if answer.ok else []

@@ -153,12 +153,12 @@ def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
     objects = dict(_copies(rules, token, zone))
     try:
         for where, manifest in objects.items():
-            cluster.must(APPLY, f"{where}?fieldManager={_NAME}&force=true", manifest)
+            cluster.request(APPLY, f"{where}?fieldManager={_NAME}&force=true", manifest)
         yield ask
     finally:
         with suppress(OpsError):  # Nobody knows its token, and the next move replaces it.
             for where in reversed(objects):
-                cluster.must("DELETE", where, also_ok=(404,))
+                cluster.request("DELETE", where, also_ok=(404,))
 
 
 def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tuple[str, Object]]:

@@ -296,7 +296,7 @@ class Mover:
                     self._replies, behaviour.as_a_user, self._accepted, seconds=urls.TIMEOUT_SECONDS
                 )
         table = self._stack.table_of(self._stack.releases())
-        answers = smoke_test.ask(table, timeout=urls.TIMEOUT_SECONDS)
+        answers = smoke_test.check_urls(table, timeout=urls.TIMEOUT_SECONDS)
         print(f"\n{url_table(answers)}\n")
         left_out = self._redis.left_out if self._redis else {}
         keys = sanitize(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)

@@ -24,22 +24,22 @@ class Cluster:
 
     def __init__(self, client: Kubernetes) -> None:
         self.client = client
-        self.ask = client.ask
-        self.must = client.must
+        self.try_request = client.try_request
+        self.request = client.request
 
     def get(self, *kinds: str, namespace: str = NAMESPACE) -> dict[str, list[Object]]:
         return defaultdict(list, {kind: self.all(kind, namespace) for kind in kinds})
 
     def all(self, kind: str, namespace: str = NAMESPACE) -> list[Object]:
-        return list(self.must("GET", path(kind, "", namespace)).json["items"])
+        return list(self.request("GET", path(kind, "", namespace)).json["items"])
 
     def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
         """Returns None when there is no such object."""
-        answer = self.must("GET", path(kind, name, namespace), also_ok=(404,))
+        answer = self.request("GET", path(kind, name, namespace), also_ok=(404,))
         return answer.json if answer.ok else None
 
     def patch(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> None:
-        self.must("PATCH", path(kind, name, namespace), fields)
+        self.request("PATCH", path(kind, name, namespace), fields)
 
 
 def path(kind: str, name: str = "", namespace: str = NAMESPACE) -> str:

@@ -36,7 +36,7 @@ def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replie
         about = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": standby.PROGRESS}}
         data = {"users": users, "worker": worker, "replies": replies}
         where = f"{path('ConfigMap', standby.PROGRESS)}?fieldManager=move&force=true"
-        cluster.must(APPLY, where, {**about, "data": data})
+        cluster.request(APPLY, where, {**about, "data": data})
 
 
 def scaling(stack: Stack, cluster: Kubernetes) -> standby.Scaling:

@@ -171,7 +171,9 @@ def _qualified(reference: Object, namespace: str) -> str:
 
 
 def _custom(cluster: Cluster, plural: str) -> list[Object]:
-    answers = [cluster.must("GET", f"/apis/{g}/v1alpha1/{plural}", also_ok=(404,)) for g in _GROUPS]
+    answers = [
+        cluster.request("GET", f"/apis/{g}/v1alpha1/{plural}", also_ok=(404,)) for g in _GROUPS
+    ]
     return [item for answer in answers if answer.ok for item in answer.json["items"]]
 
 

@@ -89,7 +89,7 @@ class ClusterSide:
             if row.schedule:
                 last = max(until.get(row.name) or now, own[row.name] or "")
                 where = f"{path('CronJob', name, self.namespace)}/status"
-                self.cluster.must("PATCH", where, {"status": {"lastScheduleTime": last}})
+                self.cluster.request("PATCH", where, {"status": {"lastScheduleTime": last}})
 
     def set_workers(self, *, running: bool) -> None:
         """Returns when exactly the right pods exist, and are ready."""

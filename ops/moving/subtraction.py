@@ -465,7 +465,7 @@ class Subtraction:
                 namespace = item["metadata"]["namespace"]
                 if namespace != old.namespace and not namespace.startswith("kube-"):
                     yield f"{kind} {name_of(item)}", f"is in the namespace {namespace}"
-        if old.cluster.ask(
+        if old.cluster.try_request(
             "GET", "/apis/helm.cattle.io/v1/namespaces/kube-system/helmchartconfigs/traefik"
         ).ok:
             yield "HelmChartConfig traefik", "Traefik has the settings of this program"

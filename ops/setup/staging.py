@@ -28,7 +28,7 @@ _GIVEN_TO_PODS: Final = (
 )
 
 
-def begin(stack: Stack) -> Mapping[str, str]:
+def copy_settings(stack: Stack) -> Mapping[str, str]:
     """Writes its settings. Returns the secrets that it shares with production, by their paths."""
     production = Stack(stacks.PRODUCTION, stack.folder)
     if not stack.settings.file.exists():

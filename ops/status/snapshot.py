@@ -82,7 +82,7 @@ def take_snapshot(stack: Stack) -> Snapshot:
             history = pool.submit(stack.backend.history, 10)
             snapshot.state = stack.backend.state()
             snapshot.updates = history.result()
-        answers = pool.submit(smoke_test.ask, snapshot.table)
+        answers = pool.submit(smoke_test.check_urls, snapshot.table)
         if snapshot.state:
             losses = pool.submit(Losses.of, stack)
             with snapshot.asking("the cluster"):

@@ -24,7 +24,7 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
     if not (credentials := stack.settings.registry()):
         return []
     credentials = replace(credentials, timeout=OPTIONAL_SECONDS)
-    workloads = "".join(cluster.must("GET", path(kind)).text for kind in (Deployment, CronJob))
+    workloads = "".join(cluster.request("GET", path(kind)).text for kind in (Deployment, CronJob))
     ours = {
         image for image in _IMAGE.findall(workloads) if image.startswith(f"{credentials.server}/")
     }

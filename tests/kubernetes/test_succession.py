@@ -41,10 +41,10 @@ SECURITY: Final = {
 @pytest.fixture
 def cluster(kubeconfig: str) -> Iterator[Cluster]:
     cluster = Cluster(kubeconfig)
-    cluster.must("POST", path(Namespace), {"metadata": {"name": NAMESPACE}}, also_ok=(409,))
+    cluster.request("POST", path(Namespace), {"metadata": {"name": NAMESPACE}}, also_ok=(409,))
     yield cluster
     for kind in (Deployment, CronJob, Job, Pod):
-        cluster.must("DELETE", f"{path(kind)}?labelSelector=succession&gracePeriodSeconds=0")
+        cluster.request("DELETE", f"{path(kind)}?labelSelector=succession&gracePeriodSeconds=0")
 
 
 def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
@@ -59,7 +59,7 @@ def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
     else:
         spec |= {"selector": {"matchLabels": {NAME: name}}, "strategy": {"type": "Recreate"}}
     manifest = {"metadata": {**about, "name": name}, "spec": spec}
-    cluster.must("POST", path(CronJob if schedule else Deployment), manifest)
+    cluster.request("POST", path(CronJob if schedule else Deployment), manifest)
 
 
 def make_room(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None:
@@ -155,7 +155,7 @@ def test_a_policy_and_a_callee_stay_until_the_last_old_pod_has_ended(
 ) -> None:
     create(cluster, "callee")
     rollout.wait(cluster, "callee", no_report)
-    going = [cluster.must("GET", path(Deployment, "callee")).json]
+    going = [cluster.request("GET", path(Deployment, "callee")).json]
     about = {"namespace": NAMESPACE, "labels": labels("caller")}
     going.append({"kind": "NetworkPolicy", "metadata": about})
     # A pretended job ends at once, so this one is only in the answers.

@@ -17,7 +17,7 @@ from honeydue.errors import OpsError
 from honeydue.k3s.releases import CARRIED
 from ops.cluster import node_steps
 from ops.cluster.losses import Losses
-from ops.cluster.maintenance import begin, unfinished
+from ops.cluster.maintenance import create_plan, unfinished
 from ops.cluster.node_steps import Maintenance
 from ops.commands import nodes
 from ops.commands.nodes import replace, restart, upgrade
@@ -250,13 +250,13 @@ def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
 
 
 def test_maintenance_skips_a_node_that_was_removed_from_the_settings(lab: Lab) -> None:
-    begin(lab.fake_cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
+    create_plan(lab.fake_cluster, "upgrade", {"honeydue-1": "rebuild 1", "honeydue-4": "rebuild 4"})
     lab.hetzner.ask("POST", "/servers", {"name": "honeydue-4", **BASE})
     assert upgrade(lab.stack, yes=True)
     assert lab.events == one("honeydue-1", "is new")
 
 
 def test_only_one_of_two_operators_begins_a_maintenance(lab: Lab) -> None:
-    begin(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})
+    create_plan(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})
     with pytest.raises(OpsError):
-        begin(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})
+        create_plan(lab.fake_cluster, "restart", {"honeydue-1": "reboot 1"})

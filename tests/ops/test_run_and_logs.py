@@ -78,7 +78,7 @@ def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> 
     cluster = mock.Mock(find=lambda *_: listed)
     with pytest.raises(OpsError, match="look at what the command has done"):
         OneOff(cluster, "api-run-1", "api").copy_output(with_input=False)
-    cluster.must.assert_not_called()
+    cluster.request.assert_not_called()
 
 
 def one_off(*states: str) -> OneOff:

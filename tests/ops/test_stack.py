@@ -131,7 +131,7 @@ def test_pulumi_reads_a_commit_that_staging_has_copied_as_text(
     settings += f'  honeydue:app: {{commit: "{commit}"}}\n'
     (production.folder / "Pulumi.prod.yaml").write_text(settings)
     production.stack.settings.file.unlink()
-    staging.begin(production.stack)
+    staging.copy_settings(production.stack)
     config = production.stack.settings.decrypted()
     assert (config["honeydue:release"], config["honeydue:app"]) == (commit, {"commit": commit})
 
@@ -139,4 +139,4 @@ def test_pulumi_reads_a_commit_that_staging_has_copied_as_text(
 def test_a_staging_that_has_its_settings_needs_none_of_production(production: Production) -> None:
     (production.folder / "Pulumi.prod.yaml").unlink(missing_ok=True)
     assert production.stack.settings.file.exists()
-    assert staging.begin(production.stack) == {}
+    assert staging.copy_settings(production.stack) == {}

@@ -23,7 +23,7 @@ class Silent(Cluster):
     def nodes(self) -> dict[str, Node]:
         raise NoAnswerError("nobody answers")
 
-    def ask(self, *_: Any, **__: Any) -> Answer:
+    def try_request(self, *_: Any, **__: Any) -> Answer:
         return Answer(0, "no answer")
 
 

@@ -169,7 +169,7 @@ def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     ours = self_signed("ours", ca=True)[0].decode()
     credentials: Any = {"user": "me", "certificate": certificate.decode(), "key": key.decode()}
     text = kubeconfig(servers={"honeydue-1": "127.0.0.1"}, server_ca=ours, **credentials)
-    answer = Cluster(text.replace(":6443", f":{listener.port}")).ask("GET", "/api/v1/nodes")
+    answer = Cluster(text.replace(":6443", f":{listener.port}")).try_request("GET", "/api/v1/nodes")
     listener.stop()
     assert answer == Answer(
         0, "no API server answers (honeydue-1: its certificate is another cluster's)"

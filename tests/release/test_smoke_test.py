@@ -67,5 +67,5 @@ def test_a_route_with_a_password_must_ask_for_it(
         return ask(replace(one, url=f"{site}/{status if one.url.endswith('/staff') else 200}"))
 
     monkeypatch.setattr(urls, "_ask", at_the_site)
-    answers = smoke_test.ask(settings_of(config).services, ["admin.myhoneydue.com"])
+    answers = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
     assert [answer.wrong for answer in answers] == ["", urls.OPEN if status == 200 else ""]
