@@ -51,7 +51,8 @@ def follow(
     Raises OpsError when the Job is deleted, or when its pod cannot start: when it has failed for
     good, or has not been under way for `start_seconds`.
     """
-    began = worked_at = time.monotonic()
+    began = time.monotonic()
+    worked_at = began
     while True:
         job = cluster.find(Job, name_of(started))
         if not job or uid_of(job) != uid_of(started):

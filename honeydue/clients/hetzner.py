@@ -45,7 +45,8 @@ class Hetzner:
 
     def __init__(self, token: str, *, optional: bool = False) -> None:
         """`optional`: the caller can do without an answer, so it asks once and waits briefly."""
-        self._tries, timeout = (1, OPTIONAL_SECONDS) if optional else (6, 15)
+        self._tries = 1 if optional else 6
+        timeout = OPTIONAL_SECONDS if optional else 15
         self._client = hcloud.Client(
             token, os.environ.get("HCLOUD_ENDPOINT") or URL, timeout=timeout
         )

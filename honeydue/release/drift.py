@@ -164,7 +164,8 @@ def _compare_one(
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
     fields = [*_differences(declared, live["metadata"], whole=False, at="object")]
     if any(_differences(manifest, live, whole=True)):  # Perhaps only by its defaults.
-        method, force = ("PUT", "") if is_whole else (APPLY, "&force=true")
+        method = "PUT" if is_whole else APPLY
+        force = "" if is_whole else "&force=true"
         dry_run = f"{where}?dryRun=All&{_AS_PULUMI}{force}"
         answer = cluster.request(method, dry_run, manifest, also_ok=_REFUSED)
         # It is refused when an immutable field differs. Then only the declared fields count.

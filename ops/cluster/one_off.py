@@ -56,7 +56,8 @@ def run_once(
         require("kubectl")
     name = f"{row}-run-{secrets.token_hex(3)}"
     (container,) = spec.containers
-    container.stdin = container.stdinOnce = has_input
+    container.stdin = has_input
+    container.stdinOnce = has_input
     container.tty = is_terminal
     spec.restartPolicy = "Never"
     run = OneOff(cluster, name, container.name)

@@ -63,12 +63,16 @@ def pod_for(template: Manifest, command: Sequence[str], entrypoint: str = "") ->
     """
     spec = cast("PodSpec", PodSpec.from_dict(template))
     container = spec.containers[0]
-    container.startupProbe = container.readinessProbe = container.livenessProbe = None
-    container.lifecycle = container.ports = None
+    container.startupProbe = None
+    container.readinessProbe = None
+    container.livenessProbe = None
+    container.lifecycle = None
+    container.ports = None
     container.args = verbatim(command)
     if entrypoint:
         container.command = verbatim([entrypoint])
     spec.containers = [container]
-    spec.tolerations = spec.topologySpreadConstraints = None
+    spec.tolerations = None
+    spec.topologySpreadConstraints = None
     spec.priorityClassName = SERVING  # No pod of ours has a higher one, so none takes its place.
     return spec

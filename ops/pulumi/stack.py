@@ -105,7 +105,8 @@ class Stack:
             draft = copy.copy(self)
             draft.settings = copy.copy(self.settings)
             draft.engine = copy.copy(self.engine)
-            draft.settings.file = draft.engine.settings_file = file
+            draft.settings.file = file
+            draft.engine.settings_file = file
             yield draft
 
     def forget(self) -> None:
