@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
 from lightkube.models.batch_v1 import JobSpec
@@ -94,16 +95,7 @@ def _is_for(job: Job, variables: Mapping[str, str]) -> bool:
 
 def _follow(cluster: Cluster, job: Job, report: Report) -> str:
     """Say when each step begins, and return what the steps have said."""
-
-    def is_under_way(pods: Sequence[Pod]) -> bool:
-        """Its steps are init containers, so its pod is Pending while they work."""
-        if pods:
-            return any(state_of(one).running for pod in pods for one in container_statuses(pod))
-        is_busy = any(other.status and other.status.active for other in cluster.all(Job))
-        if is_busy:
-            report("waiting until another backup or test has ended")
-        return is_busy
-
+    is_under_way = partial(_is_under_way, cluster, report)
     reported = 0
     title = name_of(job).removesuffix("-now")
     for now in job_runs.follow(
@@ -116,6 +108,16 @@ def _follow(cluster: Cluster, job: Job, report: Report) -> str:
     if now.has_failed:
         raise _failure(cluster, now.pods)
     return _quoted("".join(cluster.log(name_of(now.pods[0]), container=step) for step in steps))
+
+
+def _is_under_way(cluster: Cluster, report: Report, pods: Sequence[Pod]) -> bool:
+    """Its steps are init containers, so its pod is Pending while they work."""
+    if pods:
+        return any(state_of(one).running for pod in pods for one in container_statuses(pod))
+    is_busy = any(other.status and other.status.active for other in cluster.all(Job))
+    if is_busy:
+        report("waiting until another backup or test has ended")
+    return is_busy
 
 
 def _begun_steps(pods: Sequence[Pod]) -> list[str]:

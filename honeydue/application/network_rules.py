@@ -61,7 +61,8 @@ def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
     """Name of each policy → the workload that needs it, and its spec."""
     deny: Policy = {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]}
     policies = {"default-deny": (_EVERYBODY, deny)}
-    for title, workload, spec in (*_outgoing(settings), *_incoming(settings.services)):
+    table = settings.services
+    for title, workload, spec in (*_outgoing(settings), *_from_traefik(table), *_from_rows(table)):
         digest = content_hash({"spec": json.dumps(spec, sort_keys=True)})
         policies[f"allow-{title}-{digest}"] = workload, spec
     return policies
@@ -85,7 +86,7 @@ def _outgoing(settings: Settings) -> Iterator[tuple[str, str, Policy]]:
         yield "ports", _EVERYBODY, {"pod_selector": {}, "policy_types": ["Egress"], "egress": rules}
 
 
-def _incoming(table: Table) -> Iterator[tuple[str, str, Policy]]:
+def _from_traefik(table: Table) -> Iterator[tuple[str, str, Policy]]:
     # Traefik by its addresses, as policies cannot select pods in the host's network: the node's
     # private one (what host-gw or a masquerading kube-proxy would show) and flannel's.
     flannel: list[Peer] = [{"ip_block": {"cidr": cidr}} for cidr in flannel_addresses()]
@@ -93,6 +94,9 @@ def _incoming(table: Table) -> Iterator[tuple[str, str, Policy]]:
     asked |= {entry.callee for row in table.values() for entry in row.middlewares if entry.callee}
     if asked:
         yield "traefik", _EVERYBODY, _ingress(asked, [_NODES, *flannel])
+
+
+def _from_rows(table: Table) -> Iterator[tuple[str, str, Policy]]:
     calls = {pod.name: pod.calls for pod in services.with_pre_deploy_jobs(table) if pod.calls}
     if services.has_redis(table):  # A new pod replicates the old one, and then the other way round.
         calls[REDIS.name] = (REDIS.name,)

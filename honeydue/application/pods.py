@@ -270,17 +270,19 @@ def _secret_files(service: Service, secret: pulumi.Input[str], keys: Sequence[st
         paths = dict(zip(keys, keys, strict=True))
         for path in [path for path in single if path.startswith(f"{folder}/")]:
             paths[posixpath.relpath(path, folder)] = single.pop(path)
-        name = f"secrets-{number}"
-        items: list[core.KeyToPathArgsDict] = [{"key": paths[path], "path": path} for path in paths]
-        volume: core.VolumeArgsDict = {
-            "name": name,
-            "secret": {"secret_name": secret, "items": items},
-        }
-        mounts.append((volume, [_at(name, folder)]))
+        mounts.append(_secret_folder(f"secrets-{number}", folder, secret, paths))
     if single:
         places = [_at("secrets", path, key) for path, key in single.items()]
         mounts.append(({"name": "secrets", "secret": {"secret_name": secret}}, places))
     return mounts
+
+
+def _secret_folder(
+    name: str, folder: str, secret: pulumi.Input[str], keys: dict[str, str]
+) -> Mount:
+    """Mount a folder. `keys`: the path of each file in it → its key in the Secret."""
+    items: list[core.KeyToPathArgsDict] = [{"key": keys[path], "path": path} for path in keys]
+    return {"name": name, "secret": {"secret_name": secret, "items": items}}, [_at(name, folder)]
 
 
 def _spread(name: str) -> core.TopologySpreadConstraintArgsDict:

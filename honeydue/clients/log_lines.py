@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Final
 from urllib.parse import quote, quote_plus
 
@@ -50,15 +50,7 @@ def last_log_lines(cluster: Kubernetes, pod: str, mask: Mask, count: int = 3) ->
 
 def masking(cluster: Kubernetes) -> Mask:
     """Masks the values of the cluster's Secrets, and credentials in URLs."""
-    values = {
-        line.strip()
-        for secret in cluster.all(Secret)
-        for key, value in (secret.data or {}).items()
-        # The backups' Secrets also have plain names, such as that of the database.
-        if not name_of(secret).startswith("database-") or re.search("PASSWORD|KEY", key)
-        for line in base64.b64decode(value).decode(errors="replace").splitlines()
-        if len(line.strip()) >= _SHORTEST and not line.startswith("-----")
-    }
+    values = {line for secret in cluster.all(Secret) for line in _secret_lines(secret)}
     spellings = {spelling for value in values for spelling in _spellings(value)}
     known = re.compile("|".join(map(re.escape, sorted(spellings, key=len, reverse=True))))
 
@@ -67,6 +59,16 @@ def masking(cluster: Kubernetes) -> Mask:
         return sanitize(_CREDENTIALS.sub(r"\1:[secret]", text))
 
     return mask
+
+
+def _secret_lines(secret: Secret) -> Iterator[str]:
+    for key, value in (secret.data or {}).items():
+        # The backups' Secrets also have plain names, such as that of the database.
+        if name_of(secret).startswith("database-") and not re.search("PASSWORD|KEY", key):
+            continue
+        for line in base64.b64decode(value).decode(errors="replace").splitlines():
+            if len(line.strip()) >= _SHORTEST and not line.startswith("-----"):
+                yield line.strip()
 
 
 def _spellings(value: str) -> set[str]:

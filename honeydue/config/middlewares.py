@@ -68,10 +68,10 @@ def errors(service: Service, table: Table) -> Iterator[Error]:
         elif entry.kind in _USERS and not entry.secret:
             fix = Advice(f"write {entry.kind}: {{ secret: NAME }}, with a name in honeydue:secrets")
             yield place, "must name its list of users as a secret", fix
-        elif entry.callee and entry.callee in table and not table[entry.callee].port:
-            yield place, f"names {entry.callee}, which has no port", Advice("give that row a port")
         elif entry.callee and entry.callee not in table:
             yield place, f"names {entry.callee}, and there is no such row", CORRECT_IT
+        elif entry.callee and not table[entry.callee].port:
+            yield place, f"names {entry.callee}, which has no port", Advice("give that row a port")
         elif not _gets_requests(entry, service, table):
             hosts = ", ".join(service.hosts) or "none"
             yield place, f"would get no request. The hosts of this row: {hosts}", CORRECT_IT

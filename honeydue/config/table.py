@@ -253,8 +253,12 @@ def _files(service: Service) -> Iterator[Error]:
         elif around and not (file.secret and service.files[around[0]].secrets):
             cause = f"is inside of {around[0]}, where only a secret can be"
             yield ("files", path), cause, Advice("take another path")
-        elif file.secrets and not (service.secrets or service.database or REDIS in service.calls):
+        elif file.secrets and not _has_secrets(service):
             yield ("secrets",), f"is missing, so the folder {path} would be empty", "all"
+
+
+def _has_secrets(service: Service) -> bool:
+    return bool(service.secrets or service.database or REDIS in service.calls)
 
 
 def _variables(service: Service) -> Iterator[Error]:

@@ -131,9 +131,7 @@ async def wait(
 
     `project`: as it was when this run began.
     """
-    if project is None:
-        return ids
-    if all(name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS for name in ids):
+    if project is None or all(_is_old(project, name) for name in ids):
         return ids
     joined = _joined_servers()
     if not (names := [name for name in ids if ids[name] not in joined]):
@@ -144,6 +142,10 @@ async def wait(
         left = BOOT_SECONDS - min(new.values())
         await asyncio.to_thread(_wait, api, [*new], left, agent_key)
     return ids
+
+
+def _is_old(project: Project, name: str) -> bool:
+    return name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS
 
 
 def _joined_servers() -> set[str]:
