@@ -193,7 +193,8 @@ case $1 in
     wait $! || { uniq gave-way; exit 1; }
     ;;
   store)
-    restic cat config --no-lock > /dev/null || [ $? != 10 ] || restic init # 10: there is none yet
+    # 10: there is no repository yet. The next command reports any other error.
+    restic cat config --no-lock > /dev/null 2>&1 || [ $? != 10 ] || restic init
     restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)
     restic backup --quiet --stdin --stdin-filename=database --tag="$(cat size)" \
       --tag="purpose=${PURPOSE:-nightly}" < database

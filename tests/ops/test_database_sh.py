@@ -119,7 +119,10 @@ def test_backup_restores_every_row_and_is_encrypted_in_the_bucket(
     server.ask('CREATE TABLE tasks (task text); CREATE SCHEMA "EXTENSION"')
     for row in rows:
         server.ask(f"INSERT INTO tasks VALUES ('{row}')")
-    assert "stored" in pods.job("dump", "store")
+    first = pods.job("dump", "store")
+    assert "stored" in first
+    assert "Fatal" not in first
+    assert "wrong password" in pods.step("store", RESTIC_PASSWORD="another").stdout
     stored = b"".join(file.read_bytes() for file in pods.bucket.rglob("*") if file.is_file())
     assert b"PGDMP" not in stored
     server.ask("DELETE FROM tasks")
