@@ -8,13 +8,12 @@ from typing import Any, Final
 from pydantic import BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 
-from honeydue.config import changes, middlewares, services
+from honeydue.config import changes, middlewares, services, sides
 from honeydue.config.database import Connection
 from honeydue.config.hashing import content_hash
 from honeydue.config.images import Digests
 from honeydue.config.services import REDIS, Service
 from honeydue.config.settings import Settings
-from honeydue.release import sides
 
 KEPT: Final = 30
 """So many records are kept, and their images."""

@@ -5,13 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from honeydue.config import changes
+from honeydue.config import changes, sides
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Config
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record, Release
 

@@ -26,11 +26,11 @@ from honeydue.clients import jobs, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
 from honeydue.clients.waiting import Report
-from honeydue.config import middlewares, mode
+from honeydue.config import middlewares, mode, sides
 from honeydue.config.parsing import read_table
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.release import begin, drift, pruning, sides, smoke_test, store, succession
+from honeydue.release import begin, drift, pruning, smoke_test, store, succession
 from honeydue.release.background import Background
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release

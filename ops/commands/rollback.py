@@ -8,9 +8,8 @@ from typing import Annotated
 import typer
 
 from honeydue.clients.cloudflare import Cloudflare
-from honeydue.config import changes
+from honeydue.config import changes, sides
 from honeydue.errors import OpsError
-from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Record
 from honeydue.release.rollback import choose_record, plan_rollback, with_people

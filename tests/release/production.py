@@ -11,11 +11,10 @@ from functools import cache
 from hashlib import sha256
 from typing import Any, Final, Literal
 
-from honeydue.config import changes
+from honeydue.config import changes, sides
 from honeydue.config.changes import Config
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
-from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.record import History, Release
 from honeydue.release.rollback import choose_record, plan_rollback

@@ -15,10 +15,9 @@ import hypothesis
 import pytest
 from hypothesis import strategies
 
-from honeydue.config import changes
+from honeydue.config import changes, sides
 from honeydue.config.changes import Config
 from honeydue.errors import OpsError
-from honeydue.release import sides
 from honeydue.release.plan import Plan
 from honeydue.release.summary import summarize
 from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited

@@ -7,9 +7,8 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config import messages
+from honeydue.config import messages, sides
 from honeydue.config.settings import Settings
-from honeydue.release import sides
 from honeydue.release.record import KEPT
 from honeydue.release.summary import summarize
 from tests.release.production import FIRST, PASSWORD, USERS, Production, edited
