@@ -11,9 +11,9 @@ from typing import Any, Final, TypeVar
 
 from pydantic import ValidationError
 
-from honeydue.config import checks, preset, services, stacks, table, validators
+from honeydue.config import checks, preset, services, sides, stacks, table, validators
 from honeydue.config.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
-from honeydue.config.database import PARTS, DatabaseSettings
+from honeydue.config.database import DatabaseSettings
 from honeydue.config.dns import DnsSettings
 from honeydue.config.images import App
 from honeydue.config.messages import SettingsError, explain, fields, is_secret
@@ -21,7 +21,6 @@ from honeydue.config.services import Service, Table
 from honeydue.config.settings import Settings
 
 _NO_ZONE: Final = "zone.invalid"
-_PLAIN: Final = {("redis",), *(("database", part) for part in PARTS if part != "password")}
 OneSection = TypeVar("OneSection", bound=Section)
 
 
@@ -171,14 +170,20 @@ def wrongly_encrypted(written: Mapping[str, object]) -> Iterator[Error]:
     """Secrets that anybody can read in the settings file, and encrypted plain values."""
     secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
     for place, value in _values({_short(key): section for key, section in written.items()}):
-        if not isinstance(value, dict):
-            if value and (names_in(place) in secrets or place[0] == "secrets"):
+        is_encrypted = isinstance(value, dict)
+        if names_in(place) in secrets or place[0] == "secrets":
+            if value and not is_encrypted:
                 yield place, "is not encrypted; if it was ever committed, revoke it", ""
-        elif place[0] in ("environment", "services"):
-            cause = "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets"
-            yield place, cause, REMOVE
-        elif _PLAIN & {place[:1], place}:
-            yield place, "is encrypted, but is no secret: a rollback would write it in clear", ""
+        elif is_encrypted:
+            yield from _needed_in_clear(place)
+
+
+def _needed_in_clear(place: Place) -> Iterator[Error]:
+    if place[0] in ("environment", "services"):
+        cause = "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets"
+        yield place, cause, REMOVE
+    elif sides.is_of_a_release(f"honeydue:{'.'.join(names_in(place))}"):
+        yield place, "is encrypted, but is no secret: a rollback would write it in clear", ""
 
 
 def _misread(spelled: Mapping[str, object], given: Mapping[str, object]) -> Iterator[Error]:

@@ -37,6 +37,11 @@ OF_A_RELEASE: Final = (
 """A rollback brings these back. All others are infrastructure, apart from IMAGES."""
 
 
+def is_of_a_release(path: str) -> bool:
+    """Return True when a rollback brings this setting back, such as `honeydue:redis.memory`."""
+    return any(f"{path}.".startswith(f"{own}.") for own in OF_A_RELEASE)
+
+
 def release_of(config: Config) -> dict[str, Any]:
     """Return the settings that belong to the release."""
     return applied({}, {path: value(config, path) for path in OF_A_RELEASE})

@@ -122,6 +122,8 @@ def test_each_value_must_be_encrypted_or_not_whatever_its_neighbours_are() -> No
     written = {
         "docker:registryAuth": [{"password": "in-clear"}],
         "honeydue:database": {"host": encrypted, "password": encrypted, "ca": encrypted},
+        "honeydue:dns": {"adminHosts": [encrypted], "zoneId": encrypted},
+        "honeydue:inherited": encrypted,
         "honeydue:environment": {"DB_HOST": encrypted, "DB_PORT": 5432},
         "honeydue:secrets": {"SECRET_KEY": encrypted, "STRIPE_KEY": "in-clear"},
     }
@@ -129,7 +131,9 @@ def test_each_value_must_be_encrypted_or_not_whatever_its_neighbours_are() -> No
         parse("prod", CONFIG, written=written)
     assert [problem.setting for problem in caught.value.problems] == [
         "docker:registryAuth[0].password",
+        "honeydue:database.ca",
         "honeydue:database.host",
+        "honeydue:dns.adminHosts[0]",
         "honeydue:environment.DB_HOST",
         "honeydue:secrets.STRIPE_KEY",
     ]
