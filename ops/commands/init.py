@@ -91,15 +91,17 @@ def _open(stack: Stack) -> None:
 
 
 def _show_next_steps(stack: Stack) -> None:
+    folder = "" if Path.cwd() == stack.folder else f" -C {shlex.quote(str(stack.folder))}"
     if not stack.outputs():
         print(_LOCATION.format(stack.settings.location, ", ".join(ZONES)))
     if stack.settings.get(questions.BACKUP_PASSWORD):
         print("\nWithout their password nobody can read the backups. To copy it to a safe place:")
-        print(f"    pulumi config get --stack {stack.name} --path {questions.BACKUP_PASSWORD}")
+        print(
+            f"    pulumi{folder} config get --stack {stack.name} --path {questions.BACKUP_PASSWORD}"
+        )
     print(f"\nKeep the settings (git add {stack.settings.file.name}), then:")
     if passphrase.VALUE not in os.environ and passphrase.FILE in os.environ:
         print(f"    export {passphrase.FILE}={os.environ[passphrase.FILE]}")
-    folder = "" if Path.cwd() == stack.folder else f" -C {shlex.quote(str(stack.folder))}"
     if stack.name == stacks.PRODUCTION:
         print(f"    pulumi{folder} stack select {stack.name}")
     print(f"    pulumi{folder} up --stack {stack.name}")
