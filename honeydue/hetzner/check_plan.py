@@ -125,7 +125,7 @@ async def describe_new(
     new = {
         node.name: (node.server_type, cluster.location_of(node))
         for node in cluster.nodes
-        if node.name not in project.names
+        if node.name in new_servers(cluster) - project.names
     }
     if new:
         with suppress(OpsError):

@@ -111,6 +111,16 @@ def check(*, keys_known: bool) -> None:
         asyncio.run(check_plan.check(project(), settings.cluster, settings.k3s, pki, client()))
 
 
+@pytest.mark.usefixtures("hetzner")
+def test_a_lost_server_has_no_price_because_up_does_not_create_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES[1:]))
+    with mock.patch.object(pulumi.log, "info") as info:
+        check(keys_known=True)
+    assert "EUR 5.99 a month" in info.call_args.args[0]
+
+
 def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
     hetzner.ask("POST", "/servers", {"name": "honeydue-1", **BASE})  # somebody else's
     check(keys_known=False)
