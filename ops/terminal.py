@@ -35,7 +35,8 @@ QUIET_SECONDS: Final = 2
 SPINNER_SECONDS: Final = 0.4
 """The same in a terminal, where a spinner for each request would flicker."""
 _console: Final = Console(markup=False, emoji=False, highlight=False, soft_wrap=True)
-_waits: Final[list[Live]] = []
+_waits: Final[dict[Live, Timer]] = {}
+"""The spinner of each wait → the timer that starts it."""
 
 
 def has_colors() -> bool:
@@ -99,12 +100,12 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
         with suppress(OSError):
             live.start(refresh=True)
 
-    _waits.append(live)
     try:
-        with hiding_waits(), _after(SPINNER_SECONDS, start):
+        with hiding_waits(), _after(SPINNER_SECONDS, start) as timer:
+            _waits[live] = timer
             yield lambda line: live.update(_last_line(line))
     finally:
-        _waits.remove(live)
+        _waits.pop(live, None)
         with suppress(OSError):
             live.stop()
 
@@ -139,7 +140,9 @@ def _last_line(line: str) -> Table:
 
 def read_line(prompt: str) -> str:
     """Ask during a wait, whose line would draw over the question."""
-    for live in _waits:
+    for live, timer in [*_waits.items()]:
+        timer.cancel()
+        timer.join()
         live.stop()
     return input(prompt)
 

@@ -28,9 +28,11 @@ def showing_waits(display: Display) -> Iterator[None]:
         _display.reset(token)
 
 
-def hiding_waits() -> AbstractContextManager[None]:
+@contextmanager
+def hiding_waits() -> Iterator[None]:
     """Show no `waiting_for` in a block that reports its own progress, or must print nothing."""
-    return showing_waits(nullcontext)
+    with showing_waits(nullcontext):
+        yield
 
 
 @contextmanager

@@ -20,7 +20,7 @@ from lightkube.resources.core_v1 import Pod
 from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, Kubernetes
 from honeydue.clients.log_lines import masking
 from honeydue.clients.objects import container_statuses, has_ended, label, name_of, state_of
-from honeydue.clients.waiting import waiting_for
+from honeydue.clients.waiting import hiding_waits, waiting_for
 from honeydue.config.services import PRE_DEPLOY
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog, LogLine
@@ -114,6 +114,7 @@ class Reader:
         sys.stdout.flush()
         return count
 
+    @hiding_waits()  # It says once that the cluster is silent.
     def follow(self, containers: list[Container]) -> None:
         """Until Ctrl-C."""
         arrived: SimpleQueue[Entry] = SimpleQueue()

@@ -32,7 +32,7 @@ from honeydue.config.services import RUN
 from honeydue.errors import NoAnswerError, OpsError
 from ops.cluster.container_log import ContainerLog
 from ops.cluster.kubectl import started_kubectl
-from ops.terminal import note
+from ops.terminal import QUIET_SECONDS, note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod
 _TRIES: Final = 10
@@ -62,16 +62,17 @@ def run_once(
     spec.restartPolicy = "Never"
     run = OneOff(cluster, name, container.name)
     delete_ended(cluster)
-    with hiding_waits():  # A spinner would draw over the command's last line.
-        try:
-            run.create({NAME: row + RUN}, spec, variables or {})
-            run.wait_for_its_start()
+    try:
+        run.create({NAME: row + RUN}, spec, variables or {})
+        run.wait_for_its_start()
+        with hiding_waits():  # A spinner would draw over the command's last line.
             if is_terminal:
                 run.attach_the_terminal()
             else:
                 run.copy_output(with_input=is_piped)
             return run.exit_code()
-        finally:
+    finally:
+        with hiding_waits():
             run.delete()
 
 
@@ -123,8 +124,10 @@ class OneOff:
     def wait_for_its_start(self) -> None:
         began = time.monotonic()
         while not _has_started(pod := self._pod()):
-            if time.monotonic() - began > 5:
+            waited = time.monotonic() - began
+            if waited > QUIET_SECONDS:
                 self._note_once(f"Waiting for the pod {self._name} …")
+            if waited > 5:
                 events = self._cluster.all(Event, fields={"involvedObject.name": self._name})
                 if problem := diagnose_pod(pod, events):
                     what = sanitize(f"its pod does not start: {problem.cause}: {problem.message}")

@@ -18,7 +18,7 @@ import httpx
 import typer
 
 from honeydue.clients.log_lines import plain
-from honeydue.clients.waiting import hiding_waits
+from honeydue.clients.waiting import hiding_waits, waiting_for
 from honeydue.errors import OpsError
 from ops.command import Commands
 from ops.local_files import local_folder
@@ -63,13 +63,11 @@ def watch(
     if not address:
         fix = "copy the ping URL of your check: docs/book/10-what-can-go-wrong.md#who-wakes-you"
         raise OpsError(f"{PING_URL} is not set, so nobody can be told", fix)
-    verdict, text = _look(stack)
     if test:
-        _send_a_test(address, verdict, text)
-    elif verdict != "well":
-        time.sleep(AGAIN)
-        stack.forget()
         verdict, text = _look(stack)
+        _send_a_test(address, verdict, text)
+    else:
+        verdict, text = _look_twice(stack)
     armed = local_folder() / f"watch-{hashlib.sha256(address.encode()).hexdigest()[:16]}"
     if verdict == "unknown" and not armed.exists():
         _report(address, SIGNALS["not well"], f"This machine has never seen production.\n\n{text}")
@@ -83,8 +81,7 @@ def watch(
 def _look(stack: Stack) -> tuple[str, str]:
     """The verdict, and the text of `status`."""
     try:
-        with hiding_waits():  # cron would send each line by mail.
-            status = read(stack)
+        status = read(stack)
     except OpsError as error:
         return "unknown", f"error: {error}"
     # Log lines can name users, and leave production nowhere else.
@@ -92,11 +89,23 @@ def _look(stack: Stack) -> tuple[str, str]:
     return status.verdict, plain(screen(replace(status, findings=findings)))
 
 
+@hiding_waits()  # cron would send each line by mail.
+def _look_twice(stack: Stack) -> tuple[str, str]:
+    """Look a second time unless production is well."""
+    verdict, text = _look(stack)
+    if verdict == "well":
+        return verdict, text
+    time.sleep(AGAIN)
+    stack.forget()
+    return _look(stack)
+
+
 def _send_a_test(address: str, verdict: str, text: str) -> None:
     if verdict == "unknown":
         print(text)
         raise OpsError("this machine cannot see production", "correct that, then run this again")
-    _report(address, SIGNALS["not well"], "This is a test of the alarm, by `ops watch --test`.")
+    with waiting_for("Healthchecks"):
+        _report(address, SIGNALS["not well"], "This is a test of the alarm, by `ops watch --test`.")
     print('Healthchecks now sends you a message that the check is "down".')
     if sys.stdin.isatty() and not confirmed("Has it arrived?", yes=False):
         fix = "switch an integration on for this check at Healthchecks, then run this again"

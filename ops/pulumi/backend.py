@@ -94,6 +94,7 @@ class Backend:
             return locked
         return None
 
+    @waiting_for("pulumi")
     def unlock(self) -> None:
         """Remove the lock of a run that was killed, as `pulumi cancel` does."""
         with explained(self._cli.stack):

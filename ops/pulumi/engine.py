@@ -10,7 +10,7 @@ import signal
 import tempfile
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import chdir, contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, chdir, contextmanager, nullcontext, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -145,9 +145,13 @@ class Engine:
             if on_event:
                 on_event(event)
 
-        show = self._write_to_log if quiet else _print
-        color = "always" if has_colors() and not quiet else "never"
-        wait = waiting_for("pulumi") if quiet else nullcontext()
+        show: Callable[[str], None] = _print
+        color = "always" if has_colors() else "never"
+        wait: AbstractContextManager[None] = nullcontext()
+        if quiet:
+            show = self._write_to_log
+            color = "never"
+            wait = waiting_for("pulumi")
         with explained(self._cli.stack), wait, _pulumi_ends_first():
             try:
                 return run(on_event=watch, on_output=show, on_error=show, color=color, **options)
