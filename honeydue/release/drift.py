@@ -23,7 +23,7 @@ from lightkube.resources.core_v1 import Service
 from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Manifest, name_in, path
+from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Answer, Manifest, name_in, path
 from honeydue.clients.log_lines import sanitize
 
 WORKLOADS: Final = ("Deployment", "CronJob")
@@ -164,14 +164,19 @@ def _compare_one(
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
     fields = [*_differences(declared, live["metadata"], whole=False, at="object")]
     if any(_differences(manifest, live, whole=True)):  # Perhaps only by its defaults.
-        method = "PUT" if is_whole else APPLY
-        force = "" if is_whole else "&force=true"
-        dry_run = f"{where}?dryRun=All&{_AS_PULUMI}{force}"
-        answer = cluster.request(method, dry_run, manifest, also_ok=_REFUSED)
+        answer = _dry_run(cluster, where, manifest, is_whole=is_whole)
         # It is refused when an immutable field differs. Then only the declared fields count.
         expected = answer.json if answer.ok else manifest
         fields[:0] = _differences(expected, live, whole=answer.ok)
     return Drift(kind, where, manifest, live, fields, is_whole, entry["urn"]) if fields else None
+
+
+def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool) -> Answer:
+    """Ask the API server what it would make of the manifest."""
+    url = f"{where}?dryRun=All&{_AS_PULUMI}"
+    if is_whole:
+        return cluster.request("PUT", url, manifest, also_ok=_REFUSED)
+    return cluster.request(APPLY, f"{url}&force=true", manifest, also_ok=_REFUSED)
 
 
 def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iterator[str]:
