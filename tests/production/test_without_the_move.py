@@ -21,7 +21,9 @@ def test_lint_a_preview_and_status_pass_without_the_move(
     for folder in ("tests", "docs", ".mypy_cache"):
         if (ROOT / folder).exists():
             shutil.copytree(ROOT / folder, checkout / folder)
+    # Earlier tests have deployed their edits of the settings and of the program.
     shutil.copy(operator.checkout / STACK_FILE, checkout)
+    shutil.copytree(operator.checkout / "honeydue", checkout / "honeydue", dirs_exist_ok=True)
     without = Operator(checkout, operator.home)
     (lines,) = re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/moving-in.md").read_text())
     commit = "git init -q; git add -A; git -c user.name=a -c user.email=a@b.c commit -qm all"
