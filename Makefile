@@ -60,10 +60,7 @@ rehearse: $(STAMP) ## preview and deploy the whole production on this machine (S
 test: $(STAMP) ## the program, the commands, and one production's life (IMAGES=1: images too; ALL=1: every test)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal.tools $(IMAGES:%=images)
-	@$(PYTEST) -m "not images$(if $(ALL),, and not long and not gate)"
-ifdef IMAGES
-	@$(PYTEST) -m images
-endif
+	@$(PYTEST) $(if $(ALL),,-m "not (images or long or gate)$(IMAGES:%= or images)")
 
 test-gate: $(STAMP) ## what .ci/run adds: accidents, and the tests on real servers, images and a pod network
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
