@@ -121,7 +121,10 @@ def test_a_lost_server_has_no_price_because_up_does_not_create_it(
     assert "EUR 5.99 a month" in info.call_args.args[0]
 
 
-def test_new_keys_are_refused_when_the_cluster_exists(hetzner: Running) -> None:
+def test_new_keys_are_refused_when_the_cluster_exists(
+    hetzner: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("honeydue.clients.state.resources", list)
     hetzner.ask("POST", "/servers", {"name": "honeydue-1", **BASE})  # somebody else's
     check(keys_known=False)
     make(hetzner, "honeydue-2")
