@@ -122,10 +122,11 @@ async def describe_new(
     """Says what the new servers cost. Warns when they are sold out, or their K3s is old."""
     if not project.ours and (old := end_of_life_warning(k3s)):
         pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && ops init")
+    created = new_servers(cluster) - project.names
     new = {
         node.name: (node.server_type, cluster.location_of(node))
         for node in cluster.nodes
-        if node.name in new_servers(cluster) - project.names
+        if node.name in created
     }
     if new:
         with suppress(OpsError):
