@@ -66,16 +66,12 @@ def watch(
     if test:
         verdict, text = _look(stack)
         _send_a_test(address, verdict, text)
-    else:
-        verdict, text = _look_twice(stack)
-    armed = local_folder() / f"watch-{hashlib.sha256(address.encode()).hexdigest()[:16]}"
-    if verdict == "unknown" and not armed.exists():
-        _report(address, SIGNALS["not well"], f"This machine has never seen production.\n\n{text}")
-    else:
-        _report(address, SIGNALS[verdict], text)
-        armed.touch()
-    if test:
+        _report_verdict(address, verdict, text)
         print(f"The alarm is armed, and production is {verdict}.")
+    else:
+        with hiding_waits():  # cron would send each line by mail.
+            verdict, text = _look_twice(stack)
+            _report_verdict(address, verdict, text)
 
 
 def _look(stack: Stack) -> tuple[str, str]:
@@ -89,7 +85,6 @@ def _look(stack: Stack) -> tuple[str, str]:
     return status.verdict, plain(screen(replace(status, findings=findings)))
 
 
-@hiding_waits()  # cron would send each line by mail.
 def _look_twice(stack: Stack) -> tuple[str, str]:
     """Look a second time unless production is well."""
     verdict, text = _look(stack)
@@ -104,8 +99,7 @@ def _send_a_test(address: str, verdict: str, text: str) -> None:
     if verdict == "unknown":
         print(text)
         raise OpsError("this machine cannot see production", "correct that, then run this again")
-    with waiting_for("Healthchecks"):
-        _report(address, SIGNALS["not well"], "This is a test of the alarm, by `ops watch --test`.")
+    _report(address, SIGNALS["not well"], "This is a test of the alarm, by `ops watch --test`.")
     print('Healthchecks now sends you a message that the check is "down".')
     if sys.stdin.isatty() and not confirmed("Has it arrived?", yes=False):
         fix = "switch an integration on for this check at Healthchecks, then run this again"
@@ -113,6 +107,16 @@ def _send_a_test(address: str, verdict: str, text: str) -> None:
         raise OpsError("no alarm reaches you", fix)
 
 
+def _report_verdict(address: str, verdict: str, text: str) -> None:
+    armed = local_folder() / f"watch-{hashlib.sha256(address.encode()).hexdigest()[:16]}"
+    if verdict == "unknown" and not armed.exists():
+        _report(address, SIGNALS["not well"], f"This machine has never seen production.\n\n{text}")
+    else:
+        _report(address, SIGNALS[verdict], text)
+        armed.touch()
+
+
+@waiting_for("Healthchecks")
 def _report(address: str, signal: str, text: str) -> None:
     """No error names the address: whoever knows it can report, too."""
     try:

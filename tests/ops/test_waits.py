@@ -28,6 +28,7 @@ REQUESTS: Final[dict[str, Callable[[], object]]] = {
     "the registry": lambda: Credentials("registry.test", "anna", "token").answers("GET", "/v2/"),
     "the public URLs": lambda: urls.check([urls.UrlCheck("api", NOBODY)]),
     "the list of K3s's releases": lambda: k3s.published("v1.36.6+k3s1"),
+    "Healthchecks": lambda: watch._report(NOBODY, "", "well"),
     "git": lambda: processes.run("git", "--version"),
 }
 
