@@ -51,7 +51,9 @@ def command(name: str) -> Any:
     if name in _KNOW_THE_MOVE:
         import_module(_MOVE).install()
     module = import_module(_MOVE if name == "move" else f"ops.commands.{name}")
-    return typer.main.get_command(module.app)
+    loaded = typer.main.get_command(module.app)
+    loaded.help = loaded.help or COMMANDS[name]
+    return loaded
 
 
 class _LazyGroup(TyperGroup):

@@ -60,6 +60,7 @@ def test_help_suggestions_and_completion_work_in_any_folder(tmp_path: Path) -> N
     (tmp_path / "ops").mkdir()  # The application may have a folder of that name.
     (tmp_path / "ops/__init__.py").touch()
     assert "--canary" in ops("deploy", "-h", folder=tmp_path).stdout
+    assert cli.COMMANDS["database"] in ops("database", "-h", folder=tmp_path).stdout
     assert "Did you mean 'deploy'?" in ops("deplyo", folder=tmp_path).stderr
     assert "Did you mean 'restart'?" in ops("nodes", "restrt", folder=tmp_path).stderr
     typed = {"_OPS_COMPLETE": "complete_bash", "COMP_WORDS": "ops roll", "COMP_CWORD": "1"}
