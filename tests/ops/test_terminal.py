@@ -22,6 +22,18 @@ with terminal.waiting("Pulumi makes its preview") as describe:
     terminal.say("| [/red] :smile: of a pod")
 print(terminal.table(["a", "b"], [["[red]long", "x"]]))
 """
+QUESTION: Final = """
+import builtins, time
+from ops import terminal
+
+def answer_slowly(prompt):
+    print(prompt, flush=True)
+    time.sleep(2 * terminal.SPINNER_SECONDS)
+
+builtins.input = answer_slowly
+with terminal.waiting("Pulumi makes its preview"):
+    terminal.read_line("Go on?")
+"""
 POD: Final = "| [/red] :smile: of a pod"
 TABLE: Final = ["a          b", "[red]long  x"]
 
@@ -31,15 +43,25 @@ def test_without_a_terminal_a_wait_is_one_plain_line() -> None:
     assert output.splitlines() == ["Pulumi makes its preview …", POD, *TABLE]
 
 
-def test_a_terminal_shows_the_wait_with_a_bar_and_takes_no_text_for_markup() -> None:
+def on_a_terminal(program: str) -> str:
     ours, theirs = os.openpty()
     shell = os.environ | {"TERM": "xterm", "COLUMNS": "100"}
     output = b""
-    with subprocess.Popen([sys.executable, "-c", WAIT], stdout=theirs, env=shell):
+    with subprocess.Popen([sys.executable, "-c", program], stdout=theirs, env=shell):
         os.close(theirs)
         with suppress(OSError):  # Linux says so that it has ended.
             while more := os.read(ours, 4096):
                 output += more
     os.close(ours)
+    return plain(output.decode())
+
+
+def test_a_terminal_shows_the_wait_with_a_bar_and_takes_no_text_for_markup() -> None:
+    output = on_a_terminal(WAIT)
     for shown in ("Pulumi makes its preview", "━", "api: 1 of 2 ready [bold]", POD, *TABLE):
-        assert shown in plain(output.decode())
+        assert shown in output
+
+
+def test_a_wait_does_not_draw_over_a_question() -> None:
+    _, after_the_question = on_a_terminal(QUESTION).split("Go on?")
+    assert "Pulumi" not in after_the_question
