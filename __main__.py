@@ -11,7 +11,7 @@ from honeydue.clients.registry import read_only_credentials
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
 from honeydue.cloudflare.provider import cloudflare_provider
-from honeydue.errors import hide_interrupt_traceback
+from honeydue.errors import hide_abandoned_program
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
 from honeydue.hetzner.provider import hetzner_provider
@@ -26,7 +26,7 @@ from honeydue.release.begin import read_plan
 from honeydue.release.run import ReleaseRun
 from honeydue.release.smoke_test import public_urls
 
-hide_interrupt_traceback()
+hide_abandoned_program()
 warn_of_a_newer_cli()
 plan = read_plan()
 settings = plan.settings

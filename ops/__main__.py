@@ -24,7 +24,6 @@ def main() -> int:
     # that we start, or close them (grpc issues 19208 and 37642). It reads this when it is imported.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
-    hide_abandoned_program()
     try:
         from ops import cli  # noqa: PLC0415 - after the lines above
 
@@ -34,19 +33,6 @@ def main() -> int:
             f"error: this Python lacks the package {error.name}\n"
             "  fix: make setup && source .venv/bin/activate"
         )
-
-
-def hide_abandoned_program() -> None:
-    """After a failed step, Pulumi's engine can end before the program does. The Automation API
-    then abandons its own coroutines, and Python prints a stack trace when it collects them."""
-    show = sys.unraisablehook
-
-    def hook(unraisable: "sys.UnraisableHookArgs") -> None:
-        trace = unraisable.exc_traceback
-        if not (trace and "/pulumi/runtime/" in trace.tb_frame.f_code.co_filename):
-            show(unraisable)
-
-    sys.unraisablehook = hook
 
 
 if __name__ == "__main__":

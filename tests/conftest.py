@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
-from ops.__main__ import hide_abandoned_program
+from honeydue.errors import hide_abandoned_program
 from rehearsal.tools import binaries
 from tests.registry.forge import forge, forge_home
 

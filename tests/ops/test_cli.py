@@ -1,7 +1,5 @@
 from __future__ import annotations
 
-import asyncio
-import gc
 import os
 import re
 import subprocess
@@ -10,11 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pulumi.runtime.stack import run_pulumi_func
 
 from honeydue.errors import OpsError
 from ops import cli, command
-from ops.__main__ import hide_abandoned_program
 from ops.pulumi.stack import Stack
 from tests.ops.production import Production
 
@@ -87,18 +83,3 @@ def test_after_make_down_each_command_says_make_rehearse(
 def test_a_fix_can_be_pasted_in_the_folder_of_the_application(tmp_path: Path) -> None:
     fix = Stack("prod", tmp_path / "a b").addressed("pulumi config set x y, then: `pulumi up`")
     assert fix == f"pulumi -C '{tmp_path}/a b' config set x y, then: `pulumi up`"
-
-
-def test_a_run_that_pulumi_has_abandoned_prints_no_stack_trace(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    shown: list[object] = []
-    monkeypatch.setattr(sys, "unraisablehook", shown.append)
-    hide_abandoned_program()
-    loop = asyncio.new_event_loop()
-    run = loop.create_task(run_pulumi_func(lambda: asyncio.sleep(60)))
-    loop.run_until_complete(asyncio.wait([run], timeout=0.01))
-    loop.close()
-    del run
-    gc.collect()
-    assert shown == []

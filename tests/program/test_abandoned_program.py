@@ -1,0 +1,50 @@
+"""After a failed step, Pulumi ends the program at any moment. None may print a stack trace."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+ENDINGS = {
+    "an interrupt while it starts": "raise KeyboardInterrupt",
+    "an interrupt while it waits": "loop.call_later(0.01, interrupt)",
+    "an interrupt before a task starts": "loop.call_soon(interrupt)",
+    "an interrupt while it exits": "atexit.register(interrupt); sys.exit()",
+    "an engine that has ended": "loop.call_later(0.01, sys.exit)",
+}
+
+
+def errors_of_a_program(ending: str) -> str:
+    """Return the standard error of a run of Pulumi's runtime that has this ending."""
+    script = f"""
+import atexit, contextlib, signal, sys
+from asyncio import new_event_loop, sleep
+from logging import CRITICAL, getLogger
+from honeydue.errors import hide_abandoned_program
+from pulumi.runtime.stack import run_pulumi_func
+
+def interrupt():
+    signal.raise_signal(signal.SIGINT)
+
+hide_abandoned_program()
+getLogger("asyncio").setLevel(CRITICAL)  # as in pulumi-language-python-exec
+with contextlib.closing(new_event_loop()) as loop:
+    {ending}
+    loop.run_until_complete(run_pulumi_func(lambda: sleep(60)))
+"""
+    command = [sys.executable, "-c", script]
+    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    return result.stderr
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_a_program_that_pulumi_abandons_prints_nothing(ending: str) -> None:
+    assert errors_of_a_program(ENDINGS[ending]) == ""
+
+
+def test_a_defect_of_the_program_keeps_its_stack_trace() -> None:
+    errors = errors_of_a_program("atexit.register(lambda: 1 / 0); raise KeyError")
+    assert "KeyError" in errors
+    assert "ZeroDivisionError" in errors
