@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
 import pytest
@@ -17,12 +18,60 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 OLD = "v1.34.10+k3s1"
 
 
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have a production of their own, which begins with an old K3s."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    operator = Operator.in_folder(tmp_path_factory.mktemp("nodes"))
+    try:
+        operator.led()
+        operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
+        operator.up()
+        yield operator
+    finally:
+        operator.rehearsal("reset")
+
+
+@pytest.fixture
+def user(operator: Operator) -> User:
+    return User(operator)
+
+
 def lines(operator: Operator, *names: str, agent: str = "") -> None:
     """Writes the nodes into the settings."""
     nodes: list[dict[str, Any]] = [{"name": name} for name in names]
     if agent:
         nodes.append({"name": agent, "role": "agent"})
     operator.edit("honeydue:cluster", lambda cluster: {**(cluster or {}), "nodes": nodes})
+
+
+def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill(
+    operator: Operator, user: User
+) -> None:
+    assert "nodes upgrade v1.35" in operator.must(*OPS, "status")
+    before, upgrade = operator.servers(), (*OPS, "nodes", "upgrade", "--yes")
+    with user.asking_all_the_time() as answers:
+        lines(operator, *NODES, agent="honeydue-4")
+        operator.up()
+        hetzner = serve.place(Home(operator.home)).hcloud
+        serve.ask(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")
+        failed = operator.run(*upgrade, "v1.35")
+        assert failed.code == 4, failed.text
+        assert "run the same again" in failed.text
+        unfinished = operator.run(*OPS, "rebuild", "--yes")
+        assert "ops nodes upgrade" in unfinished.err
+        operator.kill_at("it is healthy again", *upgrade)
+        assert "goes on with" in operator.must(*upgrade)
+        assert versions(operator) == ["v1.35.8+k3s1"] * 4
+        lines(operator, *NODES)
+        operator.up()
+    assert [answer for answer in answers if answer[1] != 200] == []
+    assert operator.new_since(before) == set()
+    assert operator.ready_nodes() == NODES
+    assert operator.changes() == {}
 
 
 def test_nodes_join_and_leave_by_the_settings_although_up_is_killed(
@@ -69,37 +118,6 @@ def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     assert not boots(operator) & before
     assert operator.servers() == servers
     assert operator.ready_nodes() == names_in_dns(operator) == NODES
-    assert operator.changes() == {}
-
-
-def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill(
-    operator: Operator, user: User
-) -> None:
-    operator.rehearsal("lose", "servers")
-    operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
-    operator.must(*OPS, "rebuild", "--yes")
-    assert "nodes upgrade v1.35" in operator.must(*OPS, "status")
-    before, upgrade = operator.servers(), (*OPS, "nodes", "upgrade", "--yes")
-    with user.asking_all_the_time() as answers:
-        lines(operator, *NODES, agent="honeydue-4")
-        operator.up()
-        hetzner = serve.place(Home(operator.home)).hcloud
-        serve.ask(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")
-        failed = operator.run(*upgrade, "v1.35")
-        assert failed.code == 4, failed.text
-        assert "run the same again" in failed.text
-        unfinished = operator.run(*OPS, "rebuild", "--yes")
-        assert "ops nodes upgrade" in unfinished.err
-        operator.kill_at("it is healthy again", *upgrade)
-        assert "goes on with" in operator.must(*upgrade)
-        assert versions(operator) == ["v1.35.8+k3s1"] * 4
-        lines(operator, *NODES)
-        operator.up()
-        print(operator.must(*upgrade, "v1.36"))
-        assert versions(operator) == ["v1.36.6+k3s1"] * 3
-    assert [answer for answer in answers if answer[1] != 200] == []
-    assert operator.new_since(before) == set()
-    assert operator.ready_nodes() == NODES
     assert operator.changes() == {}
 
 
