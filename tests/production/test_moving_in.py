@@ -133,24 +133,30 @@ def test_another_answer_stops_the_move_until_that_one_is_accepted(mover: Operato
 
 
 def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
-    user, dice = User(mover), random.Random(1)
+    user = User(mover)
+    dice = random.Random(1)
+    back = (*MOVE, "--back")
+
+    def kill(move: tuple[str, ...], step: str) -> None:
+        """Kill the move in this step, and then type another command."""
+        mover.kill_at(step, *move, after=dice.uniform(0, STEPS[step]))
+        before = users_are_at(mover)
+        typed = dice.choice([(*OPS, "status"), (*OPS, "repair", "--yes"), UP, (*UP, "-r")])
+        answer = mover.run(*typed)
+        print(move, step, typed, answer.code, answer.text[-700:], flush=True)
+        assert "Traceback" not in answer.text
+        assert users_are_at(mover) == before, "only `move` moves users"
+        section = mover.settings()["honeydue:move"]
+        if "pulumi" not in typed and section["users"] != section["worker"]:
+            assert "ops move" in answer.text
+
     with user.asking_all_the_time(**CREDENTIALS) as answers:
-        for number in range(2 * len(STEPS)):
-            to, step = ("new", "old")[number % 2], [*STEPS][number // 2]
-            move = (*MOVE, "--back") if to == "old" else MOVE
-            mover.kill_at(step, *move, after=dice.uniform(0, STEPS[step]))
-            before = users_are_at(mover)
-            typed = dice.choice([(*OPS, "status"), (*OPS, "repair", "--yes"), UP, (*UP, "-r")])
-            answer = mover.run(*typed)
-            print(number, to, step, typed, answer.code, answer.text[-700:], flush=True)
-            assert "Traceback" not in answer.text
-            assert users_are_at(mover) == before, "only `move` moves users"
-            section = mover.settings()["honeydue:move"]
-            if "pulumi" not in typed and section["users"] != section["worker"]:
-                assert "ops move" in answer.text
-            if number < 2 or dice.random() < 0.6:  # or the next move turns round half way
-                mover.must(*move)
-        mover.must(*MOVE, "--back")
+        for move in (MOVE, back):
+            for step in STEPS:  # Each run goes on from the one that was killed before it.
+                kill(move, step)
+            mover.must(*move)
+        kill(MOVE, "tasks and the newest keys")
+        mover.must(*back)  # It turns round half way.
     print(len(answers), "requests,", len(user.reminders), "tasks")
     assert [answer for answer in answers if answer[1] != 200] == []
     user.soon(lambda: {*user.reminders} <= {*sent(mover)})
