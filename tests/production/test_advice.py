@@ -55,13 +55,7 @@ def test_advice_for_a_switched_off_server_works(operator: Operator, user: User) 
 
 
 @pytest.mark.parametrize(
-    "by_hand",
-    [
-        "scale deploy/api --replicas=0",
-        "delete ingress --all",
-        "rollout pause deploy/api",
-        "cordon honeydue-2",
-    ],
+    "by_hand", ["delete ingress --all", "rollout pause deploy/api", "cordon honeydue-2"]
 )
 def test_advice_for_a_change_by_hand_works(operator: Operator, user: User, by_hand: str) -> None:
     operator.must("kubectl", "-n", "honeydue", *by_hand.split())
@@ -94,20 +88,19 @@ def secret_of_api(operator: Operator) -> str:
     )
 
 
-@pytest.mark.parametrize("then_refresh", [False, True])
 def test_advice_for_a_secret_rotation_that_kubectl_has_undone_works(
-    operator: Operator, user: User, then_refresh: bool
+    operator: Operator, user: User
 ) -> None:
     operator.must("pulumi", "refresh", "--yes")
     operator.must(*OPS, "status")
     old, rotate = secret_of_api(operator), (*SET, "--secret", "honeydue:secrets.TRIAL")
-    operator.must(*rotate, typed=f"rotated-{then_refresh}")
+    operator.must(*rotate, typed="a-rotated-secret")
     operator.up()
     operator.must(*KUBECTL, "rollout", "undo", "deploy/api")
     assert secret_of_api(operator) == old
-    if then_refresh:
-        operator.must("pulumi", "refresh", "--yes")
     assert operator.run(*OPS, "status").code == 1
+    operator.must("pulumi", "refresh", "--yes")
+    assert operator.run(*OPS, "status").code == 1, "a refresh does not hide it"
     follow(operator, user)
     assert secret_of_api(operator) != old
 

@@ -86,23 +86,19 @@ def test_status_a_variable_change_and_a_rollback_need_no_vendor(
     assert operator.changes() == {}
 
 
-@pytest.mark.parametrize(
-    ("party", "setting", "value"),
-    [
-        ("Hetzner", "operator.sshCidrs[0]", "198.51.100.7/32"),
-        ("Cloudflare", "services.api.hosts[2]", "new"),
-    ],
-)
-def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(
-    operator: Operator, party: str, setting: str, value: str
-) -> None:
+def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(operator: Operator) -> None:
     file = operator.checkout / "Pulumi.rehearsal.yaml"
     before = file.read_text()
-    operator.rehearsal("behave", "admin", "ok", "61" if party == "Hetzner" else "62")
+    operator.rehearsal("behave", "admin", "ok", "61")
     operator.must(*OPS, "deploy", "--yes")
-    operator.must(*SET, f"honeydue:{setting}", value)
+    deployed = file.read_text()
+    of_hetzner = ("honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
+    of_cloudflare = ("honeydue:services.api.hosts[2]", "new")
     with away(operator, *PARTIES) as shell:
-        refuses(operator, shell, "deploy", "--yes")
+        for setting in (of_hetzner, of_cloudflare):
+            file.write_text(deployed)
+            operator.must(*SET, *setting)
+            refuses(operator, shell, "deploy", "--yes")
         operator.edit("honeydue:dns", lambda dns: {**dns, "ssl": "flexible"})
         more = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
         operator.edit("honeydue:cluster", lambda cluster: {**cluster, "nodes": more})
