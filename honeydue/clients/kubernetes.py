@@ -24,7 +24,7 @@ from lightkube.core.resource import NamespacedResource, Resource, api_info
 from lightkube.resources.core_v1 import Pod
 from lightkube.types import PatchType
 
-from honeydue.clients.managers import Failover, cause_of, tls_context
+from honeydue.clients.managers import Failover, cause_of, message_in, tls_context
 from honeydue.clients.waiting import waiting_for
 from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
@@ -253,9 +253,7 @@ def _refusal(method: str, where: str, answer: Answer) -> RefusedError:
 
 
 def _message(answer: Answer) -> str:
-    """Return one line: a webhook may write it, and it must not add a `fix:` line."""
-    message = answer.json.get("message") if answer.text.startswith("{") else None
-    return " ".join(str(message or answer.status).split())
+    return message_in(answer.text) or str(answer.status)
 
 
 def name_in(manifest: Mapping[str, Any]) -> str:

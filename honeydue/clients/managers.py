@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import ssl
@@ -36,7 +37,7 @@ class Failover(httpx2.BaseTransport):
             if _is_usable(request, response):
                 self.answering = name
                 return response
-            problems.append(f"{name}: {_refusal(response)}")
+            problems.append(f"{name}: {response.status_code} {message_in(response.text)}".rstrip())
         raise NoAnswerError(f"no API server answers ({'; '.join(problems)})", "ops status")
 
     def prefer_another(self) -> None:
@@ -60,12 +61,15 @@ def _is_usable(request: httpx2.Request, response: httpx2.Response) -> bool:
     return not response.is_server_error
 
 
-def _refusal(response: httpx2.Response) -> str:
-    """Return the status, with the API server's message if it has sent one."""
+def message_in(body: str) -> str:
+    """Return the message of an API server's error, or "" if the body has none.
+
+    It is one line: a webhook may write it, and it must not add a `fix:` line.
+    """
     try:
-        return f"{response.status_code} {response.json()['message']}"
+        return " ".join(str(json.loads(body)["message"]).split())
     except (ValueError, LookupError, TypeError):
-        return str(response.status_code)
+        return ""
 
 
 def cause_of(error: httpx2.TransportError) -> str:

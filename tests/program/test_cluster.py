@@ -176,8 +176,8 @@ def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     )
 
 
-def test_a_failing_api_server_is_quoted() -> None:
-    full = httpx2.Response(500, json={"message": "database space exceeded"})
+def test_a_failing_api_server_is_quoted_in_one_line() -> None:
+    full = httpx2.Response(500, json={"message": "database space\n  exceeded"})
     answers = {"one": full, "two": httpx2.Response(503, text="no")}
     transport = httpx2.MockTransport(lambda request: answers[request.url.host])
     managers = Failover({name: f"https://{name}" for name in answers}, transport)
