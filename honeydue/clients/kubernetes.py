@@ -88,7 +88,9 @@ class Kubernetes:
         """Manager → the URL of its API server."""
         if transport is None:
             context = tls_context(clusters[0]["cluster"], self.config["users"][0]["user"])
-            transport = httpx2.HTTPTransport(verify=context)
+            # Each followed log holds a connection, and the default allows only a hundred.
+            unlimited = httpx2.Limits(max_connections=None)
+            transport = httpx2.HTTPTransport(verify=context, limits=unlimited)
         weakref.finalize(self, transport.close)
         self._failover = Failover(self.servers, transport)
         self._one = httpx2.Client(transport=transport, timeout=TIMEOUT)

@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import ssl
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +20,7 @@ from honeydue.clients.managers import Failover
 from honeydue.errors import NoAnswerError, NodeError
 from honeydue.k3s.kubeconfig import kubeconfig
 from rehearsal.clouds.http import Listener
-from rehearsal.cluster.certificates import self_signed
+from rehearsal.cluster.certificates import Pair, issue, self_signed
 from tests.program.fake_cluster import SILENT, FakeCluster, node, pod
 
 
@@ -153,27 +156,50 @@ def test_a_dead_member_of_etcd_without_a_node_is_seen_and_removed(
 # --- on the wire ---
 
 
-@Request.application
-def anybody(_: Request) -> Response:
-    return Response("{}")
+@contextmanager
+def api_server(folder: Path, application: Any, *, is_trusted: bool = True) -> Iterator[Cluster]:
+    """Serve the application by TLS, and yield its client."""
+    certificate, key = self_signed("theirs", ca=True)
+    ca = Pair(folder / "ca.crt", folder / "ca.key")
+    ca.crt.write_bytes(certificate)
+    ca.key.write_bytes(key)
+    files = Pair(folder / "server.crt", folder / "server.key")
+    issue(ca, files, name="kube-apiserver", hosts=["127.0.0.1"], server=True)
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    serving.load_cert_chain(files.crt, files.key)
+    listener = Listener(Request.application(application), tls=serving).start()
+    authority = certificate if is_trusted else self_signed("ours", ca=True)[0]
+    credentials: Any = {"user": "me", "certificate": certificate.decode(), "key": key.decode()}
+    servers = {"honeydue-1": "127.0.0.1"}
+    text = kubeconfig(servers=servers, server_ca=authority.decode(), **credentials)
+    try:
+        yield Cluster(text.replace(":6443", f":{listener.port}"))
+    finally:
+        listener.stop()
 
 
 def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
-    certificate, key = self_signed("127.0.0.1", ca=True)
-    files = tmp_path / "crt", tmp_path / "key"
-    for file, pem in zip(files, (certificate, key), strict=True):
-        file.write_bytes(pem)
-    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    serving.load_cert_chain(*files)
-    listener = Listener(anybody, tls=serving).start()
-    ours = self_signed("ours", ca=True)[0].decode()
-    credentials: Any = {"user": "me", "certificate": certificate.decode(), "key": key.decode()}
-    text = kubeconfig(servers={"honeydue-1": "127.0.0.1"}, server_ca=ours, **credentials)
-    answer = Cluster(text.replace(":6443", f":{listener.port}")).try_request("GET", "/api/v1/nodes")
-    listener.stop()
+    with api_server(tmp_path, lambda _: Response("{}"), is_trusted=False) as client:
+        answer = client.try_request("GET", "/api/v1/nodes")
     assert answer == Answer(
         0, "no API server answers (honeydue-1: its certificate is another cluster's)"
     )
+
+
+def test_more_than_a_hundred_logs_can_be_followed(tmp_path: Path) -> None:
+    over = threading.Event()
+
+    def log() -> Iterator[bytes]:
+        yield b"first\n"
+        over.wait()
+
+    with api_server(tmp_path, lambda _: Response(log())) as client:
+        followed = [client.lines("/log", silence=60) for _ in range(101)]
+        try:
+            assert {next(lines) for lines in followed} == {b"first\n"}
+        finally:
+            over.set()
+        assert [line for lines in followed for line in lines] == []
 
 
 def test_a_failing_api_server_is_quoted_in_one_line() -> None:
