@@ -15,6 +15,7 @@ import time
 from collections.abc import Iterable, Mapping
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
+from itertools import takewhile
 from threading import Thread
 from typing import Final
 
@@ -36,8 +37,8 @@ from ops.terminal import QUIET_SECONDS, note
 
 _EVERY: Final = 0.3  # seconds between two looks at the pod
 _TRIES: Final = 10
-_ATTACH_SECONDS: Final = 3
-"""A command that ends sooner may have printed its result before kubectl came."""
+_ATTACH_TIME: Final = timedelta(seconds=3)
+"""kubectl may need so long to connect, and shows nothing that was printed before."""
 _READING_TIME: Final = timedelta(minutes=10)
 _NEVER_CONNECTED: Final = (
     r"(?i)unable to upgrade|cannot attach|completed pod|not running|not found|container is in "
@@ -181,16 +182,25 @@ class OneOff:
         """Print the log so far, and hand the terminal over to kubectl."""
         self._copy_log()
         errors = ""
-        began = time.monotonic()
+        attached_by = datetime.now(UTC) + _ATTACH_TIME
         if main_state(self._pod()).running:
             note("(A prompt may be hidden: type your answer.)")
             with started_kubectl(self._cluster, *self._attach, "--tty") as kubectl:
                 errors = sanitize(kubectl.communicate()[1].decode(errors="replace"))
-        was_brief = time.monotonic() - began < _ATTACH_SECONDS
+        was_brief = datetime.now(UTC) < attached_by
         if not self._terminates_soon():
             raise OpsError(f"the terminal has lost the pod: {errors.strip()}", _UNKNOWN_END)
         if was_brief or re.search(_NEVER_CONNECTED, errors):
             self._copy_log()  # A line twice is better than a result that is missing.
+        else:
+            self._repeat_log(until=attached_by)
+
+    def _repeat_log(self, until: datetime) -> None:
+        """Print the lines that may have come before kubectl had connected."""
+        with suppress(OpsError):
+            for line in takewhile(lambda line: line.at < until, self._log.read()):
+                self._note_once("(You may have missed these lines of its first seconds:)")
+                _write(line.text)
 
     def exit_code(self) -> int:
         ended = filled(main_state(self._pod()).terminated)

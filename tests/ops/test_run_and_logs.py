@@ -6,6 +6,7 @@ import io
 import os
 from collections.abc import Iterator
 from contextlib import nullcontext, redirect_stdout, suppress
+from datetime import UTC, datetime, timedelta
 from itertools import chain, repeat
 from typing import Any
 from unittest import mock
@@ -15,7 +16,7 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue.errors import NoAnswerError, OpsError
 from ops import cli
-from ops.cluster.container_log import ContainerLog
+from ops.cluster.container_log import ContainerLog, LogLine
 from ops.cluster.one_off import OneOff
 from ops.commands.run import pod_for
 from tests.ops.production import Production
@@ -128,6 +129,22 @@ def test_input_that_breaks_off_is_no_success(output: bytes, is_broken: bool) -> 
         pytest.raises(OpsError, match="broken off") if is_broken else nullcontext(),
     ):
         one_off("terminated").copy_output(with_input=True)
+
+
+def test_a_terminal_gets_the_lines_from_before_kubectl_had_connected(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    now = datetime.now(UTC)
+    missed = LogLine(now - timedelta(hours=1), b"3 rows could not be fixed\n")
+    shown = LogLine(now + timedelta(hours=1), b"done\n")
+    kubectl = mock.Mock(communicate=lambda: (None, b""))
+    with (
+        mock.patch("ops.cluster.one_off._ATTACH_TIME", timedelta()),
+        mock.patch("ops.cluster.one_off.started_kubectl", return_value=nullcontext(kubectl)),
+        mock.patch.object(ContainerLog, "read", side_effect=[[], [missed, shown]]),
+    ):
+        one_off("running", "terminated").attach_the_terminal()
+    assert capsys.readouterr().out == "3 rows could not be fixed\n"
 
 
 def test_run_pod_is_the_rows_pod_without_ports_probes_and_sidecars() -> None:
