@@ -60,7 +60,8 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
         grid.add_row(*map(Text.from_ansi, row))
     page = io.StringIO()
     colors: Final = "standard" if has_colors() else None
-    Console(file=page, width=10_000, color_system=colors).print(grid)
+    # Without a height, rich ignores the width where TERM is dumb.
+    Console(file=page, width=10_000, height=1, color_system=colors).print(grid)
     return [line.rstrip() for line in page.getvalue().splitlines()] if rows else []
 
 

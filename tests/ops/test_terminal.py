@@ -8,7 +8,10 @@ import sys
 from contextlib import suppress
 from typing import Final
 
+import pytest
+
 from honeydue.clients.log_lines import plain
+from ops.terminal import aligned
 
 WAIT: Final = """
 import time
@@ -41,6 +44,12 @@ TABLE: Final = ["a          b", "[red]long  x"]
 def test_without_a_terminal_a_wait_is_one_plain_line() -> None:
     output = subprocess.check_output([sys.executable, "-c", WAIT], text=True)
     assert output.splitlines() == ["Pulumi makes its preview …", POD, *TABLE]
+
+
+def test_a_table_is_not_cut_in_the_log_of_a_workflow(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TERM", "dumb")
+    monkeypatch.setenv("FORCE_COLOR", "1")
+    assert aligned([("a", "x" * 200), ("b", "y")]) == [f"a  {'x' * 200}", "b  y"]
 
 
 def on_a_terminal(program: str) -> str:
