@@ -3,7 +3,8 @@ PYTHON  ?= python3
 VENV    := .venv
 BIN     := $(VENV)/bin
 STAMP   := $(VENV)/.set-up
-PIP      = $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes
+# A lock has every package. An older pip would resolve `httpx2[http2]` anew, and find no checksum.
+PIP      = $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps
 PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadscope --no-loadscope-reorder
 
 # pip compiles nothing: most modules are never imported. Python must keep what it compiles itself.

@@ -19,7 +19,7 @@ runs:
         rm -rf "$all"
         python3 -m venv "$tools"
         "$tools/bin/pip" install --quiet --disable-pip-version-check --only-binary :all: \
-          --require-hashes --requirement ops/requirements.lock
+          --require-hashes --no-deps --requirement ops/requirements.lock
         case "$(uname -m)" in aarch64) machine=arm64 ;; *) machine=x64 ;; esac
         checksum=$(grep -- "-linux-$machine.tar.gz" "$checksums")
         archive=${checksum##* }
