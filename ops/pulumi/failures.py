@@ -72,7 +72,9 @@ def explain(stack: str, stderr: str) -> OpsError:
             "no stack named",
             f"the backend that you are logged in to has no stack {stack}",
             "compare the name: pulumi stack ls; or log in to its backend: pulumi login\n"
-            "       For a new stack: ops init. For a lost state: docs/rebuild.md",
+            "       For a new stack: ops init\n"
+            "       For a lost state, as docs/rebuild.md says: "
+            f"pulumi stack init {stack} --secrets-provider passphrase",
         ),
         (
             "load checkpoint: EOF",

@@ -76,7 +76,8 @@ def _servers(snapshot: Snapshot) -> Iterator[Line]:
     elif losses and (gone := [*losses.lost, *losses.off]):
         yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), REBUILD)
     elif silence and not snapshot.stack.outputs():
-        yield Finding("the cluster", "missing", "", "no `pulumi up` has completed it", REBUILD)
+        cause = "no `pulumi up` has completed it. A stack that is not set up needs `ops init` first"
+        yield Finding("the cluster", "missing", "", cause, REBUILD)
     elif silence:
         cause = "its servers run; this machine may have a new address" if losses else ""
         fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
