@@ -49,8 +49,8 @@ def deploy(
     allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
 ) -> Outcome:
-    """Release a commit, with your settings. If it fails, the newest record comes back."""
-    primary = choose_primary(stack) if canary and not dry_run else ""
+    """Release a commit, with your settings. If it fails, the last good release comes back."""
+    canary_row = choose_primary(stack) if canary and not dry_run else ""
     commits = choose_commits(stack, service, commit)
     title = f"deploy {next(iter(commits.values()), 'the settings')}"
     if not dry_run:
@@ -68,7 +68,7 @@ def deploy(
         require_vendors(draft, [step.type for step in steps])
 
         with apply.locked(draft, title, history):
-            outcome = _release(draft, title, primary, no_rollback=no_rollback)
+            outcome = _release(draft, title, canary_row, no_rollback=no_rollback)
             _write_settings(stack, commits, outcome)
             return outcome
 
@@ -79,13 +79,13 @@ def _require_a_way_back(history: History, *, no_rollback: bool) -> None:
         raise OpsError(what, "record what runs: pulumi up; or run the same with --no-rollback")
 
 
-def _release(draft: Stack, title: str, canary: str, *, no_rollback: bool) -> Outcome:
-    """Run `up`, and go back after a failure. `canary`: the row that gets one, or ""."""
+def _release(draft: Stack, title: str, canary_row: str, *, no_rollback: bool) -> Outcome:
+    """Run `up`, and go back after a failure. An empty `canary_row` means no canary."""
     if pending_types(draft.backend.state()):
         complete_state(draft)
     clock = Clock()
     try:
-        with with_canary(draft.connect(), canary):
+        with with_canary(draft.connect(), canary_row):
             apply.run_up(draft, title, clock)
     except UpdateError as error:
         if no_rollback or not _has_a_way_back(draft.releases()):
