@@ -127,6 +127,8 @@ def test_drift_includes_pods_with_another_secret(production: Production, undo: b
     (difference,) = production.drifts()
     assert "secretRef.name" in str(difference) or "secretKeyRef.name" in str(difference)
     assert difference.by_hand or not undo
+    production.restore()
+    assert production.drifts() == []
 
 
 def _wait_for_its_replicaset(production: Production) -> None:
