@@ -155,8 +155,12 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
             for step in STEPS:  # Each run goes on from the one that was killed before it.
                 kill(move, step)
             mover.must(*move)
-        kill(MOVE, "tasks and the newest keys")
-        mover.must(*back)  # It turns round half way.
+        # Each of these turns round where the one before it was killed.
+        for step in ("the last ones follow", "tasks and the newest keys"):
+            kill(MOVE, step)
+            kill(back, step)
+        kill(MOVE, "workers start")
+        mover.must(*back)
     print(len(answers), "requests,", len(user.reminders), "tasks")
     assert [answer for answer in answers if answer[1] != 200] == []
     user.soon(lambda: {*user.reminders} <= {*sent(mover)})
@@ -207,6 +211,7 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
     assert [sent(mover).count(task) for task in tasks] == [1, 1]
     assert "the old cluster: no answer" in mover.must(*OPS, "status")
     mover.must("pulumi", "config", "rm", "honeydue:move")
+    assert "there is no old cluster" in mover.run(*MOVE).err
     mover.must("pulumi", "config", "set", "--path", "honeydue:dns.ssl", "strict")
     assert re.search(
         r"from flexible to strict, also for .*servers\.", mover.must("pulumi", "preview")

@@ -66,7 +66,6 @@ SLIPS: Final = {
     "ops rollback 1234567": "no release 1234567 is recorded",
     "ops nodes replace honeydue2": "take one of honeydue-1",
     "ops database restore yesterday again": "there is no backup yesterday",
-    "ops move": "there is no old cluster",
     "mkdir ~/.kube; echo https://old > ~/.kube/honeydue-rehearsal.yaml; make kubeconfig": (
         "opens another cluster, and stays"
     ),
