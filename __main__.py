@@ -1,5 +1,10 @@
 """honeyDue's production, in the order in which it comes to life."""
 
+# ruff: noqa: E402 - the state is exported while the providers are imported
+from honeydue.clients import state
+
+state.start_reading()
+
 import pulumi
 import pulumi_command
 import pulumi_random

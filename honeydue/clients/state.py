@@ -1,63 +1,83 @@
-"""Reads this stack's own resources from Pulumi while the program runs."""
+"""Reads this stack's state while the program runs, with `pulumi stack export`.
+
+The format is documented at https://www.pulumi.com/docs/iac/cli/commands/pulumi_stack_export/.
+"""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
+from concurrent.futures import Future, ThreadPoolExecutor
+from pathlib import Path
 from typing import Any, Final
-from weakref import WeakKeyDictionary
 
 import pulumi
-from google.protobuf.struct_pb2 import ListValue, Struct
-from pulumi.runtime.proto import resource_pb2
-from pulumi.runtime.settings import get_monitor
+
+from honeydue.clients import processes
+from honeydue.errors import OpsError
 
 SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
-"""Marks a secret, in the state and in Pulumi's protocol."""
+"""Marks a secret in the state."""
 ROOT: Final = "pulumi:pulumi:Stack"
 """The type of the resource whose outputs are the stack's."""
-_READ: Final = "pulumi:pulumi:readStackResourceOutputs"
+PASSPHRASE_FILE: Final = "~/.config/honeydue/passphrase"
 
 Entry = dict[str, Any]
-"""A resource with its `urn`, `type` and `outputs`. Secrets are in clear."""
-_answers: Final = WeakKeyDictionary[Any, list[Entry]]()
-"""By the root resource of a run: `ops` runs the program several times in one process."""
+"""A resource with its `urn`, `type`, `inputs` and `outputs`. Secrets are in plaintext."""
+_exports: Final[dict[str, Future[list[Entry]]]] = {}
+"""By stack name."""
 
 
-def outputs() -> Mapping[str, Any]:
-    """What the last `up` has exported. Empty before the first one."""
-    return next(iter(of_type(ROOT)), {})
+def start_reading() -> None:
+    """Start the export in the background. Call it once per run, before any other function here."""
+    stack = pulumi.get_stack()
+    full_name = f"{pulumi.get_organization()}/{pulumi.get_project()}/{stack}"
+    pool = ThreadPoolExecutor(1)
+    _exports[stack] = pool.submit(export, full_name, Path.cwd())
+    pool.shutdown(wait=False)
+
+
+def export(stack: str, folder: Path) -> list[Entry]:
+    """Return the stack's resources, except replaced ones that await deletion. Raises OpsError."""
+    command = ("stack", "export", "--show-secrets", "--non-interactive", "--stack", stack)
+    done = processes.run("pulumi", *command, folder=folder)
+    if done.returncode and "passphrase" in done.stderr.lower():
+        raise OpsError(
+            "the program cannot decrypt the state with a passphrase that was typed at a prompt",
+            f"save it in a file, then: export PULUMI_CONFIG_PASSPHRASE_FILE={PASSPHRASE_FILE}",
+        )
+    if done.returncode:
+        what = f"the state could not be read: {done.stderr.strip().removeprefix('error: ')}"
+        raise OpsError(what, "rerun the command")
+    entries = sorted(parse(done.stdout)["resources"], key=lambda entry: entry["urn"])
+    return [{"inputs": {}, "outputs": {}, **entry} for entry in entries if not entry.get("delete")]
+
+
+def parse(exported: str) -> dict[str, Any]:
+    """Return the deployment in the output of `pulumi stack export --show-secrets`."""
+    return {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
+
+
+def _unwrap(value: dict[str, Any]) -> Any:
+    is_secret = SECRET.items() <= value.items()
+    return json.loads(value["plaintext"], object_hook=_unwrap) if is_secret else value
 
 
 def resources() -> list[Entry]:
-    """Every resource that the state had when this run first asked. Pulumi is asked only once,
-    because it loads and decrypts the whole state for each answer."""
-    root = pulumi.runtime.get_root_resource()
-    if root not in _answers:
-        # Not by `pulumi.runtime.invoke`, which drops the `__inputs` of Kubernetes' objects.
-        request = resource_pb2.ResourceInvokeRequest(tok=_READ)
-        stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
-        request.args.update({"stackName": stack})
-        monitor: Any = get_monitor()
-        by_urn = _plain(getattr(monitor.Invoke(request), "return"))["outputs"]
-        _answers[root] = [{"urn": urn, **by_urn[urn]} for urn in sorted(by_urn)]
-    return _answers[root]
+    """Return the resources that the state had when this run started. Raises OpsError."""
+    return _exports[pulumi.get_stack()].result()
+
+
+def outputs() -> Mapping[str, Any]:
+    """Return the stack's outputs. They are empty before the first `up`."""
+    return next(iter(of_type(ROOT)), {})
 
 
 def of_type(name: str) -> list[Mapping[str, Any]]:
-    """The outputs of each resource whose type ends with this name, such as `server:Server`."""
+    """Return the outputs of each resource whose type ends with `name`, such as `server:Server`."""
     return [entry["outputs"] for entry in resources() if entry["type"].endswith(name)]
 
 
 def objects() -> list[Entry]:
-    """Kubernetes' objects, each with the `inputs` that its plugin keeps among its outputs."""
-    entries = (entry for entry in resources() if entry["type"].startswith("kubernetes:"))
-    return [{**entry, "inputs": entry["outputs"].get("__inputs")} for entry in entries]
-
-
-def _plain(value: Any) -> Any:
-    if isinstance(value, Struct):
-        fields = {name: _plain(field) for name, field in value.items()}
-        return fields["value"] if SECRET.items() <= fields.items() else fields
-    if isinstance(value, ListValue):
-        return [_plain(item) for item in value.items()]
-    return int(value) if isinstance(value, float) and value.is_integer() else value
+    """Return the Kubernetes resources."""
+    return [entry for entry in resources() if entry["type"].startswith("kubernetes:")]

@@ -11,7 +11,7 @@ from typing import Any
 
 from pulumi import automation
 
-from honeydue.clients.state import SECRET
+from honeydue.clients.state import parse
 from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError
 from ops.pulumi.cli import Cli
@@ -48,7 +48,7 @@ class Backend:
     def state(self) -> dict[str, Any]:
         """Return the state's deployment with its secrets in clear. `export` is for edits."""
         if self._state is None:
-            self._state = _revealed(Exported(self._cli.run("stack", "export", "--show-secrets")))
+            self._state = parse(self._cli.run("stack", "export", "--show-secrets"))
         return self._state
 
     def forget(self) -> None:
@@ -99,13 +99,3 @@ class Backend:
         """Remove the lock of a run that was killed, as `pulumi cancel` does."""
         with explained(self._cli.stack):
             self._cli.api.cancel()
-
-
-def _revealed(value: Any) -> Any:
-    if isinstance(value, list):
-        return [_revealed(item) for item in value]
-    if not isinstance(value, dict):
-        return value
-    if SECRET.items() <= value.items():
-        return _revealed(json.loads(value["plaintext"]))
-    return {key: _revealed(item) for key, item in value.items()}

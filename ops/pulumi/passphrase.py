@@ -11,11 +11,11 @@ import secrets
 from pathlib import Path
 from typing import Final
 
+from honeydue.clients.state import PASSPHRASE_FILE
 from honeydue.errors import OpsError
 
 VALUE: Final = "PULUMI_CONFIG_PASSPHRASE"
 FILE: Final = "PULUMI_CONFIG_PASSPHRASE_FILE"
-PLACE: Final = "~/.config/honeydue/passphrase"  # outside of the repository
 _LETTERS: Final = "abcdefghjkmnpqrstuvwxyz23456789"  # without those that look alike
 _MADE: Final = """\
 A new passphrase encrypts every secret, in the settings and in Pulumi's state. It is in
@@ -40,30 +40,36 @@ def is_weak() -> bool:
 
 def find() -> None:
     """Tells Pulumi the file of an earlier `init`, unless this shell already does."""
-    file = Path(PLACE).expanduser()
+    file = Path(PASSPHRASE_FILE).expanduser()
     if VALUE not in os.environ and file.exists():
         os.environ.setdefault(FILE, str(file))
 
 
 def fix() -> str:
     """The fix for a passphrase that is missing or wrong."""
-    file = Path(PLACE).expanduser()
+    file = Path(PASSPHRASE_FILE).expanduser()
     if VALUE in os.environ or os.environ.get(FILE, str(file)) != str(file):
         return f"unset {VALUE} {FILE}"
-    return f"write it into {PLACE}: docs/book/07-configuration-and-secrets.md#the-passphrase"
+    return (
+        f"write it into {PASSPHRASE_FILE}: docs/book/07-configuration-and-secrets.md#the-passphrase"
+    )
 
 
 def for_a_new_stack() -> None:
     """Makes a passphrase of 138 bits, unless the environment has one. Refuses a weak one."""
     if is_weak():
-        place = f"{PLACE}-2" if Path(PLACE).expanduser().exists() else PLACE
+        place = (
+            f"{PASSPHRASE_FILE}-2"
+            if Path(PASSPHRASE_FILE).expanduser().exists()
+            else PASSPHRASE_FILE
+        )
         raise OpsError(
             "the passphrase in your environment is weak: a thief with a copy of this repository "
             "could guess it. It needs at least 20 characters",
             f"unset {VALUE}; export {FILE}={place}\n  Then run this again: it makes a strong one",
         )
     if given() is None:
-        file = Path(os.environ.get(FILE) or PLACE).expanduser()
+        file = Path(os.environ.get(FILE) or PASSPHRASE_FILE).expanduser()
         groups = ("".join(secrets.choice(_LETTERS) for _ in range(4)) for _ in range(7))
         file.parent.mkdir(parents=True, exist_ok=True)
         with open(os.open(file, os.O_WRONLY | os.O_CREAT, 0o600), "w") as out:

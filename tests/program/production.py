@@ -5,12 +5,12 @@ from __future__ import annotations
 import json
 import re
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from typing import Any
 
 from honeydue.images.build import BuildRequest
 
-from .recording import Call, Properties, Recorded
+from .recording import Recorded
 
 
 def images(resource: Recorded) -> dict[str, str]:
@@ -46,13 +46,3 @@ def vendor(resource: Recorded) -> Mapping[str, Any]:
         "RandomPassword": {"result": f"canary-password-{resource.name}"},
     }
     return outputs.get(kind, {})
-
-
-def state_of(recording: Iterable[Recorded] = ()) -> Call:
-    """Answers for Pulumi, whose state has these resources."""
-
-    def answer(token: str, _: Properties) -> Mapping[str, Any]:
-        assert token == "pulumi:pulumi:readStackResourceOutputs", token
-        return {"outputs": {r.urn: {"type": r.type, "outputs": r.outputs} for r in recording}}
-
-    return answer

@@ -18,7 +18,7 @@ import pytest
 from honeydue.cloudflare import check_zone
 from honeydue.config.hashing import content_hash
 from tests.golden import agrees
-from tests.program.production import state_of, vendor
+from tests.program.production import vendor
 from tests.program.recording import SECRET, Outputs, Recorded, Recording, record
 from tests.program.steps import Steps
 from tests.settings import sample
@@ -63,10 +63,10 @@ def run_anew(
     (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes)
     monkeypatch.setattr("honeydue.release.begin.load_settings", lambda: settings)
+    monkeypatch.setattr("honeydue.clients.state.export", lambda *_: [*map(vars, state)])
     return record(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,
-        call=state_of(state),
         preview=preview,
         stack="prod",
     )
