@@ -120,14 +120,13 @@ def restic_variables(backups: DatabaseBackups, folder: str) -> dict[str, str]:
 
 def libpq_variables(settings: Settings) -> dict[str, str]:
     """They lead to the database's direct host. Raises KeyError when it is not declared."""
-    database = settings.connection
+    database = settings.direct_connection
     backups = settings.database.backups
-    host, _, port = ((backups and backups.host) or database["host"]).partition(":")
     # PostgreSQL's image has the public authorities. With `require`, libpq would check them too.
     public = "/etc/ssl/certs/ca-certificates.crt" if database["sslMode"] != "require" else ""
     return {
-        "PGHOST": host,
-        "PGPORT": port or database["port"],
+        "PGHOST": database["host"],
+        "PGPORT": database["port"],
         "PGDATABASE": database["name"],
         "PGUSER": database["user"],
         "PGPASSWORD": database["password"],

@@ -28,7 +28,7 @@ START_SECONDS: Final = 120
 """How long the pod of a job may take to begin a step."""
 FIXES: Final = (
     ("password authentication failed", "correct the database's password in the settings"),
-    ("is a pooler", f"name the database itself: {BOOK}#set-it-up"),
+    ("is a pooler", f"set honeydue:database.directHost: {BOOK}#set-it-up"),
     ("hides rows", "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS"),
     (
         "the dump gave way",

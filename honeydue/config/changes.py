@@ -17,6 +17,7 @@ SECRETS: Final = "honeydue:secrets"
 INHERITED_VALUES: Final = "honeydue:inherited"
 ADMIN_HOSTS: Final = "honeydue:dns.adminHosts"
 ADMIN_EMAILS: Final = "honeydue:dns.adminEmails"
+DIRECT_HOST: Final = "honeydue:database.directHost"
 PRESET: Final = "honeydue:preset"
 ENCRYPTED: Final = (SECRETS, "honeydue:database.password")
 """The secrets of a release."""

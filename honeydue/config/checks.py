@@ -90,11 +90,23 @@ def doubts(settings: Settings) -> Iterator[Error]:
         yield ("preset",), "gives no defaults and opens no port: no row builds its stage", fix
     for service in services.with_pre_deploy_jobs(rows):
         yield from _unknown_references(settings, service)
+        yield from _own_database_host(service)
     for service in rows.values():
         own = [*service.environment.values(), *service.command]
         yield from table.doubtful_addresses(
             service, rows, own, settings.variables_of(service).values()
         )
+
+
+def _own_database_host(service: Service) -> Iterator[Error]:
+    """Warn about a migration that would keep its host when the database is switched."""
+    names = {name for name, form in service.database.items() if form not in PARTS[1:]}
+    if service.stage:
+        names.add(preset.DATABASE["host"][1])
+    overridden = service.pre_deploy.environment if service.pre_deploy else {}
+    for name in sorted(names & overridden.keys()):
+        cause = "will not follow a switch of the database. Set honeydue:database.directHost instead"
+        yield ("services", service.row, "preDeploy", "environment", name), cause, REMOVE
 
 
 def _unknown_references(settings: Settings, service: Service) -> Iterator[Error]:

@@ -37,9 +37,7 @@ class DatabaseBackups(Section):
         examples=["openssl rand -base64 48 |"],
         description="a random one. Take a new bucket with it: the old backups keep the old one",
     )
-    # The database itself (host or host:port), when its usual host is a pooler.
-    host: HostAndPort | None = None
-    session_pooler: YesOrNo = False  # you know that this host gives each client its own session
+    session_pooler: YesOrNo = False  # The pooler gives each client its own session.
     # How long a statement that needs a table for itself waits for a dump. Then the dump gives way.
     lock_seconds: WholeNumber = Field(default=5, ge=0)
 
@@ -53,6 +51,9 @@ class DatabaseSettings(Section):
     user: Name | None = None
     password: Secret | None = Field(default=None, description="a new one, at the database's vendor")
     ssl_mode: Literal["disable", "require", "verify-ca", "verify-full"] = "verify-full"
+    # The server itself (host or host:port) when `host` is a pooler. Backups, restores and
+    # migrations connect to it.
+    direct_host: HostAndPort | None = None
     # None: a CA that everybody trusts has signed its certificate.
     ca: Authorities | None = Field(default=None, examples=["< ca.pem"])
     max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)  # SHOW max_connections

@@ -27,6 +27,7 @@ _RETIRED: Final[Mapping[Place, str]] = {
     ("dns", "retainedHosts"): "pulumi up",
 }
 """Settings of version 2.0 → what to run after their removal."""
+_MOVED: Final[Mapping[Place, Place]] = {("database", "backups", "host"): ("database", "directHost")}
 
 
 @dataclass(frozen=True)
@@ -110,6 +111,10 @@ def _in_a_section(
 ) -> tuple[str, str]:
     """The cause and the fix. `names`: the error's place among the `known` fields."""
     place, cause, right = error
+    if moved_to := _MOVED.get(names):
+        value = f'"$(pulumi config get -s {stack} {_quoted(place)})"'
+        fix = f"{_set(moved_to, value, stack)} && {_remove(place, stack)}"
+        return f"has moved to {_key(moved_to)}", fix
     if names not in known:
         return "is unknown", _rename_or_remove(place, names, known, stack)
     if keys := _keys_in(names, known):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 from honeydue.config.base import Section, text
 
@@ -23,3 +23,13 @@ class RedisSettings(Section):
     @property
     def mebibytes(self) -> int:
         return int(self.memory[:-2]) * (1024 if self.memory.endswith("Gi") else 1)
+
+
+AFTER_A_DATABASE_SWITCH: Final = (
+    "Redis still holds ids from the old database, so a session or a queued task can point at "
+    "another user.",
+    "Empty it right after the switch. That loses its sessions, caches, and queued and scheduled "
+    "tasks:",
+    "  kubectl -n honeydue exec deploy/redis -- redis-cli FLUSHALL",
+)
+"""The lines of a warning."""

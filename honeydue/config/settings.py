@@ -102,18 +102,29 @@ class Settings(Section):
         values = self.environment | self.secret_values
         return {part: values[name] for part, (_, name) in preset.DATABASE.items() if name in values}
 
+    @property
+    def direct_connection(self) -> Connection:
+        """The connection that bypasses the pooler, if `directHost` is set."""
+        host, _, port = (self.database.direct_host or "").partition(":")
+        direct = {part: value for part, value in (("host", host), ("port", port)) if value}
+        return {**self.connection, **direct}
+
+    def connection_of(self, service: Service) -> Connection:
+        """Return the direct connection for a migration, and the usual one for everything else."""
+        return self.direct_connection if service.name != service.row else self.connection
+
     def secret_values_of(self, service: Service) -> dict[str, str]:
         """A row's secrets in clear, with its variables of the database. Not those of Redis."""
         values = self.secret_values
         for name, form in service.database.items():
-            values[name] = self.database.in_form(form, self.connection)
+            values[name] = self.database.in_form(form, self.connection_of(service))
         return {name: values[name] for name in self.secrets_of(service) if name in values}
 
     def egress_of(self, service: Service) -> list[int]:
         """The TCP ports that a row may reach outside of the cluster, sorted."""
         ports = {HTTPS, *service.egress}
         if service.database:
-            ports.add(int(self.connection["port"]))
+            ports.add(int(self.connection_of(service)["port"]))
         if preset.is_honeydue(self.services):
             ports |= preset.egress(service, self.values_of(service))
         return sorted(ports)
@@ -123,7 +134,11 @@ class Settings(Section):
         shared = preset.shared_with(service, self.environment)
         written = self._config.get("honeydue:environment") or {}
         if service.name != service.row and written.get(preset.CONNECTIONS) is None:
-            shared.pop(preset.CONNECTIONS, None)  # or other replicas would run `preDeploy`
+            shared.pop(preset.CONNECTIONS, None)  # The default depends on the number of replicas.
+        if preset.is_honeydue(self.services):
+            for part, value in self.connection_of(service).items():
+                if (name := preset.DATABASE[part][1]) in shared:
+                    shared[name] = value
         return shared
 
     def secrets_of(self, service: Service) -> list[str]:

@@ -7,6 +7,7 @@ from typing import Any, Final
 from honeydue.config.changes import (
     ADMIN_EMAILS,
     ADMIN_HOSTS,
+    DIRECT_HOST,
     ENVIRONMENT,
     IMAGES,
     INHERITED_VALUES,
@@ -31,6 +32,7 @@ OF_A_RELEASE: Final = (
     "honeydue:dns.suffix",
     "honeydue:redis",
     *(f"honeydue:database.{part}" for part in PARTS),
+    DIRECT_HOST,
     "honeydue:database.ca",
     "honeydue:database.maxConnections",
 )

@@ -18,7 +18,10 @@ from pydantic.alias_generators import to_camel
 from honeydue.application import database_runs
 from honeydue.application.database_jobs import USER, libpq_variables
 from honeydue.clients.durations import ago
+from honeydue.config.changes import DIRECT_HOST
 from honeydue.config.database import PARTS
+from honeydue.config.redis import AFTER_A_DATABASE_SWITCH
+from honeydue.config.services import has_redis
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE, SERVING, container_security, pod_security
@@ -119,21 +122,35 @@ def restore(
     question = f"Restore {chosen.id}, taken {ago(chosen.at)} ({chosen.purpose}), as {name}?"
     if not confirmed(question, yes=yes):
         return False
+    server = _with_port(stack, server)
     forced = "yes" if force else ""
     print(run(stack, "restore", SNAPSHOT=chosen.id, INTO=name, SERVER=server, FORCE=forced))
     _show_how_to_switch(stack, server, name)
     return True
 
 
+def _with_port(stack: Stack, server: str) -> str:
+    if not server or ":" in server:
+        return server
+    return f"{server}:{stack.settings.checked().direct_connection['port']}"
+
+
 def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
-    print("Nothing uses it yet. To move the application over:")
+    """Print the commands that switch every user of the database to the restored one."""
     host, _, port = server.partition(":")
-    for part, new in (("host", host), ("port", port), ("name", name)):
-        if new:
-            setting = stack.settings.database_path(part)
-            line = f"  pulumi config set --path {setting} {shlex.quote(new)}"
-            print(stack.addressed(line))
-    print(stack.addressed("  pulumi up"))
+    commands = [
+        f"pulumi config set --path {stack.settings.database_path(part)} {shlex.quote(new)}"
+        for part, new in (("host", host), ("port", port), ("name", name))
+        if new
+    ]
+    if server and stack.settings.get(DIRECT_HOST):
+        commands.append(f"pulumi config set --path {DIRECT_HOST} {shlex.quote(server)}")
+        print("\nIf the new server has a pooler, use its host and port in the first two commands.")
+    print("\nNothing uses the restored database yet. To switch to it:")
+    for command in (*commands, "pulumi up"):
+        print(f"  {stack.addressed(command)}")
+    if has_redis(stack.settings.table):
+        print("", *AFTER_A_DATABASE_SWITCH, sep="\n")
 
 
 def run(stack: Stack, action: str, **variables: str) -> str:

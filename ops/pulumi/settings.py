@@ -136,7 +136,9 @@ class StackSettings(SettingsFile):
     @property
     def backups(self) -> DatabaseBackups | None:
         section = value(self.decrypted(), "honeydue:database.backups")
-        return DatabaseBackups.model_validate(section) if section else None
+        with suppress(ValidationError):
+            return DatabaseBackups.model_validate(section) if section else None
+        return self.checked().database.backups  # Raises an error that explains the setting.
 
     @property
     def redis(self) -> RedisSettings:
