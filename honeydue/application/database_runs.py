@@ -18,10 +18,11 @@ from honeydue.application.database_jobs import job_credentials
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import container_statuses, filled, name_of, state_of
+from honeydue.clients.objects import container_statuses, filled, label, name_of, state_of
 from honeydue.clients.waiting import Report
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
+from honeydue.kubernetes.manifests import DATABASE
 
 BOOK: Final = "docs/book/14-the-data.md"
 START_SECONDS: Final = 120
@@ -114,7 +115,8 @@ def _is_under_way(cluster: Cluster, report: Report, pods: Sequence[Pod]) -> bool
     """Its steps are init containers, so its pod is Pending while they work."""
     if pods:
         return any(state_of(one).running for pod in pods for one in container_statuses(pod))
-    is_busy = any(other.status and other.status.active for other in cluster.all(Job))
+    others = [job for job in cluster.all(Job) if label(filled(job.spec).template) == DATABASE]
+    is_busy = any(other.status and other.status.active for other in others)
     if is_busy:
         report("waiting until another backup or test has ended")
     return is_busy
