@@ -9,7 +9,7 @@ from honeydue.config import changes, services
 from honeydue.config.changes import SERVICES, Change
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
-from honeydue.release.record import Attempt, History, Release
+from honeydue.release.history import Attempt, History, Release
 
 
 @dataclass(frozen=True)

@@ -11,8 +11,8 @@ from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
+from honeydue.release.history import History, Record, Release
 from honeydue.release.plan import Plan
-from honeydue.release.record import History, Record, Release
 
 
 def choose_record(history: History, wanted: str | None = None) -> Record:

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import pulumi
 
-from honeydue.release.record import History, Record
+from honeydue.release.history import History, Record
 
 STASH: Final = "pulumi:index:Stash"
 

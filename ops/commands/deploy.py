@@ -9,7 +9,7 @@ import typer
 from honeydue.config import mode
 from honeydue.config.changes import IMAGES, Change
 from honeydue.errors import OpsError
-from honeydue.release.record import History
+from honeydue.release.history import History
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
 from ops.pulumi.dangers import dangers_of, require_consent
 from ops.pulumi.engine import variables

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime
 
-from honeydue.release.record import Record
+from honeydue.release.history import Record
 from ops.command import Commands, StackOption
 from ops.terminal import say, table
 

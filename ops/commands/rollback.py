@@ -10,8 +10,8 @@ import typer
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.config import changes, sides
 from honeydue.errors import OpsError
+from honeydue.release.history import History, Record
 from honeydue.release.plan import Plan
-from honeydue.release.record import History, Record
 from honeydue.release.rollback import choose_record, plan_rollback, with_people
 from honeydue.release.summary import summarize
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes

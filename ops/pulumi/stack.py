@@ -26,7 +26,7 @@ from honeydue.clients.state import ROOT
 from honeydue.config.parsing import read_table
 from honeydue.config.services import Table
 from honeydue.errors import OpsError
-from honeydue.release.record import History
+from honeydue.release.history import History
 from honeydue.release.store import read_history
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli, selected_stack

@@ -12,7 +12,7 @@ from pulumi.automation.events import EngineEvent
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import mode
 from honeydue.errors import OpsError
-from honeydue.release.record import History, Record
+from honeydue.release.history import History, Record
 from ops.cluster import traffic
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.engine import variables

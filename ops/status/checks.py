@@ -28,7 +28,7 @@ from honeydue.config import messages, parsing, settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import end_of_life_warning, minor, numbers
 from honeydue.release.drift import Drift
-from honeydue.release.record import History
+from honeydue.release.history import History
 from ops.cluster import old_cluster, traffic
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot

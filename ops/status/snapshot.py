@@ -21,7 +21,7 @@ from honeydue.clients.lock import Operation, current
 from honeydue.config import services
 from honeydue.errors import OpsError
 from honeydue.release import drift, smoke_test
-from honeydue.release.record import History
+from honeydue.release.history import History
 from ops.cluster import old_cluster
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import ForgedPlanError, MaintenancePlan, unfinished

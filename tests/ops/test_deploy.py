@@ -19,7 +19,7 @@ import yaml
 from honeydue.config import changes, mode
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s import go_yaml
-from honeydue.release.record import History
+from honeydue.release.history import History
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback

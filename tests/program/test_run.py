@@ -9,8 +9,8 @@ import pytest
 
 from honeydue.application.traefik_middlewares import ANNOTATION, Middlewares
 from honeydue.errors import OpsError
+from honeydue.release.history import History
 from honeydue.release.plan import Plan
-from honeydue.release.record import History
 from honeydue.release.store import read_history
 from tests.release.production import PASSWORD, USERS
 from tests.settings import sample

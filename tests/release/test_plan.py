@@ -9,7 +9,7 @@ import pytest
 
 from honeydue.config import messages, sides
 from honeydue.config.settings import Settings
-from honeydue.release.record import KEPT
+from honeydue.release.history import KEPT
 from honeydue.release.summary import summarize
 from tests.release.production import FIRST, PASSWORD, USERS, Production, edited
 
