@@ -9,7 +9,8 @@ from honeydue.config import changes, services
 from honeydue.config.changes import SERVICES, Change
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
-from honeydue.release.history import Attempt, History, Release
+from honeydue.release.history import Attempt, History
+from honeydue.release.release import Release
 
 
 @dataclass(frozen=True)

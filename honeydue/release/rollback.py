@@ -11,8 +11,9 @@ from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.release.history import History, Record, Release
+from honeydue.release.history import History, Record
 from honeydue.release.plan import Plan
+from honeydue.release.release import Release
 
 
 def choose_record(history: History, wanted: str | None = None) -> Record:

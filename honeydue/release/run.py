@@ -32,8 +32,9 @@ from honeydue.config.services import Service
 from honeydue.errors import OpsError
 from honeydue.release import begin, drift, pruning, smoke_test, store, succession
 from honeydue.release.background import Background
-from honeydue.release.history import History, Release
+from honeydue.release.history import History
 from honeydue.release.plan import Plan
+from honeydue.release.release import Release
 from honeydue.release.resources import Resources
 
 _WHOLE_RUN: Final = "run `pulumi up` without other options"

@@ -10,8 +10,8 @@ from typing import Any, Final
 from honeydue.config import changes, messages, order
 from honeydue.config.changes import RELEASE
 from honeydue.config.settings import Settings
-from honeydue.release.history import Release, longest_prefix
 from honeydue.release.plan import Plan
+from honeydue.release.release import Release, longest_prefix
 
 _LONGEST_VALUE: Final = 60  # characters
 _SECRET_SETTINGS: Final = (

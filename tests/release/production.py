@@ -15,8 +15,9 @@ from honeydue.config import changes, sides
 from honeydue.config.changes import Config
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
-from honeydue.release.history import History, Release
+from honeydue.release.history import History
 from honeydue.release.plan import Plan
+from honeydue.release.release import Release
 from honeydue.release.rollback import choose_record, plan_rollback
 from tests.program.test_whole_program import EVERYTHING
 from tests.settings import sample
