@@ -41,10 +41,13 @@ cluster = settings.cluster
 labels = settings.labels
 protect = settings.protect
 
+# Nothing changes before the history has a pending revision for this run.
+started = release.start()
+
 # Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.
 providers = [
-    hetzner_provider(settings.hcloud_token),
-    cloudflare_provider(settings.cloudflare_token),
+    hetzner_provider(settings.hcloud_token, started),
+    cloudflare_provider(settings.cloudflare_token, started),
     pulumi_tls.Provider("tls"),
     pulumi_random.Provider("random"),
     pulumi_command.Provider("command"),
@@ -115,7 +118,7 @@ application = Application("honeydue", application_args, in_cluster)
 edge.send_users(addresses, nodes.servers, after=application.answers)
 
 # The smoke test, the record of the release, and the pruning of old ones.
-release.finish(images.digests)
+release.finish()
 
 pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for node in addresses})
 pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the commands

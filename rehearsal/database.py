@@ -112,6 +112,8 @@ def programs(server: Postgres, s3: str) -> Mapping[str, Start]:
 
     def start(container: Container, _: Kubelets) -> Program:
         credentials = {**server.address, "PGUSER": NAME, "PATH": path()}
+        if container.environment.get("SERVER"):  # One server plays every host.
+            credentials["SERVER"] = "{PGHOST}:{PGPORT}".format_map(server.address)
         if repository := container.environment.get("RESTIC_REPOSITORY"):
             credentials["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, repository)
         return Program(

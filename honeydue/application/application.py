@@ -90,7 +90,7 @@ class Application(pulumi.ComponentResource):
         workloads_args = WorkloadsArgs(
             namespace=namespace,
             settings=settings,
-            images=args.images.images,
+            images=args.images,
             configuration=configuration,
             stopped=args.stopped,
             steps=args.steps,
@@ -107,6 +107,7 @@ class Application(pulumi.ComponentResource):
             namespace=namespace,
             routes=middlewares.chains,
             rows=workloads.ready,
+            steps=args.steps,
             origin=args.origin,
             after=[*running, *middlewares.load(workloads.ready)],
         )

@@ -196,12 +196,13 @@ case $1 in
     # 10: there is no repository yet. The next command reports any other error.
     restic cat config --no-lock > /dev/null 2>&1 || [ $? != 10 ] || restic init
     restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)
-    restic backup --quiet --stdin --stdin-filename=database --tag="$(cat size)" \
-      --tag="purpose=${PURPOSE:-nightly}" < database
+    restic backup --quiet --json --stdin --stdin-filename=database --tag="$(cat size)" \
+      --tag="purpose=${PURPOSE:-nightly}" < database > summary
     # "Daily" keeps the last of a day, and the one before a mistake is not the last.
     restic forget --quiet --group-by=paths --prune \
       --keep-within=8d --keep-daily=14 --keep-weekly=8 --keep-monthly=12
-    echo "stored: $(cat size)"
+    id=$(sed -nE 's/.*"snapshot_id":"([0-9a-f]{8}).*/\1/p' summary)
+    echo "stored: $(cat size), id=$id"
     ;;
   fetch)
     restic dump --no-lock --path=/database "${SNAPSHOT:-latest}" /database > database

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -73,6 +74,12 @@ def run(cluster: Cluster, settings: Settings, action: str, report: Report, **var
         cluster.create(Secret(metadata=about, stringData=dict(credentials)))
     job = Job(metadata=ObjectMeta(name=name), spec=_spec(cron_job, action, variables))
     return _follow(cluster, cluster.create(job), report)
+
+
+def back_up(cluster: Cluster, settings: Settings, purpose: str, report: Report) -> str:
+    """Take a backup. Return restic's id of it, or "" if the log is unreadable. Raises OpsError."""
+    found = re.search(r"\bid=(\w+)", run(cluster, settings, "backup", report, PURPOSE=purpose))
+    return found[1] if found else ""
 
 
 def _spec(cron_job: CronJob, action: str, variables: Mapping[str, str]) -> JobSpec:

@@ -11,6 +11,7 @@ import pulumi_command as command
 from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.networking import v1 as networking
 
+from honeydue.application.rollout import Done, Steps
 from honeydue.application.traefik_middlewares import ANNOTATION
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.config.hashing import content_hash
@@ -42,6 +43,7 @@ class IngressArgs:
     namespace: Namespace
     routes: Mapping[Route, tuple[str, ...]]
     rows: Mapping[str, pulumi.Input[pulumi.Resource]]
+    steps: Steps
     origin: Origin | None
     after: Sequence[pulumi.Input[pulumi.Resource]]
 
@@ -75,12 +77,12 @@ class Ingress(pulumi.ComponentResource):
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))
             name = f"{name}-https"
-        ingresses: dict[Route, networking.Ingress] = {}
+        ingresses: dict[Route, Done] = {}
         # Longer paths come first: without its route, a path would take the one to `/`.
         for route in sorted(args.routes, key=lambda route: -len(route.path)):
             title = name_of(route, tls=tls)
             longer = [ingresses[other] for other in ingresses if other.host == route.host]
-            ingresses[route] = networking.Ingress(
+            ingress = networking.Ingress(
                 title,
                 metadata={
                     **metadata(title, args.namespace.namespace, "ingress"),
@@ -89,6 +91,7 @@ class Ingress(pulumi.ComponentResource):
                 spec=spec(route, tls=tls),
                 opts=child.merge(pulumi.ResourceOptions(depends_on=[*first, *longer])),
             )
+            ingresses[route] = args.steps.route(ingress)
         self.answers = command.local.Command(
             f"{name}-answers",
             create=f"sleep {TRAEFIK_SECONDS}",

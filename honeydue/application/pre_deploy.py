@@ -22,19 +22,10 @@ from honeydue.config.services import Service
 from honeydue.config.timeouts import PRE_DEPLOY_SECONDS
 from honeydue.errors import OpsError
 
+KEPT_SECONDS: Final = 7 * 24 * 3600
+"""How long Kubernetes keeps a finished Job with its log."""
 HINT_SECONDS: Final = 20
 """After this time, the progress line says how to end the Job."""
-
-
-def job_name(template: CronJob) -> str:
-    """Return the name of a CronJob's Job. It changes with the image, variables and secrets."""
-    return f"{name_of(template)}-{annotation(template, SPEC_HASH)}"
-
-
-def is_done(cluster: Cluster, service: Service) -> bool:
-    """Return True when an earlier try of this release has completed it."""
-    job = cluster.find(Job, job_name(cluster.get(CronJob, service.name)))
-    return job is not None and is_true(job, "Complete")
 
 
 def run(cluster: Cluster, service: Service, report: Report) -> None:
@@ -47,10 +38,11 @@ def run(cluster: Cluster, service: Service, report: Report) -> None:
     cron_job = cluster.get(CronJob, service.name)
     template = filled(cron_job.spec).jobTemplate
     declared = metadata(template)
-    about = ObjectMeta(
-        name=job_name(cron_job), labels=declared.labels, annotations=declared.annotations
-    )
-    _follow(cluster, cluster.create(Job(metadata=about, spec=template.spec)), title, report)
+    name = f"{service.name}-{annotation(cron_job, SPEC_HASH)}"
+    about = ObjectMeta(name=name, labels=declared.labels, annotations=declared.annotations)
+    spec = filled(template.spec)
+    spec.ttlSecondsAfterFinished = KEPT_SECONDS
+    _follow(cluster, cluster.create(Job(metadata=about, spec=spec)), title, report)
 
 
 def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
@@ -16,9 +16,10 @@ from lightkube.models.apps_v1 import DeploymentStatus
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Event, Node, Pod
 
+from honeydue.clients import state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import ROLL_BACK, Finding, Objects, diagnose
-from honeydue.clients.kubernetes import NAME, NAMESPACE
+from honeydue.clients.kubernetes import NAME, NAMESPACE, name_in
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import (
     Object,
@@ -38,6 +39,8 @@ from honeydue.errors import NoAnswerError, OpsError
 
 SPEC_HASH: Final = "honeydue.com/spec-hash"
 """The annotation by which a workload is recognized as the declared one."""
+CHANGED_BY: Final = "honeydue.com/revision"
+"""The annotation with the number of the last revision that changed a Deployment's spec."""
 SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}
 POLL_SECONDS: Final = 0.3
 DIAGNOSIS_SECONDS: Final = 3
@@ -47,25 +50,34 @@ SILENCE_SECONDS: Final = 120
 """How long the API servers or the Deployment's controller may be silent."""
 _REVISION: Final = "deployment.kubernetes.io/revision"
 
-After = Sequence[pulumi.Input[pulumi.Resource]]
+Done = pulumi.Input[pulumi.Resource]
+"""A resource that resolves when a step has finished."""
+After = Sequence[Done]
 
 
 class Steps(Protocol):
     """The steps of a release between the application's resources (release/run.py)."""
 
-    def back_up(self, last: pulumi.Resource) -> pulumi.Input[pulumi.Resource]: ...
+    def back_up(self, digests: Mapping[str, pulumi.Output[str]], last: pulumi.Resource) -> Done: ...
 
-    def migrate(self, job: Service, after: After) -> pulumi.Input[pulumi.Resource]: ...
+    def migrate(self, job: Service, after: After) -> Done: ...
 
-    def make_room(self, row: Service, after: After) -> pulumi.Input[pulumi.Resource]: ...
+    def is_urgent(self, name: str) -> bool: ...
 
-    def roll_out(self, name: str, deployment: pulumi.Resource) -> pulumi.Input[pulumi.Resource]: ...
+    def revision_annotation(
+        self, name: str, spec_hash: pulumi.Input[str]
+    ) -> Mapping[str, pulumi.Input[str]]: ...
+
+    def make_room(self, row: Service, after: After) -> Done: ...
+
+    def roll_out(self, name: str, deployment: pulumi.Resource) -> Done: ...
+
+    def route(self, ingress: pulumi.Resource) -> Done: ...
 
 
 def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]]:
     """Return the annotations of a workload for which the program waits itself."""
     resolved: pulumi.Output[Any] = pulumi.Output.from_input(spec)
-    # For a pod template, this is the hash by which version 2.0 named the Job of a migration.
     digest = resolved.apply(lambda known: content_hash({"pod": json.dumps(known, sort_keys=True)}))
     return {**SKIP_AWAIT, SPEC_HASH: digest}
 
@@ -73,6 +85,30 @@ def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]
 def identity(deployment: Object) -> list[str]:
     """Return its UID, the hash of its declared spec, and its revision."""
     return [uid_of(deployment), *(annotation(deployment, key) for key in (SPEC_HASH, _REVISION))]
+
+
+def declared_metadata(name: str) -> Mapping[str, Any]:
+    """Return a Deployment's metadata as the state had it before this run. Empty for a new one."""
+    deployments = state.of_type(":Deployment")
+    return next((item["metadata"] for item in deployments if name_in(item) == name), {})
+
+
+def declared_identity(name: str) -> list[str | None]:
+    """Return a Deployment's UID and spec hash as the state had them before this run."""
+    about = declared_metadata(name)
+    return [about.get("uid"), about.get("annotations", {}).get(SPEC_HASH)]
+
+
+def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
+    """Return the numbers of the revisions that these Deployments have completely rolled out."""
+    numbers = {annotation(one, CHANGED_BY) for one in deployments if _has_replaced_its_pods(one)}
+    return {int(number) for number in numbers if number.isdecimal()}
+
+
+def _has_replaced_its_pods(deployment: Deployment) -> bool:
+    total, updated, available = _counts(deployment)
+    # A service that was scaled to zero may have run this revision before.
+    return total == updated and bool(available or not total)
 
 
 def observed(cluster: Cluster, name: str, report: Report) -> Deployment:

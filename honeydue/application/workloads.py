@@ -15,13 +15,14 @@ from pulumi_kubernetes.rbac import v1 as rbac
 
 from honeydue.application.configuration import Configuration
 from honeydue.application.pods import pod_spec
-from honeydue.application.rollout import SKIP_AWAIT, After, Steps, workload_annotations
+from honeydue.application.rollout import SKIP_AWAIT, SPEC_HASH, After, Steps, workload_annotations
 from honeydue.clients import state
 from honeydue.clients.kubernetes import DEFAULT_CONTAINER, NAME, TAG_ANNOTATION, name_in
 from honeydue.config import order, services
 from honeydue.config.services import Service
 from honeydue.config.settings import Settings
 from honeydue.config.timeouts import rollout_seconds
+from honeydue.images.images import Images
 from honeydue.kubernetes.manifests import labels, metadata, strategy
 from honeydue.kubernetes.namespace import Namespace
 
@@ -33,8 +34,7 @@ Ports = dict[int, tuple[str, int | str]]
 class WorkloadsArgs:
     namespace: Namespace
     settings: Settings
-    images: Mapping[str, pulumi.Output[str]]
-    """Built row → its image, by digest."""
+    images: Images
     configuration: Configuration
     stopped: Sequence[str]
     """The rows that get no pods for now."""
@@ -71,11 +71,13 @@ class Workloads(pulumi.ComponentResource):
             self._cron_job(job, before)
         options = pulumi.ResourceOptions(parent=self, depends_on=list(before))
         ready = pulumi.ComponentResource("honeydue:kubernetes:Prerequisites", name, None, options)
-        before.append(args.steps.back_up(ready))
+        before.append(args.steps.back_up(args.images.digests, ready))
         pods = {pod.name: pod for pod in services.with_pre_deploy_jobs(settings.services)}
         self.ready = {}
         for pod, earlier in order.predecessors(settings.services).items():
-            after = [self.ready[other] for other in sorted(earlier)]
+            after = [
+                self.ready[other] for other in sorted(earlier) if not args.steps.is_urgent(pod)
+            ]
             self.ready[pod] = self._start(pods[pod], [*before, *after])
         self.register_outputs({})
 
@@ -98,7 +100,7 @@ class Workloads(pulumi.ComponentResource):
         )
 
     def _image(self, service: Service) -> pulumi.Input[str]:
-        return service.image or self._args.images[service.image_row]
+        return service.image or self._args.images.images[service.image_row]
 
     def _pod(self, service: Service) -> core.PodTemplateSpecArgsDict:
         spec = pod_spec(service, self._image(service), self._args.configuration.of(service))
@@ -111,6 +113,9 @@ class Workloads(pulumi.ComponentResource):
         # `kubectl rollout history` lists the change cause beside each revision.
         annotations = workload_annotations(spec)
         annotations["kubernetes.io/change-cause"] = self._image(service)
+        if "replicas" in spec:
+            steps = self._args.steps
+            annotations |= steps.revision_annotation(service.name, annotations[SPEC_HASH])
         if build := self._args.settings.builds.get(service.image_row):
             annotations[TAG_ANNOTATION] = str(build.commit)
         about = metadata(service.name, self._args.namespace.namespace, service.name)
@@ -159,11 +164,9 @@ class Workloads(pulumi.ComponentResource):
     def _cron_job(self, service: Service, after: After) -> batch.CronJob:
         """That of a `preDeploy` is suspended. It only holds the template of its Jobs."""
         pod = self._pod(service)
-        # Other calls are no reason to migrate again.
-        hashed = pod if service.schedule else self._pod(service.model_copy(update={"calls": ()}))
         return batch.CronJob(
             f"{self._name}-{service.name}",
-            metadata=self._metadata(service, hashed),
+            metadata=self._metadata(service, pod),
             spec={
                 "schedule": service.schedule or "0 0 1 1 *",
                 "time_zone": "Etc/UTC",

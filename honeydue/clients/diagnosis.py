@@ -127,7 +127,7 @@ _START: Final = (
     Explanation(
         r"(?i)(secret|configmap) \"[^\"]+\" not found|couldn't find key|non-existent",
         "a Secret or ConfigMap of the pod is missing in the cluster",
-        "pulumi up --refresh",
+        "ops repair",
         permanent=True,
     ),
     Explanation(

@@ -41,6 +41,8 @@ TAG_ANNOTATION: Final = "honeydue.com/image-tag"
 """Of a Deployment or CronJob: the commit that it runs. A change of it restarts nothing."""
 FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"
 """The field manager of all our objects. It begins as those of Pulumi's plugin do."""
+CLIENT_NAME: Final = "honeydue"
+"""The field manager of changes that the program and `ops` make outside of Pulumi."""
 TRAEFIK_PODS: Final[LabelSelector] = {NAME: "traefik"}
 APPLY: Final = "APPLY"
 """In place of a method: a PATCH that is a server-side apply."""
@@ -100,6 +102,7 @@ class Kubernetes:
             timeout=httpx2.Timeout(TIMEOUT),
             transport=self._failover,
             trust_env=False,
+            field_manager=CLIENT_NAME,
         )
 
     @property

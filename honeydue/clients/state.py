@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from pathlib import Path
+from contextvars import copy_context
 from typing import Any, Final
 
 import pulumi
@@ -30,17 +30,16 @@ _exports: Final[dict[str, Future[list[Entry]]]] = {}
 
 def start_reading() -> None:
     """Start the export in the background. Call it once per run, before any other function here."""
-    stack = pulumi.get_stack()
-    full_name = f"{pulumi.get_organization()}/{pulumi.get_project()}/{stack}"
     pool = ThreadPoolExecutor(1)
-    _exports[stack] = pool.submit(export, full_name, Path.cwd())
+    _exports[pulumi.get_stack()] = pool.submit(copy_context().run, resources_now)
     pool.shutdown(wait=False)
 
 
-def export(stack: str, folder: Path) -> list[Entry]:
+def resources_now() -> list[Entry]:
     """Return the stack's resources, except replaced ones that await deletion. Raises OpsError."""
+    stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
     command = ("stack", "export", "--show-secrets", "--non-interactive", "--stack", stack)
-    done = processes.run("pulumi", *command, folder=folder)
+    done = processes.run("pulumi", *command)
     if done.returncode and "passphrase" in done.stderr.lower():
         raise OpsError(
             "the program cannot decrypt the state with a passphrase that was typed at a prompt",

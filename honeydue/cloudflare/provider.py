@@ -7,8 +7,10 @@ import pulumi_cloudflare as cloudflare
 from pydantic import SecretStr
 
 
-def cloudflare_provider(token: SecretStr) -> cloudflare.Provider:
+def cloudflare_provider(
+    token: SecretStr, opts: pulumi.ResourceOptions | None = None
+) -> cloudflare.Provider:
     """The state holds the token encrypted. CLOUDFLARE_BASE_URL points it at another server."""
     return cloudflare.Provider(
-        "cloudflare", api_token=pulumi.Output.secret(token.get_secret_value())
+        "cloudflare", api_token=pulumi.Output.secret(token.get_secret_value()), opts=opts
     )

@@ -38,6 +38,11 @@ def value(config: Config, path: str) -> Any:
     return section
 
 
+def short_name(path: str) -> str:
+    """Return a setting's path without the project's prefix: `environment.EMAIL_PORT`."""
+    return path.removeprefix("honeydue:")
+
+
 def applied(config: Config, change: Change) -> dict[str, Any]:
     """Return a copy of the settings with this change. Its paths have no number in them."""
     result = copy.deepcopy(dict(config))

@@ -5,13 +5,15 @@ from __future__ import annotations
 import os
 from typing import Final
 
+COMMAND: Final = "HONEYDUE_COMMAND"
+"""The action of the revision, such as `repair` or `rebuild`. `ops` sets it."""
 ROLLBACK: Final = "HONEYDUE_ROLLBACK"
-"""The number of a record. `ops` sets it. The program then asks no vendor and builds nothing."""
+"""A revision number, set by `ops`. The program then queries no vendor and builds nothing."""
 CODE_ONLY: Final = "HONEYDUE_CODE_ONLY"
-"""The rollback takes only that record's images."""
+"""The rollback takes only that revision's images."""
 NO_BACKUP: Final = "HONEYDUE_NO_BACKUP"
 NO_MIGRATION: Final = "HONEYDUE_NO_MIGRATION"
-"""The database is newer than this release's images, so their `preDeploy` is never run."""
+"""Skip every `preDeploy`, for example because the database is newer than the images."""
 IGNORE_LOCK: Final = "HONEYDUE_IGNORE_LOCK"
 
 

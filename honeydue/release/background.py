@@ -1,16 +1,18 @@
-"""Runs the waits of a release beside Pulumi's event loop, and ends them with the run."""
+"""Runs the steps of a release between Pulumi's resources, and stops them all when one fails."""
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import Future
 from threading import Thread
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import pulumi
 
+from honeydue.application.rollout import After, Done
+from honeydue.clients.outputs import value_of
 from honeydue.clients.waiting import Report
 from honeydue.errors import OpsError
 
@@ -18,11 +20,46 @@ Result = TypeVar("Result")
 
 
 class Background:
-    """`fix`: the advice for an error that brings none of its own."""
+    """`on_failure` is called once, with the first error. It returns the error to report."""
 
-    def __init__(self, fix: str) -> None:
-        self._fix = fix
-        self._error: OpsError | None = None
+    def __init__(self, on_failure: Callable[[OpsError], Awaitable[OpsError]]) -> None:
+        self._on_failure = on_failure
+        self._failure: asyncio.Future[OpsError] | None = None
+        self._steps: list[asyncio.Future[None]] = []
+
+    def add(
+        self, step: Coroutine[Any, Any, None], result: pulumi.Input[Result]
+    ) -> pulumi.Input[Result]:
+        """Start a step. Return an input that resolves to `result` when it has finished.
+
+        The input has only the dependencies of `result`, so a step never widens a `--target`.
+        """
+        if pulumi.runtime.is_dry_run():
+            step.close()
+            return result
+        self._steps.append(asyncio.ensure_future(self._guarded(step)))
+        finished: pulumi.Output[None] = pulumi.Output.from_input(self._steps[-1])
+        return finished.apply(lambda _: result)
+
+    def add_blocking(self, work: Callable[[Report], None], after: After) -> Done:
+        """Start a step that does blocking work once these resources are ready."""
+
+        async def step() -> None:
+            await value_of([*after])
+            await self.run(work)
+
+        return self.add(step(), after[-1])
+
+    def so_far(self) -> list[asyncio.Future[None]]:
+        return list(self._steps)
+
+    async def _guarded(self, step: Awaitable[None]) -> None:
+        try:
+            await step
+        except OpsError as error:
+            self._failure = self._failure or asyncio.ensure_future(self._on_failure(error))
+        if self._failure:
+            raise await self._failure
 
     async def run(self, work: Callable[[Report], Result]) -> Result:
         """Run blocking work, which must report often. A report raises when the run has ended."""
@@ -32,9 +69,6 @@ class Background:
         def attempt() -> None:
             try:
                 result.set_result(work(self._reporter()))
-            except OpsError as error:
-                self._error = self._error or OpsError(error.what, error.fix or self._fix)
-                result.set_exception(self._error)
             except Exception as error:
                 result.set_exception(error)
 
@@ -47,8 +81,8 @@ class Background:
 
         def report(line: str) -> None:
             nonlocal shown
-            if self._error:
-                raise self._error
+            if self._failure:
+                raise OpsError("another step has failed")
             # Both raise when Pulumi is gone. The program outlives a `pulumi` that was killed.
             log = pulumi.log.debug if line == shown else pulumi.log.info
             log(line, ephemeral=True)

@@ -3,39 +3,84 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import cast, get_args
 
 import pulumi
 import yaml
+from lightkube.resources.apps_v1 import Deployment
 from pulumi.runtime import config as pulumi_config
 
+from honeydue.application import rollout
 from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
+from honeydue.clients.objects import filled, name_of
 from honeydue.config import checks, mode, parsing, services
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.images.checkout import Checkout
 from honeydue.release import drift, rollback, store, upgrade
+from honeydue.release.dangers import dangers
+from honeydue.release.history import Action, History
 from honeydue.release.plan import Plan
-from honeydue.release.summary import summarize
+from honeydue.release.summary import render, summarize
+
+
+@dataclass(frozen=True)
+class Inspection:
+    """What the cluster looked like when the run started."""
+
+    drifts: Sequence[drift.Drift] = ()
+    unavailable: Collection[str] = ()
+    """In a rollback, the Deployments without an available pod."""
+    is_complete: bool = True
+    """False if the cluster was unreachable."""
 
 
 def read_plan() -> Plan:
-    """Take the settings from the stack's file, or in a rollback from the record."""
+    """Take the settings from the stack's file, or in a rollback from the history."""
+    command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
+    if command not in (None, *get_args(Action)):
+        raise OpsError(f"{mode.COMMAND} is reserved for `ops`", f"unset {mode.COMMAND}")
     if mode.is_rollback():
-        history = store.read_history(state.resources())
-        record = rollback.choose_record(history, os.environ[mode.ROLLBACK])
+        history = _read_history()
+        target = rollback.choose_target(history, os.environ[mode.ROLLBACK])
         code_only = mode.is_set(mode.CODE_ONLY)
-        return rollback.plan_rollback(pulumi.get_stack(), history, record, code_only=code_only)
+        plan = rollback.plan_rollback(pulumi.get_stack(), history, target, code_only=code_only)
+        return replace(plan, command=command or plan.command)
     wanted = load_settings()
     upgrade.require_declared_egress(wanted, state.of_type(":NetworkPolicy"))
     return Plan(
         settings=wanted,
-        history=store.read_history(state.resources()),
+        history=_read_history(),
+        command=command,
         no_backup=mode.is_set(mode.NO_BACKUP),
         no_migration=mode.is_set(mode.NO_MIGRATION),
     )
+
+
+def _read_history() -> History:
+    history = store.read_history(state.resources())
+    if history.unfinished and (cluster := _connect()):
+        with suppress(NoAnswerError):  # `inspect_cluster` reports it.
+            return with_live_revisions(history, cluster)
+    return history
+
+
+def with_live_revisions(history: History, cluster: Cluster) -> History:
+    """Note what is live now. Kubernetes continues a rollout after its run has stopped."""
+    if not history.unfinished:
+        return history
+    return history.with_live(rollout.live_revisions(cluster.all(Deployment)))
+
+
+def _connect() -> Cluster | None:
+    kubeconfig = state.outputs().get("adminKubeconfig")
+    return Cluster(kubeconfig) if kubeconfig and state.of_type(":Namespace") else None
 
 
 def load_settings() -> Settings:
@@ -61,13 +106,20 @@ def load_settings() -> Settings:
 
 
 def announce(plan: Plan) -> None:
-    """Print the summary, and warn of each danger."""
-    summary = summarize(plan)
+    """Print the summary. Warn about each danger, and about drift that will be kept."""
+    lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
-        summary.lines.extend(_checkouts(plan))
-    pulumi.log.info(str(summary))
-    for danger in summary.dangers:
-        pulumi.log.warn(f"DANGER: {danger}")
+        lines += _checkouts(plan)
+    pulumi.log.info(render(lines))
+    for danger in dangers(plan):
+        pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative}".strip())
+    for drifted in () if plan.reverts_drift else plan.drifts:
+        is_frozen = drifted.kind in drift.WORKLOADS or not drifted.live
+        condition = "" if is_frozen else ", unless it updates that object"
+        pulumi.log.warn(
+            f"{drifted.name} has drifted: {drifted}. This run will leave it as it is{condition}. "
+            "To revert it: ops repair"
+        )
 
 
 def _checkouts(plan: Plan) -> list[tuple[str, str]]:
@@ -79,7 +131,8 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
         commit = plan.release.commits[row.name]
         if before.get(row.name, commit) != commit:
             lines.append(("code", f"{commit} is {checkout.compare(before[row.name], commit)}"))
-        if head := checkout.head_after(commit):
+        head = checkout.head_after(commit)
+        if head and head not in plan.history.rolled_back_commits:
             option = "--path " if row.repository else ""
             command = (
                 f"pulumi config set -s {plan.settings.stack} {option}{checkout.commit_setting}"
@@ -89,23 +142,28 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
     return lines
 
 
-def inspect_cluster(expected: drift.Expected) -> list[drift.Drift]:
-    """Refuse an `up` while `ops` holds the lock. In a preview, name the drift and return it."""
-    kubeconfig = state.outputs().get("adminKubeconfig")
-    if not kubeconfig or not state.of_type(":Namespace"):
-        return []
-    cluster = Cluster(kubeconfig)
+def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
+    """Find the drift. Raises OpsError in an `up` while `ops` holds the lock."""
+    if not (cluster := _connect()):
+        return Inspection()
     try:
         _respect_lock(cluster)
-        if not pulumi.runtime.is_dry_run():
-            return []
-        drifts = drift.compare(cluster, state.objects(), expected)
+        deployments = cluster.all(Deployment) if plan.rollback_to else []
+        down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
+        return Inspection(drift.compare(cluster, state.objects(), expected), down)
     except NoAnswerError as error:
         pulumi.log.warn(f"could not compare the cluster with the state: {error.what}")
-        return []
-    for drifted in drifts:
-        pulumi.log.warn(f"{drifted.name}: {drifted}. `up` makes it as declared")
-    return drifts
+        return Inspection(is_complete=False)
+
+
+def require_no_drift(cluster: Cluster, expected: drift.Expected) -> None:
+    """Stop a deploy that would revert drift which its summary could not list. Raises OpsError."""
+    if drifts := drift.compare(cluster, state.objects(), expected):
+        raise OpsError(
+            f"{drifts[0].name} has drifted, which the summary could not show because the cluster "
+            "was unreachable. No service was changed",
+            "rerun the command",
+        )
 
 
 def _respect_lock(cluster: Cluster) -> None:

@@ -11,9 +11,9 @@ here, because they may be of any kind.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from functools import cache, partial
 from typing import Any, Final
 
@@ -22,8 +22,17 @@ from lightkube.resources.batch_v1 import CronJob
 from lightkube.resources.core_v1 import Service
 from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
+from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, Answer, Manifest, name_in, path
+from honeydue.clients.kubernetes import (
+    APPLY,
+    CLIENT_NAME,
+    FIELD_OWNER,
+    Answer,
+    Manifest,
+    name_in,
+    path,
+)
 from honeydue.clients.log_lines import sanitize
 
 WORKLOADS: Final = ("Deployment", "CronJob")
@@ -37,7 +46,7 @@ _IGNORED: Final = (
     *("apiVersion", "kind", "metadata", "status"),  # Of metadata, only what is declared counts.
     "spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt",  # `rollout restart`
 )
-_AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
+AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
 _REFUSED: Final = (400, 403, 409, 422)
 
 Expected = Callable[[Manifest, Manifest], Manifest]
@@ -68,9 +77,34 @@ class Drift:
         return name if self.kind in WORKLOADS else f"{self.kind} {name}"
 
     @property
-    def by_hand(self) -> bool:
-        """False when only Pulumi has written it, in a run that the state does not know."""
-        return not self.live or any(map(_is_foreign, _writers(self.live)))
+    def replicas(self) -> int | None:
+        """The live number of replicas, if nothing else differs."""
+        return self.live["spec"]["replicas"] if [*self.fields] == ["spec.replicas"] else None
+
+    @property
+    def missing_route(self) -> str:
+        """The host and path of a deleted Ingress of a service. Otherwise empty."""
+        if self.live or self.kind != "Ingress" or ":Ingress$" not in self.urn:
+            return ""
+        (rule,) = self.manifest["spec"]["rules"]
+        return str(rule["host"] + rule["http"]["paths"][0]["path"])
+
+    @property
+    def is_manual(self) -> bool:
+        """True unless the field managers show that one of our own runs made every change.
+
+        The absence of kubectl's manager proves nothing: removing a field leaves no trace.
+        """
+        if not (self.live and self.manifest):
+            return not self.live
+        managers = {one["manager"]: one for one in writers(self.live) if is_foreign(one)}
+        ours = managers.pop(CLIENT_NAME, {}).get("fieldsV1", {}).get("f:spec", {})
+        fields = {*self.fields} - {f"spec.{key[2:]}" for key in ours}
+        managers.pop("kubectl-rollout", None)  # `rollout restart` is not drift.
+        if f"object.annotations.{SPEC_HASH}" in fields and not managers:
+            # An unfinished run has applied another version of this workload.
+            return bool(fields & {"spec.replicas", "spec.paused"})
+        return bool(fields)
 
     def __str__(self) -> str:
         if not self.live:
@@ -108,7 +142,7 @@ def _left_over(
     known = {(e["type"].rpartition(":")[2], name_in(e.get("outputs") or {})) for e in entries}
     for kind, place in _ACTIVE.items():
         for name, item in live[place].items():
-            is_pulumis = any(writer["manager"] == FIELD_OWNER for writer in _writers(item))
+            is_pulumis = any(writer["manager"] == FIELD_OWNER for writer in writers(item))
             is_terminating = "deletionTimestamp" in item["metadata"]
             if is_pulumis and not is_terminating and (kind, name) not in known:
                 yield Drift(kind, f"{place}/{name}", {}, item)
@@ -173,7 +207,7 @@ def _compare_one(
 
 def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool) -> Answer:
     """Ask the API server what it would make of the manifest."""
-    url = f"{where}?dryRun=All&{_AS_PULUMI}"
+    url = f"{where}?dryRun=All&{AS_PULUMI}"
     if is_whole:
         return cluster.request("PUT", url, manifest, also_ok=_REFUSED)
     return cluster.request(APPLY, f"{url}&force=true", manifest, also_ok=_REFUSED)
@@ -203,73 +237,12 @@ def _parts(expected: Any, live: Any, *, whole: bool) -> dict[str, tuple[Any, Any
     return {f".{key}": (expected.get(key), live.get(key)) for key in keys}
 
 
-def _writers(live: Manifest) -> list[Manifest]:
+def writers(live: Manifest) -> list[Manifest]:
+    """Return the entries of the object's `managedFields`."""
     return list(live["metadata"].get("managedFields") or ())
 
 
-def _is_foreign(writer: Manifest) -> bool:
+def is_foreign(writer: Manifest) -> bool:
     """True for a field manager such as kubectl, which has written more than metadata or status."""
     fields = (writer.get("fieldsV1") or {}).keys() - {"f:metadata", "f:status"}
     return bool(fields) and writer["manager"] != FIELD_OWNER
-
-
-# Making the cluster what was declared
-
-
-def prepare(cluster: Cluster, drifts: Sequence[Drift]) -> None:
-    """Before `pulumi up`, whose pods may need these objects. A workload that exists is left to
-    that run, so that no pod of the old release starts in between."""
-    for drift in drifts:
-        if drift.kind in WORKLOADS and drift.live and drift.is_whole:
-            _take_over_fields(cluster, drift)
-        elif drift.manifest:
-            restore(cluster, drift)
-
-
-def delete_left_over(
-    cluster: Cluster, drifts: Sequence[Drift], declared: Collection[tuple[str, str]]
-) -> None:
-    """Delete what a killed run has left, unless this run declares that kind and name."""
-    for drift in drifts:
-        if not drift.manifest and (drift.kind, name_in(drift.live)) not in declared:
-            restore(cluster, drift)
-
-
-def restore(cluster: Cluster, drift: Drift) -> None:
-    """Applies the declared manifest as Pulumi's plugin does, or deletes what is left over."""
-    if not drift.manifest or (drift.is_whole and drift.live.get("immutable")):
-        options = {"preconditions": {"uid": drift.live["metadata"]["uid"]}}
-        cluster.request("DELETE", drift.path, options, also_ok=(404, 409))
-        drift = replace(drift, is_whole=False)
-    if drift.manifest:
-        if drift.is_whole:
-            _take_over_fields(cluster, drift)
-        cluster.request(APPLY, f"{drift.path}?{_AS_PULUMI}&force=true", drift.manifest)
-
-
-def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
-    """A server-side apply removes only fields of its own manager. So those that kubectl has added
-    become ours (kubernetes.io/docs/reference/using-api/server-side-apply)."""
-    answer = cluster.request("GET", drift.path, also_ok=(404,))
-    writers = _writers(answer.json) if answer.ok else []
-    foreign = [*filter(_is_foreign, writers)]
-    if not foreign:
-        return
-    ours = {
-        **{"manager": FIELD_OWNER, "operation": "Apply", "fieldsType": "FieldsV1"},
-        **{"apiVersion": drift.manifest["apiVersion"], "fieldsV1": {}},
-    }
-    others = []
-    for writer in writers:
-        if writer in foreign:
-            fields = {key: part for key, part in writer["fieldsV1"].items() if key != "f:metadata"}
-            ours["fieldsV1"] = _union(ours["fieldsV1"], fields)
-        elif (writer["manager"], writer["operation"]) == (FIELD_OWNER, "Apply"):
-            ours["fieldsV1"] = _union(ours["fieldsV1"], writer["fieldsV1"])
-        else:
-            others.append(writer)
-    cluster.request("PATCH", drift.path, {"metadata": {"managedFields": [ours, *others]}})
-
-
-def _union(first: dict[str, Any], other: dict[str, Any]) -> dict[str, Any]:
-    return {key: _union(first.get(key, {}), other.get(key, {})) for key in first | other}

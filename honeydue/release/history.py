@@ -1,129 +1,215 @@
-"""What the stack remembers of its releases. Plain data; store.py keeps it in Pulumi's state."""
+"""The append-only list of revisions. This is plain data; store.py keeps it in Pulumi's state."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+import getpass
+import socket
+from collections.abc import Collection, Iterable
+from datetime import UTC, datetime
+from typing import Any, Final, Literal
 
 from pydantic import Field
 
-from honeydue.config import changes, sides
+from honeydue.config import sides
 from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
 from honeydue.release.release import Release, Stored
 
 KEPT: Final = 30
-"""So many records are kept, and their images."""
+"""The number of distinct successful releases whose settings and images are kept."""
+
+Action = Literal[
+    "deploy", "rollback", "auto-rollback", "rebuild", "repair", "infrastructure", "targeted"
+]
+Status = Literal["pending", "deployed", "superseded", "failed", "rolled-back"]
 
 
-class Record(Stored):
-    """One release that has run."""
+class Revision(Stored):
+    """One run that changed production. It holds no secret; docs/audit.md describes each field."""
 
     number: int
-    time: str  # ISO 8601, in UTC
-    who: str
-    changed: list[str]
-    """The names of the settings that differ from the record before it."""
+    time: str
+    user: str
+    action: Action
+    status: Status
+    changed: tuple[str, ...] = ()
+    release: int | None = None
+    """Its key in `History.releases`, shared by equal releases. None if it deployed no release."""
+    commit: str = ""
+    commits: dict[str, str] = Field(default_factory=dict)
+    images: dict[str, str] = Field(default_factory=dict)
+    database: str = ""
     rollback_to: int | None = None
     code_only: bool = False
-    """The rollback has taken only the images of its target."""
-    release: Release
+    reverted: tuple[str, ...] = ()
+    failing_before: tuple[str, ...] = ()
+    # The results, which are added during the run.
+    backup: str = ""
+    migrations: tuple[str, ...] = ()
+    went_live: bool = False
+    """The run did not succeed, but a service has completely rolled it out."""
+    resources: tuple[str, ...] = ()
+    failing_urls: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()
+
+    @property
+    def has_succeeded(self) -> bool:
+        return self.status not in ("pending", "failed")
 
     def __str__(self) -> str:
-        commit = self.release.commit
-        return f"release {self.number} ({commit})" if commit else f"release {self.number}"
+        return f"revision {self.number}" + (f" ({self.commit})" if self.commit else "")
 
 
-class Attempt(Stored):
-    """The last run that began to change the release. It is noted before its first change."""
-
-    number: int = 0
-    commit: str = ""
-    images: list[str] = []
-    changed: list[str] = []
-    """The paths of the settings that it changes."""
-    rollback_to: int | None = None
-    code_only: bool = False
-    returned_images: list[str] = []
-    """Images that have come back after newer ones. They do not know the database's schema."""
-    failing_before: list[str] = []
-    """The URLs that failed before it."""
+def signature() -> dict[str, Any]:
+    """Return the `time` (ISO 8601, UTC) and the `user` of a revision that starts now."""
+    return {
+        "time": datetime.now(UTC).isoformat(timespec="seconds"),
+        "user": f"{getpass.getuser()}@{socket.gethostname()}",
+    }
 
 
 class History(Stored):
-    """All facts about releases."""
+    """Every revision, and the settings that a rollback may need. Lists are oldest first."""
 
-    records: list[Record] = []
-    """The releases that passed every check, newest first."""
-    unverified: Record | None = None
-    """A newer release that runs, although some of its URLs fail. No rollback goes to it."""
-    failing_urls: list[str] = []
-    """Of the last smoke test."""
-    attempt: Attempt = Attempt()
-    completed_attempt: int = 0
-    rollouts: dict[str, list[str]] = {}
-    """Deployment → the UID, the hash of the spec, and the revision of its last good rollout."""
+    revisions: list[Revision] = Field(default_factory=list)
+    releases: dict[int, Release] = Field(default={}, repr=False)
+    rollouts: dict[str, list[str]] = Field(default_factory=dict)
+    """Deployment → the UID, spec hash and Kubernetes revision of its last verified rollout."""
     infrastructure: dict[str, Any] = Field(default={}, repr=False)
-    """The last applied settings that belong to no release. They hold secrets."""
+    """The last applied infrastructure settings, with their secrets."""
 
     @property
-    def is_unfinished(self) -> bool:
-        """True after a failed or killed release, and while one runs."""
-        return self.attempt.number != self.completed_attempt
+    def next_number(self) -> int:
+        return self.revisions[-1].number + 1 if self.revisions else 1
 
     @property
-    def has_left_a_record(self) -> bool:
-        """True when an unfinished release has a record to go back to."""
-        return self.is_unfinished and bool(self.records)
+    def targets(self) -> list[Revision]:
+        """The successful revisions whose settings are still kept."""
+        return [one for one in self.revisions if one.release in self.releases and one.has_succeeded]
 
     @property
-    def past(self) -> list[Record]:
-        """Every release that was rolled out completely, newest first."""
-        return [self.unverified, *self.records] if self.unverified else self.records
+    def deployed(self) -> Revision | None:
+        """The last revision that deployed a release successfully."""
+        newest_first = reversed(self.revisions)
+        return next((one for one in newest_first if one.release and one.has_succeeded), None)
+
+    @property
+    def unfinished(self) -> list[Revision]:
+        """The deploys and rollbacks after `deployed`. They failed, were killed or are running."""
+        since = self.deployed.number if self.deployed else 0
+        return [one for one in self.revisions if one.number > since and one.release]
+
+    @property
+    def live(self) -> list[Revision]:
+        """The revisions whose settings production may be using."""
+        return [*self.targets[-1:], *(one for one in self.unfinished if one.went_live)]
 
     @property
     def current(self) -> Release | None:
-        return self.past[0].release if self.past else None
+        """The deployed release."""
+        return self.release_of(self.deployed) if self.deployed else None
 
     @property
     def config(self) -> dict[str, Any]:
-        """The settings of `current`, with the infrastructure. Empty before the first release."""
-        if not self.current:
-            return {}
-        return sides.with_release(self.infrastructure, self.current.settings)
+        """The deployed release's settings, with the infrastructure. Empty without a release."""
+        return self.config_of(self.current) if self.current else {}
 
     @property
-    def images(self) -> set[str]:
-        return {image for record in self.past for image in record.release.images.values()}
+    def rolled_back_commits(self) -> set[str]:
+        """The commits that the operator has rolled back, and has not deployed since."""
+        rolled_back: set[str] = set()
+        recent: set[str] = set()
+        for revision in self.revisions:
+            own = {*revision.commits.values()}
+            if revision.release and revision.has_succeeded:
+                if revision.action == "rollback":
+                    rolled_back |= recent
+                rolled_back -= own
+                recent.clear()
+            recent |= own
+        return rolled_back
+
+    def release_of(self, revision: Revision) -> Release:
+        """Return the release of a target, or of a live revision."""
+        assert revision.release
+        return self.releases[revision.release]
+
+    def releases_of(self, revisions: Iterable[Revision]) -> list[Release]:
+        """Return the releases of these revisions, as far as they are still kept."""
+        return [self.release_of(one) for one in revisions if one.release in self.releases]
+
+    def config_of(self, release: Release) -> dict[str, Any]:
+        """Return the release's settings, combined with the current infrastructure."""
+        return sides.with_release(self.infrastructure, release.settings)
 
     def known_digests(self, settings: Settings) -> Digests:
-        """Return the images that need no build. The newest record's digest wins."""
+        """Return the images that need no build. The newest revision's digest wins."""
         known = dict(settings.images)
-        for record in reversed(self.past):
-            known |= record.release.digests
+        for release in self.releases_of(self.targets):
+            known |= release.digests
         return known
 
-    def completed(
-        self, release: Release, *, failing_urls: list[str], who: str, time: str
-    ) -> History:
-        """Return the history after `attempt` has rolled this release out."""
-        done = {
-            "completed_attempt": self.attempt.number,
-            "failing_urls": failing_urls,
-            "unverified": None,
-        }
-        newest = self.records[0] if self.records else None
-        if newest and release.is_like(newest.release):
-            return self.model_copy(update=done)
-        changed = changes.difference(newest.release.settings, release.settings) if newest else {}
-        record = Record(
-            number=newest.number + 1 if newest else 1,
-            time=time,
-            who=who,
-            changed=[path.removeprefix("honeydue:") for path in changed],
-            rollback_to=self.attempt.rollback_to,
-            code_only=self.attempt.code_only,
-            release=release,
+    # Each of the following returns a changed copy.
+
+    def appended(self, revision: Revision) -> History:
+        """Add a revision. One that is still pending was interrupted, and becomes `failed`."""
+        earlier = self
+        if self.revisions and self.revisions[-1].status == "pending":
+            earlier = self.failed("the run was interrupted, or a build or a provider failed")
+        return self.model_copy(update={"revisions": [*earlier.revisions, revision]})
+
+    def with_results(self, **results: Any) -> History:
+        """Update fields of the newest revision."""
+        return self._updated([self.revisions[-1].number], **results)
+
+    def with_release(self, release: Release) -> History:
+        """Set the release of the newest revision. Repeat this when its images are built."""
+        equal = (key for key, kept in self.releases.items() if kept.is_like(release))
+        key = next(equal, self.revisions[-1].number)
+        return self.model_copy(update={"releases": {**self.releases, key: release}}).with_results(
+            release=key,
+            commit=release.commit,
+            commits=release.commits,
+            images=release.images,
+            database=release.database,
         )
-        if failing_urls:
-            return self.model_copy(update={**done, "unverified": record})
-        return self.model_copy(update={**done, "records": [record, *self.records][:KEPT]})
+
+    def with_live(self, numbers: Collection[int]) -> History:
+        """Note that some service has completely rolled out each of these revisions."""
+        unfinished = {one.number for one in self.unfinished}
+        return self._updated(unfinished.intersection(numbers), went_live=True)
+
+    def failed(self, reason: str) -> History:
+        return self.with_results(status="failed", notes=(reason,))
+
+    def succeeded(self) -> History:
+        """Mark the newest revision `deployed`, and update those that it replaces."""
+        new = self.revisions[-1]
+        history = self.with_results(status="deployed", went_live=False)
+        for old in self.revisions:
+            if old.status == "deployed" and (new.release or not old.release):
+                is_left = new.rollback_to and old.release not in (None, new.release)
+                status = "rolled-back" if is_left else "superseded"
+                history = history._updated([old.number], status=status)
+        return history._without_old_releases()
+
+    def _updated(self, numbers: Collection[int], **fields: Any) -> History:
+        revisions = [
+            one.model_copy(update=fields) if one.number in numbers else one
+            for one in self.revisions
+        ]
+        return self.model_copy(update={"revisions": revisions})
+
+    def _without_old_releases(self) -> History:
+        """Keep the last KEPT successful releases, and later failures that may have been in use."""
+        successful = set()
+        failed = {one.release for one in self.unfinished}
+        for revision in reversed(self.revisions):
+            if revision.went_live:
+                failed.add(revision.release)
+            elif revision.release and revision.has_succeeded:
+                successful.add(revision.release)
+            if len(successful) == KEPT:
+                break
+        kept = {key: one for key, one in self.releases.items() if key in successful | failed}
+        return self.model_copy(update={"releases": kept})

@@ -1,25 +1,34 @@
-"""What a run does to the release: pure functions of the history and the wanted settings."""
+"""What a run will do: pure functions of the history, the drift and the wanted settings."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
+from typing import Any
 
-from honeydue.config import changes, services
-from honeydue.config.changes import SERVICES, Change
-from honeydue.config.services import Service
+from honeydue.config import changes, services, sides
+from honeydue.config.images import Digests
+from honeydue.config.parsing import read_table
+from honeydue.config.services import Service, Table
 from honeydue.config.settings import Settings
-from honeydue.release.history import Attempt, History
+from honeydue.release.drift import Drift
+from honeydue.release.history import Action, History, Revision
 from honeydue.release.release import Release
 
 
 @dataclass(frozen=True)
 class Plan:
-    """`rollback_to`: the number of a record. The other options are those of config/mode.py."""
+    """The decisions of one run. config/mode.py describes the options."""
 
     history: History
     settings: Settings
-    rollback_to: int | None = None
+    drifts: Sequence[Drift] = ()
+    built: Digests = field(default_factory=dict)
+    """The images of this run, once they are built."""
+    command: Action | None = None
+    """The `ops` command that started the run, unless it is an ordinary deploy."""
+    rollback_to: Revision | None = None
     code_only: bool = False
     no_backup: bool = False
     no_migration: bool = False
@@ -28,105 +37,146 @@ class Plan:
     def release(self) -> Release:
         if self.rollback_to:
             return Release.of(self.settings, self.settings.images)
-        return Release.of(self.settings, self.history.known_digests(self.settings))
+        return Release.of(self.settings, self.history.known_digests(self.settings) | self.built)
 
     @cached_property
     def changes_the_release(self) -> bool:
         return not (self.history.current and self.release.is_like(self.history.current))
 
-    @property
-    def is_an_attempt(self) -> bool:
-        """False for a run that changes only the infrastructure, or nothing."""
-        return self.changes_the_release or self.history.is_unfinished
+    @cached_property
+    def deploys(self) -> bool:
+        """True for a deploy or a rollback. False if at most the infrastructure changes."""
+        return self.changes_the_release or bool(self.history.unfinished)
+
+    @cached_property
+    def deployed_services(self) -> Table:
+        return read_table(self.settings.stack, self.history.config)[0]
+
+    @cached_property
+    def _running(self) -> list[Release]:
+        """Each release of which a part may be in the cluster. The newest live one is last."""
+        return self.history.releases_of([*self.history.unfinished, *self.history.live])
+
+    @cached_property
+    def changes(self) -> dict[str, tuple[Any, Any]]:
+        """The path of each changing setting → its old and new value. Holds secrets."""
+        wanted = changes.applied(self.settings.config, {changes.IMAGES: None})
+        found = {
+            path: (changes.value(config, path), new)
+            for config in map(self.history.config_of, self._running)
+            for path, new in changes.difference(config, wanted).items()
+        }
+        return dict(sorted(found.items()))
 
     @property
     def restarts(self) -> list[str]:
-        """The Deployments that exist, and get new pods."""
-        current = self.history.current
-        rows = [row.name for row in self.settings.services.values() if not row.schedule]
-        existing = current.pods.keys() & self.release.pods.keys() if current else set()
-        names = (name for name in (*rows, services.REDIS) if name in existing)
-        return [name for name in names if self._has_other_pods(name, name)]
-
-    @property
-    def changed_migrations(self) -> list[Service]:
-        """Each `preDeploy` with another image, command, variable or secret."""
-        jobs = services.pre_deploy_jobs(self.settings.services)
-        return [job for job in jobs if self._has_other_pods(job.name, job.row)]
+        """The existing Deployments that will get new pods."""
+        names = [one.name for one in self.settings.services.values() if not one.schedule]
+        return [
+            name
+            for name in (*names, services.REDIS)
+            if any(self.release.replaces_pods_of(old, name) for old in self._running)
+        ]
 
     @property
     def migrations(self) -> list[Service]:
-        """Those of them that run."""
-        if self.rollback_to:
+        """Each `preDeploy` whose image, command or database differs from the deployed release."""
+        if self.rollback_to or self.no_migration:
             return []
-        images = self.release.images
-        return [job for job in self.changed_migrations if images[job.row] not in self._returned]
+        current = self.history.current
+        deployed_jobs = services.pre_deploy_jobs(self.deployed_services)
+        done = [_migration(current, job) for job in deployed_jobs] if current else []
+        jobs = services.pre_deploy_jobs(self.settings.services)
+        return [job for job in jobs if _migration(self.release, job) not in done]
 
     @property
     def takes_a_backup(self) -> bool:
         if self.no_backup or self.rollback_to or not self.settings.database.backups:
             return False
-        current = self.history.current
-        if not current:
-            return bool(self.migrations)
-        if any(self.release.images[row] != current.images.get(row) for row in self._writers):
-            return True
-        commands = tuple(f"{SERVICES}.{job.row}.preDeploy" for job in self.migrations)
-        if any(path.startswith(commands) for path in self._changed):
-            return True
-        return bool(self.migrations) and current.database != self.release.database
+        return bool(self.migrations) or self._may_migrate_on_startup
 
     @property
-    def _writers(self) -> list[str]:
-        """A row with a secret may have the database's password, and migrate when it starts."""
-        rows = self.settings.services.values()
-        return [row.name for row in rows if row.pre_deploy or self.settings.secret_values_of(row)]
-
-    def failing_before(self, failing_now: list[str]) -> list[str]:
-        """Return the URLs whose errors do not fail this run.
-
-        What a failed release has broken excuses only the way back, so that it fails again.
-        """
-        if self.history.is_unfinished and self.changes_the_release and not self.rollback_to:
-            return self.history.attempt.failing_before
-        return failing_now
-
-    def attempt(self, failing_now: list[str]) -> Attempt:
-        """Return the note that is stored before the first change."""
-        last = self.history.attempt
-        if not self.is_an_attempt:
-            return last
-        return Attempt(
-            number=last.number + 1,
-            commit=self.release.commit,
-            images=sorted({*self.release.images.values()}),
-            changed=[*self._changed],
-            rollback_to=self.rollback_to,
-            code_only=self.code_only,
-            returned_images=sorted(self._returned),
-            failing_before=last.failing_before if self.history.is_unfinished else failing_now,
+    def _may_migrate_on_startup(self) -> bool:
+        """True if a service gets a new image, and has secrets that may open the database."""
+        current = self.history.current
+        return current is not None and any(
+            self.release.images[name] != current.images.get(name)
+            for name, service in self.settings.services.items()
+            if self.settings.secret_values_of(service)
         )
 
     @property
-    def _changed(self) -> Change:
-        current = self.history.current
-        return changes.difference(current.settings, self.release.settings) if current else {}
+    def reverts_drift(self) -> bool:
+        return self.deploys or self.command in ("rollback", "repair")
 
-    @cached_property
-    def _returned(self) -> set[str]:
-        """The images that come back with this run, or have come back before."""
-        history = self.history
-        wanted = {*self.release.images.values()}
-        returned = {*history.attempt.returned_images} & (history.images | wanted)
-        if self.no_migration:
-            return returned | wanted
-        staying = {*history.current.images.values()} if history.current else set()
-        if history.is_unfinished:  # The failed release may have migrated.
-            staying &= {*history.attempt.images}
-        return returned | ((wanted & history.images) - staying)
+    @property
+    def reverted_changes(self) -> list[Drift]:
+        """The manual changes that this run will revert."""
+        if not self.reverts_drift:
+            return []
+        return [one for one in self.drifts if one.is_manual and not self._is_intended(one)]
 
-    def _has_other_pods(self, workload: str, row: str) -> bool:
-        old = self.history.current
-        if not old or old.pods.get(workload) != self.release.pods[workload]:
+    def _is_intended(self, drift: Drift) -> bool:
+        """Return True if the settings ask for what the cluster has."""
+        if drift.replicas is not None and drift.name in self.settings.services:
+            return self.settings.services[drift.name].replicas == drift.replicas
+        if drift.missing_route:  # A deploy deletes replaced routes before its smoke test.
+            return any(drift.missing_route not in old.routes for old in self._running)
+        return False
+
+    def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
+        """Return the URLs whose errors will not fail this run.
+
+        Ignore URLs that a failed deploy broke only when returning to an earlier release, so that
+        retrying the deploy still fails.
+        """
+        if self.history.unfinished and self.changes_the_release and not self.rollback_to:
+            return self.history.unfinished[0].failing_before
+        return tuple(failing_now)
+
+    # The revision
+
+    @property
+    def has_revision(self) -> bool:
+        """False for a run that changes no setting, resumes nothing and reverts nothing."""
+        if self.deploys or self.changes or self.command == "rebuild":
             return True
-        return old.images.get(row) != self.release.images.get(row)
+        reverts = self.reverts_drift and self.drifts
+        return bool(reverts) or not self.history.revisions[-1].has_succeeded
+
+    def started(self, failing_now: Sequence[str], *, time: str, user: str) -> History:
+        """Return the history with this run's pending revision."""
+        revision = Revision(
+            number=self.history.next_number,
+            time=time,
+            user=user,
+            action=self.command or ("deploy" if self.deploys else "infrastructure"),
+            status="pending",
+            changed=tuple(map(changes.short_name, self.changes)),
+            rollback_to=self.rollback_to.number if self.rollback_to else None,
+            code_only=self.code_only,
+            reverted=tuple(drift.name for drift in self.reverted_changes),
+            failing_before=self.failing_before(failing_now),
+        )
+        history = self.history.appended(revision)
+        return history.with_release(self.release) if self.deploys else history
+
+    def targeted(self, resources: Sequence[str], *, time: str, user: str) -> History:
+        """Return the history after a `--target` run that changed no part of the release."""
+        paths = [path for path in self.changes if not sides.is_of_a_release(path)]
+        if not (paths or resources):
+            return self.history
+        revision = Revision(
+            number=self.history.next_number,
+            time=time,
+            user=user,
+            action="targeted",
+            status="pending",
+            changed=tuple(map(changes.short_name, paths)),
+            resources=tuple(resources),
+        )
+        return self.history.appended(revision).succeeded()
+
+
+def _migration(release: Release, job: Service) -> tuple[object, ...]:
+    return job.name, release.images[job.row], job.entrypoint, job.command, release.database

@@ -13,11 +13,9 @@ from lightkube.resources.apps_v1 import ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import ConfigMap, Pod, Secret
 
-from honeydue.application import pre_deploy
-from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in, path
-from honeydue.clients.objects import created, is_true, name_of
+from honeydue.clients.objects import created, name_of
 from honeydue.clients.registry import (
     Credentials,
     CredentialsError,
@@ -54,11 +52,10 @@ def replaced_ingresses(
 
 
 def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> None:
-    """Delete the completed migrations of other releases, and old ConfigMaps and Secrets.
+    """Delete old ConfigMaps and Secrets.
 
     `declared`: kinds and names. What an old ReplicaSet names stays, for `kubectl rollout undo`.
     """
-    _prune_migrations(cluster, declared)
     in_use = _in_use(cluster)
     items: list[ConfigMap | Secret] = [*cluster.all(ConfigMap), *cluster.all(Secret)]
     for item in items:
@@ -69,14 +66,6 @@ def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> No
             cluster.delete(type(item), name)
 
 
-def _prune_migrations(cluster: Cluster, declared: Collection[tuple[str, str]]) -> None:
-    templates = [item for item in cluster.all(CronJob) if ("CronJob", name_of(item)) in declared]
-    current = {pre_deploy.job_name(template) for template in templates}
-    for job in jobs.pre_deploy_jobs(cluster):
-        if is_true(job, "Complete") and name_of(job) not in current:
-            jobs.delete(cluster, job)
-
-
 def _in_use(cluster: Cluster) -> str:
     """Return the text of all objects that may name an image, a ConfigMap or a Secret."""
     return "".join(
@@ -85,14 +74,16 @@ def _in_use(cluster: Cluster) -> str:
 
 
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
-    """Delete the images that neither a record nor the cluster has. Raises OpsError."""
+    """Delete the images that neither a kept release nor the cluster uses. Raises OpsError."""
     reader = read_only_credentials(settings)
-    # With fewer records, or during a move, nobody knows whose the other images are.
-    if not reader or not settings.registry or settings.move or len(history.records) < KEPT:
+    kept = {revision.release for revision in history.targets}
+    # With fewer releases, or during a move, nobody knows whose the other images are.
+    if not reader or not settings.registry or settings.move or len(kept) < KEPT:
         return
     registry = replace(reader, token=settings.registry.token.get_secret_value())
-    commits = {commit for record in history.past for commit in record.release.commits.values()}
-    needed = _in_use(cluster) + json.dumps(sorted(history.images))
+    releases = history.releases.values()
+    commits = {commit for release in releases for commit in release.commits.values()}
+    needed = _in_use(cluster) + json.dumps([release.images for release in releases])
     try:
         for row in settings.builds:
             name = f"{settings.image_prefix.partition('/')[2]}-{row}"

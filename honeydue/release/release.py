@@ -99,11 +99,17 @@ class Release(Stored):
     def hosts(self) -> set[str]:
         return {route.partition("/")[0] for route in self.routes}
 
+    def replaces_pods_of(self, old: Release, name: str) -> bool:
+        """Return True if both releases have this workload, with different pods."""
+        if name not in self.pods.keys() & old.pods.keys():
+            return False
+        return (self.pods[name], self.images.get(name)) != (old.pods[name], old.images.get(name))
+
     def is_like(self, other: Release) -> bool:
         """Compare two releases. How their settings are spelled does not count."""
-        if changes.difference(self.settings, other.settings):
+        if (self.images, self.pods, self.routes) != (other.images, other.pods, other.routes):
             return False
-        return (self.images, self.pods, self.routes) == (other.images, other.pods, other.routes)
+        return not changes.difference(self.settings, other.settings)
 
 
 def _fingerprint(settings: Settings, pod: Service) -> str:

@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Any
 
 import pulumi
 
 from honeydue.application.rollout import SPEC_HASH
-from honeydue.release.drift import Drift
+from honeydue.clients import state
+from honeydue.clients.outputs import value_of
+from honeydue.release.drift import WORKLOADS, Drift
+from honeydue.release.plan import Plan
 
 
 class Resources:
-    """Create it before the first resource. `drifts`: of a preview."""
+    """Create it before the first resource."""
 
-    def __init__(self, drifts: Iterable[Drift]) -> None:
+    def __init__(self, plan: Plan) -> None:
         self._declared: dict[pulumi.Resource, pulumi.ResourceTransformationArgs] = {}
-        # An immutable object is replaced, and that needs no old one.
-        self._missing = [d.urn for d in drifts if not d.live and not d.manifest.get("immutable")]
+        self._frozen = [drift.urn for drift in plan.drifts if _is_frozen(drift, plan)]
         pulumi.runtime.register_stack_transformation(self._watch)
 
     def _watch(
@@ -25,11 +27,14 @@ class Resources:
     ) -> pulumi.ResourceTransformationResult | None:
         if isinstance(args.resource, pulumi.CustomResource):
             self._declared[args.resource] = args
-        if not any(urn.endswith(f"{args.type_}::{args.name}") for urn in self._missing):
+        if not self._ignores(args):
             return None
-        # The plugin cannot preview an update of a missing object. `up` restores it first.
+        # An update would overwrite a manual change, or fail because the object is missing.
         options = args.opts.merge(pulumi.ResourceOptions(ignore_changes=["*"]))
         return pulumi.ResourceTransformationResult(args.props, options)
+
+    def _ignores(self, args: pulumi.ResourceTransformationArgs) -> bool:
+        return any(urn.endswith(f"{args.type_}::{args.name}") for urn in self._frozen)
 
     def of(self, *packages: str) -> list[pulumi.Resource]:
         """Return those of these packages that are declared by now."""
@@ -39,8 +44,10 @@ class Resources:
     async def are_applied(self, resources: Iterable[Any]) -> bool:
         """Wait for them. Return False when `--target` or `--exclude` has left one as it was."""
         for resource in resources:
-            if not await resource.id.future():
+            if not await value_of(resource.id):
                 return False
+            if self._ignores(self._declared[resource]):
+                continue
             inputs = self._declared[resource].props
             names = [name for name in ("metadata", "triggers") if inputs.get(name)]
             wanted = await _identity({name: inputs[name] for name in names})
@@ -49,21 +56,43 @@ class Resources:
                 return False
         return True
 
+    async def untouched(self, resources: Iterable[Any], urns: Collection[str]) -> set[str]:
+        """Return those `urns` of these Kubernetes resources that Pulumi has not written."""
+        before = {entry["urn"]: entry["outputs"] for entry in state.objects()}
+        found = set()
+        for resource in resources if urns else ():
+            if (urn := await value_of(resource.urn)) in urns:
+                about = dict(await value_of(resource.metadata))
+                # A custom resource has no output type, so its keys are not translated.
+                version = about.get("resource_version") or about["resourceVersion"]
+                if version == before[urn]["metadata"]["resourceVersion"]:
+                    found.add(urn)
+        return found
+
     async def object_names(self) -> set[tuple[str, str]]:
         """Return the kind and the name of each object in the cluster."""
         objects: list[Any] = self.of("kubernetes")
         return {
             (
                 self._declared[item].type_.rpartition(":")[2],
-                (await item.id.future()).rpartition("/")[2],
+                (await value_of(item.id)).rpartition("/")[2],
             )
             for item in objects
         }
 
 
+def _is_frozen(drift: Drift, plan: Plan) -> bool:
+    """Return True if Pulumi must not update this drifted object."""
+    # The provider cannot update a missing object, but it can replace an immutable one.
+    is_missing = not drift.live and not drift.manifest.get("immutable")
+    if plan.reverts_drift:  # `up` recreates it first.
+        return is_missing and pulumi.runtime.is_dry_run()
+    return is_missing or drift.kind in WORKLOADS
+
+
 async def _identity(properties: Mapping[str, Any]) -> dict[str, str]:
     """Return the values that tell one release's version of a resource from another's."""
-    values = await pulumi.Output.from_input(properties).future()
+    values = await value_of(properties)
     about = (values or {}).get("metadata") or {}
     if not isinstance(about, Mapping):  # Your own resource may have an ObjectMetaArgs here.
         about = vars(about)

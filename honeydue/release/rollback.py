@@ -2,54 +2,106 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+import shlex
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from honeydue.config import changes, sides
+from honeydue.config import changes
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Config
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
-from honeydue.release.history import History, Record
+from honeydue.release.history import KEPT, History, Revision
 from honeydue.release.plan import Plan
 from honeydue.release.release import Release
 
 
-def choose_record(history: History, wanted: str | None = None) -> Record:
-    """Return the record to go back to. `wanted`: a number or a commit. Raises OpsError."""
-    if not history.records:
-        raise OpsError("there is nothing to roll back to: no release is recorded yet", "ops status")
+def choose_target(history: History, wanted: str | None = None) -> Revision:
+    """Return the revision to roll back to. `wanted`: a number or a commit. Raises OpsError."""
+    deployed = history.deployed
+    if not deployed:
+        raise OpsError("there is nothing to roll back to: no deploy has succeeded", "ops status")
     if wanted:
         return _find(history, wanted)
-    newest = history.records[0]
-    if history.is_unfinished:
-        return _find(history, str(history.attempt.rollback_to or newest.number))
-    number = history.past[0].number
-    for record in history.past:  # A rollback's record stands for its target.
-        if record.number < number:
-            return record
-        if record.number == number:
-            number = record.rollback_to or number
-    raise OpsError(f"no release before release {number} is recorded", "ops releases")
+    if history.unfinished:  # Rerunning an unfinished rollback resumes it.
+        return _find(history, str(history.unfinished[-1].rollback_to or deployed.number))
+    if not history.revisions[-1].has_succeeded:
+        return deployed
+    return _previous(history, deployed)
 
 
-def _find(history: History, wanted: str) -> Record:
-    for record in history.records:
-        commits = {commit[:7] for commit in record.release.commits.values()}
-        if wanted == str(record.number) or wanted[:7] in commits:
-            return record
-    raise OpsError(f"no release {wanted} is recorded", "ops releases")
+def _previous(history: History, deployed: Revision) -> Revision:
+    """Return the newest release that differs from the deployed one, and was not rolled back."""
+    rejected = {deployed.release}
+    for revision in reversed(history.targets):
+        if revision.status == "rolled-back":
+            rejected.add(revision.release)
+        elif revision.release not in rejected:
+            return revision
+    raise OpsError(f"there is no earlier release than {deployed} to roll back to", "ops releases")
 
 
-def plan_rollback(stack: str, history: History, record: Record, *, code_only: bool) -> Plan:
+def _find(history: History, wanted: str) -> Revision:
+    for revision in reversed(history.targets):
+        commits = {commit[:7] for commit in revision.commits.values()}
+        if wanted == str(revision.number) or wanted[:7] in commits:
+            return revision
+    raise OpsError(f"{wanted} is not one of the last {KEPT} successful releases", "ops releases")
+
+
+def plan_rollback(stack: str, history: History, target: Revision, *, code_only: bool) -> Plan:
     """Return the plan, whose settings have the digest of each image. Raises OpsError."""
-    settings = _settings(stack, history, record, code_only=code_only)
-    plan = Plan(history, settings, rollback_to=record.number, code_only=code_only)
-    if not code_only and plan.release.hosts != record.release.hosts:
-        what = f"{record} ran in another zone, and a rollback changes no infrastructure"
+    settings = _settings(stack, history, target, code_only=code_only)
+    plan = Plan(history, settings, command="rollback", rollback_to=target, code_only=code_only)
+    if not code_only and plan.release.hosts != history.release_of(target).hosts:
+        what = f"{target} ran in another zone, and a rollback changes no infrastructure"
         raise OpsError(what, "put the old honeydue:dns back into the settings, then: pulumi up")
     return plan
+
+
+def later_schema_changes(history: History, target: int, database: str) -> list[Revision]:
+    """Return the revisions after `target` that may have migrated this database, oldest first.
+
+    Without a `preDeploy`, those are the ones whose new images needed a backup.
+    """
+    later = [one for one in history.revisions if one.number > target and one.database == database]
+    return [one for one in later if one.migrations] or [one for one in later if one.backup]
+
+
+def recovery(history: History) -> str:
+    """Return the advice after an unfinished run. It never repeats a rollback that has failed."""
+    if not (history.unfinished and history.deployed):
+        return "ops status"
+    target = choose_target(history)
+    failed = [one for one in history.unfinished if one.rollback_to == target.number]
+    if not failed or failed[-1].status == "pending":
+        return "ops rollback"
+    options = ["commit a fix, then deploy it: ops deploy"]
+    if target.release != history.deployed.release:
+        options.append(f"or return to {history.deployed}: ops rollback {history.deployed.number}")
+    for revision in later_schema_changes(history, target.number, failed[-1].database)[:1]:
+        options += _restore_advice(history, target, revision)
+    return "\n       ".join(options)
+
+
+def _restore_advice(history: History, target: Revision, migrated: Revision) -> Iterator[str]:
+    if not migrated.backup:
+        yield f"or restore a backup from before the migration of {migrated}: ops database"
+        return
+    yield f"or restore the database as it was before {migrated}, which loses all later writes:"
+    # With the new images still in the settings, the switch would migrate the restored database.
+    old = history.release_of(target).settings
+    images: dict[str, Any] = {}
+    for release in history.releases_of([*history.live, *history.unfinished]):
+        images |= changes.difference(release.settings, old)
+    for path, image in images.items():
+        if image and re.fullmatch(rf"{RELEASE}|{SERVICES}\.[^.]+\.(image|build\.commit)", path):
+            option = "" if path == RELEASE else "--type string --path "
+            yield f"  pulumi config set {option}{path} {image}"
+    name = f"{migrated.database.partition('/')[2]}_before_{migrated.number}"
+    yield f"  ops database restore {migrated.backup} {shlex.quote(name)}"
 
 
 def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:
@@ -58,26 +110,25 @@ def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:
     return changes.applied(config, {ADMIN_EMAILS: people})
 
 
-def _settings(stack: str, history: History, record: Record, *, code_only: bool) -> Settings:
-    release = record.release
+def _settings(stack: str, history: History, target: Revision, *, code_only: bool) -> Settings:
+    release = history.release_of(target)
     try:
         if code_only:
-            config = _with_images(stack, history, release)
-            return parse(stack, with_people(config, history.past[0].release.admin_emails))
-        config = sides.with_release(history.infrastructure, release.settings)
+            live = history.release_of(history.live[-1])
+            config = _with_images(stack, history.config_of(live), live, release)
+            return parse(stack, with_people(config, live.admin_emails))
+        config = history.config_of(release)
         return parse(stack, with_people({**config, IMAGES: release.digests}, release.admin_emails))
     except SettingsError as error:
         problem = error.problems[0]
         raise OpsError(
-            f"{record} does not fit what runs now: {problem.setting} {problem.cause}",
+            f"{target} does not fit what runs now: {problem.setting} {problem.cause}",
             "try it with or without --code-only, or take another one of: ops releases",
         ) from None
 
 
-def _with_images(stack: str, history: History, old: Release) -> dict[str, Any]:
-    """Return today's settings with the old images. A row that is newer than those keeps its own."""
-    current = history.past[0].release
-    config = history.config
+def _with_images(stack: str, config: dict[str, Any], live: Release, old: Release) -> dict[str, Any]:
+    """Return the live settings with the old images. A newer service keeps its own image."""
     config[RELEASE] = old.settings.get(RELEASE) or config.get(RELEASE)
     for name, row in config[SERVICES].items():
         if old_row := old.settings[SERVICES].get(name):
@@ -86,6 +137,6 @@ def _with_images(stack: str, history: History, old: Release) -> dict[str, Any]:
                 if field in old_row:
                     row[field] = old_row[field]
     # Today's variables can be build arguments, and so give the same image another key.
-    images = current.images | old.images
+    images = live.images | old.images
     builds = parse(stack, config).builds
     return {**config, IMAGES: {builds[row].key(row): images[row] for row in builds}}

@@ -1,47 +1,46 @@
-"""The way of `pulumi up`.
+"""The steps of `pulumi up`, in the order of the methods below.
 
-    build → backup → migration → rollout, the primary first → smoke test → record → prune
+    start → build → backup → migration → rollout → routes → smoke test → record → prune
 
-Each step returns something that the next resources depend on. A step that raises ends the run
-between two of Pulumi's operations, so none is left pending. A preview runs no step.
+Each step returns an input that the following resources depend on. A step that raises stops the run
+between two Pulumi operations, so none is left pending. A preview runs no step.
 """
 
 from __future__ import annotations
 
 import asyncio
-import getpass
-import socket
-from collections.abc import Callable, Collection, Coroutine, Mapping, Sequence
-from datetime import UTC, datetime
+import json
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 import pulumi
 from lightkube.resources.networking_v1 import Ingress
 
 from honeydue.application import database_runs, pre_deploy, rollout
 from honeydue.application.ingress import TRAEFIK_SECONDS
-from honeydue.application.rollout import After
+from honeydue.application.rollout import After, Done
 from honeydue.clients import jobs, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
+from honeydue.clients.outputs import value_of
 from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, mode, sides
-from honeydue.config.parsing import read_table
 from honeydue.config.services import Service
 from honeydue.errors import OpsError
-from honeydue.release import begin, drift, pruning, smoke_test, store, succession
+from honeydue.release import begin, drift, pruning, revert, rollback, smoke_test, succession
 from honeydue.release.background import Background
-from honeydue.release.history import History
 from honeydue.release.plan import Plan
-from honeydue.release.release import Release
+from honeydue.release.recorder import Recorder
 from honeydue.release.resources import Resources
 
-_WHOLE_RUN: Final = "run `pulumi up` without other options"
-_INCOMPLETE: Final = "a resource has failed or was left out, so nothing in the cluster is changed"
+_FULL_RUN: Final = "run `pulumi up` without other options"
+_INCOMPLETE: Final = "a resource failed or was skipped, so nothing in the cluster was changed"
 _UNPREPARED: Final = (
-    "no service is changed: this release needs its backup or its migration first, and a resource "
-    "that they may need has failed or was left out"
+    "no service was changed: this release needs its backup or its migration first, and a resource "
+    "that they may need failed or was skipped"
 )
 
 
@@ -51,131 +50,114 @@ class ReleaseRun:
     `parked`: the hosts that an old cluster still serves. `expected`: see drift.py.
     """
 
-    _cluster: Cluster
-    """Set by `enter_cluster`, on which every later step depends."""
-
     def __init__(self, plan: Plan, parked: Collection[str], expected: drift.Expected) -> None:
-        self._plan = plan
+        self._inspection = begin.inspect_cluster(plan, expected)
+        self._plan = plan = replace(plan, drifts=self._inspection.drifts)
         self._expected = expected
-        self._is_preview = pulumi.runtime.is_dry_run()
         self._hosts = plan.release.hosts - {*parked}
         self._new_hosts = self._hosts - {record["name"] for record in state.of_type(":DnsRecord")}
-        self._old_table = read_table(plan.settings.stack, plan.history.config)[0]
+        self._connected: Cluster | None = None
+        self._built = plan
+        """The plan with the digests of its images, after the build."""
         self._drifts: list[drift.Drift] = []
-        self._pending_migrations: list[Service] = []
-        self._is_partial = False
+        """The drift that is still to be reverted."""
         self._rollouts: dict[str, list[str]] = {}
-        self._steps: list[asyncio.Future[Any]] = []
-        has_a_way_back = plan.history.records and plan.is_an_attempt and not plan.rollback_to
-        self._background = Background("ops rollback" if has_a_way_back else "ops status")
 
         begin.announce(plan)
-        self._resources = Resources(begin.inspect_cluster(expected))
-        failing = [] if self._is_preview else self._failing_urls()
+        failing = [] if pulumi.runtime.is_dry_run() else self._failing_urls()
         self._failing_before = plan.failing_before(failing)
-        self._attempt = plan.attempt(failing)
-        note = self._attempt.model_dump(by_alias=True, exclude_none=True)
-        self._note = pulumi.Stash("attempt", input=note)
+        self._resources = Resources(plan)
+        self._recorder = Recorder(plan, failing)
+        self._steps = Background(self._record_failure)
+
+    @property
+    def _cluster(self) -> Cluster:
+        assert self._connected  # Every later step depends on `enter_cluster`.
+        return self._connected
 
     def _failing_urls(self) -> list[str]:
-        """Ask no new host, because a resolver would remember that it does not exist."""
-        table = self._old_table or self._plan.settings.services
-        return smoke_test.failing_urls(table, self._hosts - self._new_hosts)
+        """Skip new hosts, because a resolver would cache that they do not exist."""
+        services = self._plan.deployed_services or self._plan.settings.services
+        return smoke_test.failing_urls(services, self._hosts - self._new_hosts)
 
-    def _after(self, step: Coroutine[Any, Any, None], result: Any) -> Any:
-        """Return an input that resolves to `result` when the step has ended."""
-        if self._is_preview:
-            step.close()
-            return result
-        self._steps.append(asyncio.ensure_future(step))
-        return pulumi.Output.from_input(self._steps[-1]).apply(lambda _: result)
+    # Start
 
-    def _step(self, work: Callable[[Report], None], after: After) -> pulumi.Input[pulumi.Resource]:
-        """Do the work after these steps, unless this run leaves the release as it is."""
-
-        async def run() -> None:
-            await pulumi.Output.all(*after).future()
-            if self._plan.is_an_attempt:
-                await self._background.run(work)
-
-        done: pulumi.Input[pulumi.Resource] = self._after(run(), after[-1])
-        return done
-
-    async def _is_targeted(self, resources: Sequence[pulumi.Resource]) -> bool:
-        """Wait for these resources. Return True when this run leaves one of them out."""
-        noted = await self._note.input.future() or {}
-        is_noted = noted.get("number") == self._attempt.number
-        return not (is_noted and await self._resources.are_applied(resources))
-
-    # Before the first object in the cluster
+    def start(self) -> pulumi.ResourceOptions:
+        """Append the pending revision. Return options that make a provider wait for that."""
+        nothing: Sequence[pulumi.Resource] = []
+        return pulumi.ResourceOptions(depends_on=self._steps.add(self._recorder.start(), nothing))
 
     def enter_cluster(
         self, api: pulumi.Output[Cluster], nodes: pulumi.Input[Sequence[pulumi.Resource]]
     ) -> pulumi.Input[Sequence[pulumi.Resource]]:
-        """Remember the infrastructure, and restore what was changed by hand. Return `nodes`."""
+        """Save the infrastructure settings, and begin to revert drift. Return `nodes`."""
         at_vendors = self._resources.of("hcloud", "cloudflare")
-        settings = store.as_secret(sides.infrastructure_of(self._plan.settings.config))
+        settings = json.dumps(sides.infrastructure_of(self._plan.settings.config), sort_keys=True)
 
         async def wait_for_vendors() -> None:
-            await self._note.urn.future()
             if not await self._resources.are_applied(at_vendors) and not self._plan.rollback_to:
-                raise OpsError(_INCOMPLETE, _WHOLE_RUN)
+                raise OpsError(_INCOMPLETE, _FULL_RUN)
 
-        stash = pulumi.Stash("infrastructure", input=self._after(wait_for_vendors(), settings))
+        applied = pulumi.Output.secret(self._steps.add(wait_for_vendors(), settings))
+        stash = pulumi.Stash("infrastructure", input=applied)
 
         async def enter() -> None:
-            known: Any = await pulumi.Output.all(api, nodes, stash.urn).future()
-            if not known:
-                raise OpsError(_INCOMPLETE, _WHOLE_RUN)
-            self._cluster = known[0]
-            await self._background.run(partial(self._restore_objects, state.objects()))
+            if not (known := await value_of(pulumi.Output.all(api, nodes, stash.urn))):
+                raise OpsError(_INCOMPLETE, _FULL_RUN)
+            self._connected = known[0]
+            if self._plan.reverts_drift and not self._recorder.is_targeted:
+                await self._steps.run(self._prepare_cluster)
 
-        ready: pulumi.Input[Sequence[pulumi.Resource]] = self._after(enter(), nodes)
-        return ready
+        return self._steps.add(enter(), nodes)
 
-    def _restore_objects(self, declared: list[dict[str, Any]], report: Report) -> None:
-        if self._plan.changes_the_release and not self._plan.rollback_to:
-            for name in self._plan.restarts:
-                rollout.require_no_singleton_on_lost_node(self._cluster, name)
-        self._drifts = drift.compare(self._cluster, declared, self._expected)
-        for drifted in self._drifts:
-            report(f"{drifted.name} is made as declared: {drifted}")
-        drift.prepare(self._cluster, self._drifts)
-
-    # Backup and migration
-
-    def back_up(self, last: pulumi.Resource) -> pulumi.Input[pulumi.Resource]:
-        """Take the backup, after all that is declared by now. Return `last`."""
-        resources = self._resources.of("command", "kubernetes")
-        steps = list(self._steps)
-
-        async def run() -> None:
-            await asyncio.gather(*steps)
-            await last.urn.future()
-            if not self._plan.is_an_attempt:
-                return
-            self._is_partial = await self._is_targeted(resources)
-            if not self._is_partial:
-                await self._restore_workloads(resources)
-                await self._background.run(self._prepare_migrations)
-            elif self._plan.takes_a_backup or self._plan.migrations:
-                raise OpsError(_UNPREPARED, _WHOLE_RUN)
-
-        done: pulumi.Input[pulumi.Resource] = self._after(run(), last)
-        return done
-
-    def _prepare_migrations(self, report: Report) -> None:
+    def _prepare_cluster(self, _: Report) -> None:
         plan = self._plan
-        jobs.wait_for_pre_deploy(self._cluster, report)
-        pending = [job for job in plan.migrations if not pre_deploy.is_done(self._cluster, job)]
-        if plan.takes_a_backup and (pending or not plan.migrations):
-            self._back_up(report)
-        self._pending_migrations = pending
+        if plan.changes_the_release and not plan.rollback_to:
+            for name in plan.restarts:
+                rollout.require_no_singleton_on_lost_node(self._cluster, name)
+        if not self._inspection.is_complete:
+            begin.require_no_drift(self._cluster, self._expected)
+        self._drifts = revert.prepare(self._cluster, plan.drifts)
 
-    def _back_up(self, report: Report) -> None:
-        purpose = f"before {self._plan.release.commit or 'a release'}"
+    async def _revert_drift(self, resources: Sequence[pulumi.Resource]) -> None:
+        """Wait for these resources, and revert the drift of those that Pulumi did not update."""
+        untouched = await self._resources.untouched(resources, {one.urn for one in self._drifts})
+        due = [one for one in self._drifts if one.urn in untouched]
+        self._drifts = [one for one in self._drifts if one not in due]
+        await asyncio.to_thread(revert.restore, self._cluster, due)
+
+    # Build and backup
+
+    def back_up(self, digests: Mapping[str, pulumi.Output[str]], last: pulumi.Resource) -> Done:
+        """Take the backup, after the build and every resource declared so far. Return `last`."""
+        resources = self._resources.of("command", "kubernetes")
+        earlier_steps = self._steps.so_far()
+
+        async def step() -> None:
+            await asyncio.gather(*earlier_steps, value_of(last.urn))
+            if not await self._resources.are_applied(resources):
+                self._recorder.is_targeted = True
+            if not self._recorder.is_targeted:
+                self._built = replace(self._plan, built=await value_of(digests))
+                await self._revert_drift(resources)
+            elif self._plan.takes_a_backup or self._plan.migrations:
+                raise OpsError(_UNPREPARED, _FULL_RUN)
+            backup = await self._steps.run(self._take_backup) if self._plan.deploys else ""
+            migrations = tuple(job.row for job in self._built.migrations)
+            await self._recorder.prepare(self._built.release, backup=backup, migrations=migrations)
+
+        return self._steps.add(step(), last)
+
+    def _take_backup(self, report: Report) -> str:
+        """Return the backup's id, or "" if none is needed."""
+        plan = self._plan
+        if not self._recorder.is_targeted:
+            jobs.wait_for_pre_deploy(self._cluster, report)
+        if not plan.takes_a_backup:
+            return ""
+        purpose = f"before {plan.release.commit or 'a release'}"
         try:
-            database_runs.run(self._cluster, self._plan.settings, "backup", report, PURPOSE=purpose)
+            return database_runs.back_up(self._cluster, plan.settings, purpose, report)
         except OpsError as error:
             raise OpsError(
                 f"no service was changed, because the backup failed: {error.what}",
@@ -183,143 +165,151 @@ class ReleaseRun:
                 "or: ops deploy --no-backup",
             ) from None
 
-    def migrate(self, job: Service, after: After) -> pulumi.Input[pulumi.Resource]:
+    # Migration
+
+    def migrate(self, job: Service, after: After) -> Done:
         """Run a `preDeploy`, if it is due."""
 
         def work(report: Report) -> None:
-            if job in self._pending_migrations:
+            if job in self._plan.migrations and job in self._built.migrations:
                 pre_deploy.run(self._cluster, job, report)
 
-        return self._step(work, after)
+        return self._steps.add_blocking(work, after)
 
     # Rollout
 
-    def make_room(self, row: Service, after: After) -> pulumi.Input[pulumi.Resource]:
-        """Stop whatever does the work of this singleton or scheduled row under another name."""
+    def is_urgent(self, name: str) -> bool:
+        """Return True for a service that is down, and that a rollback must restore at once."""
+        return name in self._inspection.unavailable
+
+    def revision_annotation(
+        self, name: str, spec_hash: pulumi.Input[str]
+    ) -> Mapping[str, pulumi.Input[str]]:
+        """Return the annotation with the number of the last revision that changed a Deployment."""
+        old = rollout.declared_metadata(name).get("annotations", {})
+        if not self._plan.deploys:
+            return {key: old[key] for key in old.keys() & {rollout.CHANGED_BY}}
+
+        def number(new_hash: str) -> str:
+            if new_hash == old.get(rollout.SPEC_HASH):
+                return str(old.get(rollout.CHANGED_BY, 0))
+            return str(self._plan.history.next_number)
+
+        return {rollout.CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
+
+    def make_room(self, row: Service, after: After) -> Done:
+        """Stop whatever does the work of this singleton or scheduled service under another name."""
 
         def work(report: Report) -> None:
+            if not self._plan.deploys:
+                return
             old = succession.predecessors(self._cluster, row, self._plan.settings.services)
-            if old and self._is_partial:
+            if old and self._recorder.is_targeted:
                 what = f"{row.name} may replace {old[0]}, which needs a run with every resource"
-                raise OpsError(what, _WHOLE_RUN)
+                raise OpsError(what, _FULL_RUN)
             succession.make_room(self._cluster, row, old, report)
 
-        return self._step(work, after)
+        return self._steps.add_blocking(work, after)
 
-    def roll_out(self, name: str, deployment: pulumi.Resource) -> pulumi.Input[pulumi.Resource]:
+    def roll_out(self, name: str, deployment: pulumi.Resource) -> Done:
         """Wait until the Deployment's new pods are available. Return it."""
-        before = {name_in(item): item["metadata"] for item in state.of_type(":Deployment")}
 
-        async def run() -> None:
-            if await self._resources.are_applied([deployment]):
-                is_drifted = any(drifted.name == name for drifted in self._drifts)
-                await self._restore_workloads([deployment])
-                old = {} if is_drifted else before.get(name, {})
-                await self._background.run(partial(self._roll_out, name, old))
+        async def step() -> None:
+            if not await self._resources.are_applied([deployment]):
+                return
+            is_reverted = any(one.name == name for one in self._drifts)
+            await self._revert_drift([deployment])
+            if is_reverted or all(one.name != name for one in self._plan.drifts):
+                await self._steps.run(partial(self._roll_out, name, is_reverted))
 
-        done: pulumi.Input[pulumi.Resource] = self._after(run(), deployment)
-        return done
+        return self._steps.add(step(), deployment)
 
-    def _roll_out(self, name: str, old: Mapping[str, Any], report: Report) -> None:
-        """Wait for it, unless it is as in its last good rollout. `old`: the state's metadata."""
+    def _roll_out(self, name: str, is_reverted: bool, report: Report) -> None:
+        """Wait for the Deployment, unless it has not changed since its last verified rollout."""
         history = self._plan.history
-        good = history.rollouts.get(name, [])
+        verified = history.rollouts.get(name, [])
         live = rollout.observed(self._cluster, name, report)
         now = rollout.identity(live)
-        declared = [old.get("uid"), old.get("annotations", {}).get(rollout.SPEC_HASH)]
-        is_unchanged = now[:2] == good[:2] == declared
-        if not is_unchanged or (history.is_unfinished and now != good):
-            if self._plan.rollback_to:  # Users wait for these pods.
+        is_updated = now[:2] != rollout.declared_identity(name)
+        is_unverified = now != verified if history.unfinished else now[:2] != verified[:2]
+        if is_updated or is_reverted or (is_unverified and not self._recorder.is_targeted):
+            if self._plan.rollback_to:  # Users are waiting for these pods.
                 rollout.start_all_pods(self._cluster, live)
-            good = rollout.identity(rollout.wait(self._cluster, name, report))
-        self._rollouts[name] = good
+            live = rollout.wait(self._cluster, name, report)
+            self._rollouts[name] = rollout.identity(live)
+            self._recorder.note_live(rollout.live_revisions([live]))
 
-    async def _restore_workloads(self, resources: Sequence[Any]) -> None:
-        """Restore those of them that were changed by hand, unless Pulumi has just updated them."""
-        before = {entry["urn"]: entry["outputs"] for entry in state.resources()}
-        for resource in resources:
-            urn = await resource.urn.future()
-            for drifted in [d for d in self._drifts if d.urn == urn and d.kind in drift.WORKLOADS]:
-                self._drifts.remove(drifted)
-                version = (await resource.metadata.future()).resource_version
-                if version == before[urn]["metadata"]["resourceVersion"]:
-                    await asyncio.to_thread(drift.restore, self._cluster, drifted)
+    # Routes
 
-    # Smoke test, record and pruning
+    def route(self, ingress: pulumi.Resource) -> Done:
+        """Return the Ingress once it is in sync, so that shorter paths can wait for it."""
 
-    def finish(self, digests: Mapping[str, pulumi.Output[str]]) -> None:
-        """Record the release when every resource and every check has passed. Call it last."""
-        if self._is_preview:
-            pulumi.Stash("releases", input=store.releases_input(self._plan.history))
-            return
-        history = asyncio.ensure_future(self._verify(digests))
+        async def step() -> None:
+            await value_of(ingress.urn)
+            await self._revert_drift([ingress])
 
-        async def stored() -> dict[str, Any]:
-            return store.releases_input(await history)
+        return self._steps.add(step(), ingress)
 
-        stash = pulumi.Stash("releases", input=stored())
-        pruned: Any = self._prune(history, stash)
-        pulumi.Output.from_input(pruned)  # Pulumi waits for every output.
+    # Smoke test, record and prune
 
-    async def _verify(self, digests: Mapping[str, pulumi.Output[str]]) -> History:
-        plan = self._plan
-        await asyncio.gather(*self._steps)
-        if await self._is_targeted(self._resources.of("command", "kubernetes", "cloudflare")):
-            pulumi.log.warn(
-                "This run has left a resource out, so it is not tested and is not recorded."
-            )
-            return plan.history
-        await self._restore_workloads(self._resources.of("kubernetes"))
-        declared = await self._resources.object_names()
-        await asyncio.to_thread(drift.delete_left_over, self._cluster, self._drifts, declared)
-        old_routes = pruning.replaced_ingresses(state.objects(), declared, plan.settings)
-        failing_urls = await self._smoke_test(old_routes)
-        built = {key: str(await digest.future()) for key, digest in digests.items()}
-        begun = {"attempt": self._attempt, "rollouts": self._rollouts}
-        return plan.history.model_copy(update=begun).completed(
-            Release.of(plan.settings, built),
-            failing_urls=failing_urls,
-            who=f"{getpass.getuser()}@{socket.gethostname()}",
-            time=datetime.now(UTC).isoformat(timespec="seconds"),
-        )
+    def finish(self) -> None:
+        """Record the result after every resource and every check. Call it last."""
+        earlier_steps = self._steps.so_far()
 
-    async def _smoke_test(self, old_routes: list[str]) -> list[str]:
-        """Return the URLs that fail through no fault of this run. Raises OpsError for others."""
-        table = self._plan.settings.services
+        async def step() -> None:
+            await asyncio.gather(*earlier_steps)
+            resources = self._resources.of("command", "kubernetes", "cloudflare")
+            if not await self._resources.are_applied(resources) or self._recorder.is_targeted:
+                pulumi.log.warn("This run skipped resources, so nothing was verified.")
+                self._recorder.is_targeted = True
+                await self._recorder.stop("the run skipped resources, and was not verified")
+                return
+            declared = await self._resources.object_names()
+            await self._revert_drift(resources)
+            await asyncio.to_thread(revert.delete_left_over, self._cluster, self._drifts, declared)
+            self._recorder.note_live([self._plan.history.next_number])
+            results = await self._smoke_test(declared)
+            rollouts = self._plan.history.rollouts | self._rollouts
+            await self._recorder.succeed(self._built.release, rollouts, **results)
+            await self._steps.run(partial(self._prune, declared))
+
+        self._steps.add(step(), None)
+
+    async def _smoke_test(self, declared: set[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
+        """Return results for the revision. Raises OpsError if this run has broken a URL."""
+        services = self._plan.settings.services
+        old_routes = pruning.replaced_ingresses(state.objects(), declared, self._plan.settings)
         for name in old_routes:  # Pulumi would delete them after the test, and only if it passes.
             await asyncio.to_thread(self._cluster.delete, Ingress, name)
-        if old_routes or middlewares.chains(table) != middlewares.chains(self._old_table or table):
+        old_chains = middlewares.chains(self._plan.deployed_services or services)
+        if old_routes or middlewares.chains(services) != old_chains:
             await asyncio.sleep(TRAEFIK_SECONDS)  # The old routes would pass the test.
+        test = partial(smoke_test.run, services, self._hosts, self._new_hosts)
+        responses = await self._steps.run(test)
+        notes = smoke_test.judge(responses, self._failing_before)
+        for note in notes:
+            pulumi.log.warn(note)
+        failing = tuple(response.url for response in responses if response.wrong)
+        return {"failing_urls": failing, "notes": tuple(notes)}
 
-        def test(report: Report) -> list[str]:
-            answers = smoke_test.run(table, self._hosts, self._new_hosts, report)
-            for warning in smoke_test.judge(answers, self._failing_before):
-                pulumi.log.warn(warning)
-            return [answer.url for answer in answers if answer.wrong]
+    async def _record_failure(self, error: OpsError) -> OpsError:
+        """Mark the revision `failed`. Return the error, with advice if it has none."""
+        with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
+            await self._recorder.stop(error.what.partition("\n")[0])
+        return OpsError(error.what, error.fix or rollback.recovery(self._recorder.history))
 
-        return await self._background.run(test)
-
-    async def _prune(self, verified: asyncio.Future[History], stash: pulumi.Stash) -> None:
-        history = await verified
-        stored = await stash.input.future() or {}
-        if history.unverified:
-            pulumi.log.warn("The release runs. The next `up` records it, if all its URLs answer.")
-        if history is self._plan.history:  # The run was targeted.
-            return
-        declared = await self._resources.object_names()
+    def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
+        plan = self._plan
+        history = self._recorder.history
         objects = [entry["outputs"] for entry in state.objects()]
-        going = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
-        await self._background.run(
-            partial(succession.retire, self._cluster, going, self._old_table)
-        )
-        if stored.get("completedAttempt") == self._plan.history.completed_attempt:
+        removed = [item for item in objects if (item.get("kind"), name_in(item)) not in declared]
+        succession.retire(self._cluster, removed, plan.deployed_services, report)
+        if not plan.deploys:
             return
-        if not history.unverified:
-            pulumi.log.info(f"Production runs {history.records[0]}.")
         try:
-            await asyncio.to_thread(pruning.prune_cluster, self._cluster, declared)
-            if not self._plan.rollback_to:
-                settings = self._plan.settings
-                await asyncio.to_thread(pruning.prune_images, self._cluster, settings, history)
+            pruning.prune_cluster(self._cluster, declared)
+            if not plan.rollback_to:
+                pruning.prune_images(self._cluster, plan.settings, history)
         except OpsError as error:
-            pulumi.log.warn(f"{error.what}. The next release tries it again.")
+            pulumi.log.warn(f"{error.what}. The next deploy will retry.")
+        pulumi.log.info(f"Production runs {history.deployed}.")

@@ -1,65 +1,133 @@
-"""Keeps the history in Pulumi's state, as three Stash resources.
+"""Keeps the history in Pulumi's state.
 
-    attempt          is written before the first change
-    infrastructure   is written when the vendors have it
-    releases         is written after the last check
+A resource can be written once per run, and a run can be killed at any moment. So a run saves its
+changes at three checkpoints, each in a Stash, and the complete history when it ends:
 
-They are no stack outputs, which Pulumi also writes in a failed or targeted run, and prints in full
-after each `up`.
+    revision-started    before the first change
+    revision-prepared   after the build and the backup, before the first migration
+    revision-finished   after the last check, or after a failed step
+    history             everything. These are the outputs of a component, because Pulumi writes
+                        those even in a `--target` run, and neither prints nor diffs them
+
+All four have the same fields, and are merged in the order of their `sequence`. A fifth resource,
+the Stash `infrastructure`, is written when the vendors' resources are up to date.
 """
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import Any, Final, Literal, get_args
 
 import pulumi
 
-from honeydue.release.history import History, Record
+from honeydue.clients.outputs import value_of
+from honeydue.release import upgrade
+from honeydue.release.history import History, Revision
+from honeydue.release.release import Release
 
 STASH: Final = "pulumi:index:Stash"
+ARCHIVE: Final = "honeydue:release:History"
+Checkpoint = Literal["revision-started", "revision-prepared", "revision-finished"]
+_EMPTY: Final[Mapping[str, Any]] = {"sequence": 0, "revisions": [], "releases": "{}"}
+
+Entries = Iterable[Mapping[str, Any]]
+"""Resources of the state, with their secrets in plaintext."""
 
 
-def read_history(resources: Iterable[Mapping[str, Any]]) -> History:
-    """`resources`: entries of the state, with their secrets in clear."""
-    stashes = {
-        entry["urn"].rpartition("::")[2]: entry["outputs"]["input"]
-        for entry in resources
-        if entry["type"] == STASH
+def read_history(resources: Entries) -> History:
+    stored = _stored(resources)
+    archive = stored.get("history", _EMPTY)
+    history = History() if archive["sequence"] else upgrade.old_history(stored)
+    for part in _parts(stored):
+        if part["sequence"] >= archive["sequence"]:
+            history = _merged(history, part)
+    infrastructure = upgrade.infrastructure(json.loads(stored.get("infrastructure", "{}")))
+    return history.model_copy(update={"infrastructure": infrastructure})
+
+
+def next_sequence(resources: Entries) -> int:
+    return int(_parts(_stored(resources))[-1]["sequence"]) + 1
+
+
+def _stored(resources: Entries) -> dict[str, Any]:
+    """Return the contents of the archive and of each Stash, by resource name."""
+    stored = {}
+    for entry in resources:
+        if entry["type"] == STASH:
+            stored[entry["urn"].rpartition("::")[2]] = entry["outputs"]["input"]
+        elif entry["type"] == ARCHIVE and entry.get("outputs"):
+            stored["history"] = entry["outputs"]
+    return stored
+
+
+def _parts(stored: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    parts = [stored.get(name, _EMPTY) for name in (*get_args(Checkpoint), "history")]
+    return sorted(parts, key=lambda part: part["sequence"])
+
+
+def _merged(history: History, part: Mapping[str, Any]) -> History:
+    revisions = [*history.revisions, *map(Revision.model_validate_json, part["revisions"])]
+    releases = json.loads(part["releases"])
+    return History(
+        revisions=[*{revision.number: revision for revision in revisions}.values()],
+        releases=history.releases | {int(key): Release(**releases[key]) for key in releases},
+        rollouts=part.get("rollouts", history.rollouts),
+    )
+
+
+def encode(history: History, sequence: int, archived: History | None = None) -> dict[str, Any]:
+    """Return what is not `archived` yet. The caller must mark `releases` as a secret.
+
+    The values are JSON text, because Pulumi drops nulls, turns integers into floats, and is slow
+    with thousands of objects.
+    """
+    archived = archived or History()
+    known = {revision.number: revision for revision in archived.revisions}
+    releases = {
+        key: release.model_dump(by_alias=True)
+        for key, release in history.releases.items()
+        if release != archived.releases.get(key)
     }
-    fields = dict(stashes.get("releases", {}))
-    fields["records"] = [_read_record(record) for record in fields.get("records", ())]
-    if "unverified" in fields:
-        fields["unverified"] = _read_record(fields["unverified"])
-    fields["attempt"] = stashes.get("attempt", {})
-    fields["infrastructure"] = json.loads(stashes.get("infrastructure", "{}"))
-    return History.model_validate(fields)
-
-
-def _read_record(stored: Mapping[str, Any]) -> dict[str, Any]:
-    return {**stored, "release": json.loads(stored["release"])}
-
-
-def releases_input(history: History) -> dict[str, Any]:
-    """Return the input of the Stash `releases`. Only what an audit needs is in clear."""
-    plain = {"failing_urls", "completed_attempt", "rollouts"}
-    fields = history.model_dump(by_alias=True, include=plain)
-    fields["records"] = [_record_input(record) for record in history.records]
-    if history.unverified:
-        fields["unverified"] = _record_input(history.unverified)
-    return fields
-
-
-def _record_input(record: Record) -> dict[str, Any]:
     return {
-        **record.model_dump(by_alias=True, exclude={"release"}, exclude_none=True),
-        "commits": record.release.commits,
-        "images": record.release.images,
-        "release": as_secret(record.release.model_dump(by_alias=True)),
+        "sequence": sequence,
+        "revisions": [
+            revision.model_dump_json(by_alias=True, exclude_defaults=True)
+            for revision in history.revisions
+            if revision != known.get(revision.number)
+        ],
+        "releases": json.dumps(releases, sort_keys=True),
+        "rollouts": history.rollouts,
     }
 
 
-def as_secret(value: Mapping[str, Any]) -> pulumi.Output[str]:
-    """Encode it as JSON text, because Pulumi drops nulls and turns whole numbers into floats."""
-    return pulumi.Output.secret(json.dumps(value, sort_keys=True))
+class Store(pulumi.ComponentResource):
+    """Writes the history during one run. A successful run must save or keep each checkpoint."""
+
+    def __init__(self, resources: Entries) -> None:
+        super().__init__(ARCHIVE, "history")
+        self._stored = _stored(resources)
+        self._sequence = next_sequence(resources)
+
+    def keep_checkpoints(self) -> None:
+        """Declare all checkpoints with their current contents."""
+        for name in get_args(Checkpoint):
+            pulumi.Stash(name, input=_encrypted(self._stored.get(name, _EMPTY)))
+
+    async def save(self, checkpoint: Checkpoint, history: History) -> bool:
+        """Wait until it is in the state. Return False if `--target` or `--exclude` skipped it."""
+        part = self._encode(history, _merged(History(), self._stored.get("history", _EMPTY)))
+        saved = await value_of(pulumi.Stash(checkpoint, input=part).input)
+        return bool(saved and saved["sequence"] == part["sequence"])
+
+    def archive(self, history: History) -> None:
+        """Write the complete history. Call it at most once."""
+        self.register_outputs(self._encode(history, None))
+
+    def _encode(self, history: History, archived: History | None) -> dict[str, Any]:
+        self._sequence += 1
+        return _encrypted(encode(history, self._sequence, archived))
+
+
+def _encrypted(part: Mapping[str, Any]) -> dict[str, Any]:
+    return {**part, "releases": pulumi.Output.secret(part["releases"])}

@@ -1,18 +1,63 @@
-"""The first run on a production of version 2.0, which guessed the open ports from variables."""
+"""Reads the state of earlier versions of this program."""
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, Final
 
 from honeydue.clients.kubernetes import name_in
-from honeydue.config import services
+from honeydue.config import changes, services
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
+from honeydue.release.history import History, Revision
+from honeydue.release.release import Release
+
+_OLD_DIRECT_HOST: Final = "honeydue:database.backups.host"
+
+
+def old_history(stashes: Mapping[str, Any]) -> History:
+    """Convert the Stashes `releases` and `attempt` of commit 6228cac8. Numbers are preserved."""
+    stored = stashes.get("releases", {})
+    records = [*filter(None, [stored.get("unverified")]), *stored.get("records", ())]
+    releases = [Release.model_validate_json(record["release"]) for record in records]
+    direct_host = changes.value(json.loads(stashes.get("infrastructure", "{}")), _OLD_DIRECT_HOST)
+    history = History(rollouts=stored.get("rollouts", {}))
+    for record, release in zip(records[::-1], releases[::-1], strict=True):
+        is_same_server = release.database.split("/")[0] == releases[0].database.split("/")[0]
+        moved = {changes.DIRECT_HOST: direct_host if is_same_server else None}
+        settings = {"settings": changes.applied(release.settings, moved)}
+        history = history.appended(_revision(record, record["number"]))
+        history = history.with_release(release.model_copy(update=settings)).succeeded()
+    attempt = stashes.get("attempt", {})
+    if attempt.get("number", 0) != stored.get("completedAttempt", 0):
+        number = history.next_number  # Its settings were not stored, so this key has no release.
+        history = history.appended(_revision(attempt, number)).with_results(release=number)
+    return history
+
+
+def _revision(old: Mapping[str, Any], number: int) -> Revision:
+    return Revision(
+        number=number,
+        time=old.get("time", ""),
+        user=old.get("who", ""),
+        action="rollback" if old.get("rollbackTo") else "deploy",
+        status="pending",
+        changed=tuple(map(changes.short_name, old["changed"])),
+        commit=old.get("commit", ""),
+        rollback_to=old.get("rollbackTo"),
+        code_only=old["codeOnly"],
+        failing_before=old.get("failingBefore", ()),
+    )
+
+
+def infrastructure(stored: changes.Config) -> dict[str, Any]:
+    """Return the stored infrastructure settings, without one that has moved into the release."""
+    return changes.applied(stored, {_OLD_DIRECT_HOST: None})
 
 
 def require_declared_egress(settings: Settings, policies: Iterable[Mapping[str, Any]]) -> None:
-    """Refuse to close a port of a row that has no `egress`. `policies`: those of the state."""
+    """Refuse to close a port that version 2.0 had inferred. `policies`: those of the state."""
     closing = _closing_ports(settings, policies)
     if not closing:
         return

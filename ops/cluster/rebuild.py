@@ -13,6 +13,7 @@ from pulumi.automation.events import EngineEvent
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import RegistryError
 from honeydue.clients.waiting import wait_until
+from honeydue.config import mode
 from honeydue.config.changes import IMAGES
 from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
@@ -22,11 +23,12 @@ from honeydue.images import build
 from honeydue.images.images import by_command, credentials, request
 from honeydue.k3s.releases import K3s
 from honeydue.release import smoke_test
+from honeydue.release.dangers import dangers
+from ops.cluster.consent import Live, require_consent
 from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
 from ops.cluster.losses import KEYS, Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.pulumi.backend import Exported
-from ops.pulumi.dangers import dangers_of, require_consent
 from ops.pulumi.engine import variables
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
@@ -81,7 +83,11 @@ class Rebuild:
             refuse_during_maintenance(self.stack)
         _show(self.stack, self.settings, self.losses, self.to_delete)
         fix = "undo that edit; or, if you mean it: ops rebuild --allow-danger"
-        require_consent(dangers_of(self.stack), allowed=allow_danger, fix=fix)
+        live = Live.of(self.stack)
+        for drift in live.drifts if self.anew else ():
+            say(f"The new cluster will not have the manual change to {drift.name}.", "yellow")
+        plan = (Live(live.history) if self.anew else live).plan(self.stack, "rebuild")
+        require_consent(dangers(plan), allowed=allow_danger, fix=fix)
         return _agreed(self.stack, self.to_delete, yes=yes)
 
     def carry_out(self, *, break_lock: bool) -> None:
@@ -234,7 +240,10 @@ def _bring_back(stack: Stack) -> None:
 
     say(f"Pulumi's own text goes to {stack.engine.log}")
     try:
-        with waiting("Pulumi compares the settings with its state") as describe:
+        with (
+            waiting("Pulumi compares the settings with its state") as describe,
+            variables(**{mode.COMMAND: "rebuild"}),
+        ):
             stack.engine.up(message="rebuild", on_event=note, quiet=True)
     except UpdateError as error:
         raise OpsError(error.what, error.fix or "ops status") from None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Annotated
 
 import typer
@@ -9,9 +10,11 @@ import typer
 from honeydue.config import mode
 from honeydue.config.changes import IMAGES, Change
 from honeydue.errors import OpsError
+from honeydue.release.dangers import dangers
 from honeydue.release.history import History
+from honeydue.release.summary import summarize
+from ops.cluster.consent import Live, require_consent, show_dangers, ways_to_proceed
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
-from ops.pulumi.dangers import dangers_of, require_consent
 from ops.pulumi.engine import variables
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
@@ -20,6 +23,7 @@ from ops.release.apply import Outcome
 from ops.release.canary import choose_primary, with_canary
 from ops.release.commits import choose_commits
 from ops.release.preview import losses, show_preview
+from ops.release.rollback import both_options, plan_for, run_rollback
 from ops.terminal import Clock, confirmed, report, say
 from ops.vendors.inventory import require_vendors
 from ops.vendors.state import complete_state, pending_types
@@ -55,27 +59,34 @@ def deploy(
     title = f"deploy {next(iter(commits.values()), 'the settings')}"
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
-        _require_a_way_back(stack.releases(), no_rollback=no_rollback)
-    history = stack.releases()
+        _require_a_rollback_target(stack.releases(), no_rollback=no_rollback)
+    live = Live.of(stack)
+    flags = {
+        f"--service {service}": service,
+        "--no-rollback": no_rollback,
+        "--no-backup": no_backup,
+    }
+    command = " ".join(filter(None, ["ops deploy", commit, *filter(flags.get, flags)]))
 
     say(f"{title}, on the stack {stack.name}", "bold")
     with stack.draft() as draft, variables(**{mode.NO_BACKUP: "1"} if no_backup else {}):
         draft.settings.write(commits)
         steps = show_preview(draft)
-        require_consent([*dangers_of(draft), *losses(steps)], allowed=allow_danger or dry_run)
+        found = [*dangers(live.plan(draft)), *losses(steps)]
+        require_consent(found, allowed=allow_danger or dry_run, fix=ways_to_proceed(found, command))
         if dry_run or not confirmed(f"{title}?", yes=yes):
             return apply.decline(dry_run=dry_run)
         require_vendors(draft, [step.type for step in steps])
 
-        with apply.locked(draft, title, history):
+        with apply.locked(draft, title, live):
             outcome = _release(draft, title, canary_row, no_rollback=no_rollback)
             _write_settings(stack, commits, outcome)
             return outcome
 
 
-def _require_a_way_back(history: History, *, no_rollback: bool) -> None:
-    if not history.past and not no_rollback:
-        what = "no release is recorded yet, so a failed deploy could not go back"
+def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
+    if not history.deployed and not no_rollback:
+        what = "no release is recorded yet, so a failed deploy could not be rolled back"
         raise OpsError(what, "record what runs: pulumi up; or run the same with --no-rollback")
 
 
@@ -83,37 +94,45 @@ def _release(draft: Stack, title: str, canary_row: str, *, no_rollback: bool) ->
     """Run `up`, and go back after a failure. An empty `canary_row` means no canary."""
     if pending_types(draft.backend.state()):
         complete_state(draft)
+    before = draft.releases()
     clock = Clock()
     try:
         with with_canary(draft.connect(), canary_row):
             apply.run_up(draft, title, clock)
     except UpdateError as error:
-        if no_rollback or not _has_a_way_back(draft.releases()):
+        if no_rollback or len(draft.releases().unfinished) <= len(before.unfinished):
             raise
-        return _go_back(draft, error, clock)
-    return apply.conclude(draft, clock, Outcome.DONE)
+        return _roll_back(draft, error, clock)
+    return apply.conclude(draft, before, clock, Outcome.DONE)
 
 
 def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
     """Write the commits and the images into the operator's file, if they run."""
-    if outcome in (Outcome.DONE, Outcome.STILL_FAILING):
-        stack.settings.write({**commits, IMAGES: stack.releases().past[0].release.digests or None})
+    deployed = stack.releases().current
+    if deployed and outcome in (Outcome.DONE, Outcome.STILL_FAILING):
+        stack.settings.write({**commits, IMAGES: deployed.digests or None})
 
 
-def _has_a_way_back(history: History) -> bool:
-    """Return True when a release has failed, and the newest record is what ran before it."""
-    return history.is_unfinished and not history.unverified
-
-
-def _go_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
+def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
+    """Apply the deployed release again, unless that is dangerous."""
     report(OpsError(error.what, "" if error.fix == "ops rollback" else stack.addressed(error.fix)))
-    newest = stack.releases().records[0]
-    clock.say_once(f"going back to {newest}")
+    live = Live.of(stack)
+    target = live.history.targets[-1]
+    plan = replace(plan_for(stack, live, target), command="auto-rollback")
+    if found := dangers(plan):
+        say(f"\nA rollback to {target} needs your decision:", "bold")
+        show_dangers(found)
+        what = "the deploy failed, and was not rolled back"
+        raise OpsError(what, both_options(stack, live, target))
+    clock.say_once(f"rolling back to {target}")
+    for label, text in summarize(plan):
+        if label in ("migration", "drift"):
+            clock.say_once(text)
     clock.forget()
     try:
-        apply.apply_record(stack, newest, clock)
+        run_rollback(stack, plan, clock)
     except OpsError as again:
-        raise OpsError(
-            f"the rollback failed too: {again.what}", again.fix or "ops status"
-        ) from None
-    return apply.conclude(stack, clock, Outcome.ROLLED_BACK if stack.changes else Outcome.UNCHANGED)
+        what = f"the rollback failed too: {again.what}"
+        raise OpsError(what, again.fix or "ops status") from None
+    outcome = Outcome.ROLLED_BACK if stack.changes else Outcome.UNCHANGED
+    return apply.conclude(stack, live.history, clock, outcome)

@@ -1,36 +1,67 @@
-"""`ops releases`: the records of the last releases."""
+"""`ops releases`: the history of production."""
 
 from __future__ import annotations
 
-from datetime import datetime
+from collections.abc import Iterator
+from typing import Annotated
 
-from honeydue.release.history import Record
+import typer
+
+from honeydue.clients.log_lines import sanitize
+from honeydue.release.history import Revision
 from ops.command import Commands, StackOption
-from ops.terminal import say, table
+from ops.terminal import paint, say, table
 
 app = Commands(first=None)
+_HEAD = ("Revision", "Time (UTC)", "User", "Action", "Status", "Commit", "Backup", "Details")
+_COLORS = {"deployed": "green", "failed": "red", "pending": "yellow"}
 
 
 @app.add
-def show(stack: StackOption) -> None:
-    """List the last 30 releases that have passed every check."""
-    history = stack.releases()
-    if history.records:
-        say(
-            table(("Release", "Time (UTC)", "Who", "Commit", "Changed"), map(_row, history.records))
-        )
-    else:
-        say("No release is recorded yet. The next good `pulumi up` records one.")
-    if history.is_unfinished:
-        say("\nA later run has failed, was killed, or still runs.", "yellow")
-    elif history.unverified:
-        say(f"\nA later release runs without a record: {history.failing_urls[0]} failed.", "yellow")
+def show(
+    stack: StackOption,
+    *,
+    limit: Annotated[int, typer.Option(min=1, help="The number of revisions to list.")] = 30,
+) -> None:
+    """List deploys, rollbacks, rebuilds and infrastructure changes, newest first."""
+    revisions = stack.releases().revisions[::-1]
+    if not revisions:
+        say("The history is empty. `pulumi up` will add the first revision.")
+        return
+    say(table(_HEAD, [line for revision in revisions[:limit] for line in _lines(revision)]))
+    if revisions[0].status == "pending":
+        say("\npending: still running, interrupted, or stopped by a build or provider error.")
+    if len(revisions) > limit:
+        say(stack.addressed(f"\nTo list all revisions: ops releases --limit {len(revisions)}"))
 
 
-def _row(record: Record) -> tuple[str, ...]:
-    changed = ", ".join("commit" if name == "release" else name for name in record.changed) or "-"
-    if record.rollback_to:
-        part = "the images of " if record.code_only else ""
-        changed = f"back to {part}{record.rollback_to}: {changed}"
-    time = f"{datetime.fromisoformat(record.time):%Y-%m-%d %H:%M}"
-    return str(record.number), time, record.who, record.release.commit or "-", changed
+def _lines(revision: Revision) -> Iterator[tuple[str, ...]]:
+    first, *rest = [*map(sanitize, _details(revision))] or ["-"]
+    yield (
+        str(revision.number),
+        revision.time[:16].replace("T", " "),
+        revision.user,
+        revision.action,
+        paint(revision.status, _COLORS.get(revision.status, "none")),
+        revision.commit or "-",
+        revision.backup or "-",
+        first,
+    )
+    for detail in rest:
+        yield *[""] * (len(_HEAD) - 1), detail
+
+
+def _details(revision: Revision) -> Iterator[str]:
+    if revision.rollback_to:
+        yield f"to {'the images of ' if revision.code_only else ''}revision {revision.rollback_to}"
+    for label, names in (
+        ("changed", ["commit" if name == "release" else name for name in revision.changed]),
+        ("applied only", revision.resources),
+        ("migrations", revision.migrations),
+        ("manual changes to revert", revision.reverted),
+    ):
+        if names:
+            yield f"{label}: {', '.join(names)}"
+    if revision.went_live:
+        yield "partly rolled out"
+    yield from revision.notes

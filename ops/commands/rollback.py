@@ -1,4 +1,4 @@
-"""`ops rollback [RELEASE]`: applies one record. It builds nothing, and undoes no migration."""
+"""`ops rollback [RELEASE]`: applies an earlier release. It neither builds nor migrates."""
 
 from __future__ import annotations
 
@@ -10,24 +10,26 @@ import typer
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.config import changes, sides
 from honeydue.errors import OpsError
-from honeydue.release.history import History, Record
+from honeydue.release.dangers import dangers
+from honeydue.release.history import Revision
 from honeydue.release.plan import Plan
-from honeydue.release.rollback import choose_record, plan_rollback, with_people
-from honeydue.release.summary import summarize
+from honeydue.release.rollback import choose_target, with_people
+from honeydue.release.summary import render, summarize
+from ops.cluster.consent import Live, require_consent
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
 from ops.local_files import save_file
-from ops.pulumi.dangers import require_consent
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.apply import Outcome
+from ops.release.rollback import both_options, code_only_option, plan_for, run_rollback
 from ops.terminal import Clock, confirmed, say
 
 Wanted = Annotated[
     str | None, typer.Argument(help="A number or a commit.", show_default="the one before this one")
 ]
 CodeOnly = Annotated[
-    bool, typer.Option("--code-only", help="Only its images, with the settings that run now.")
+    bool, typer.Option("--code-only", help="Only its images, with the live settings.")
 ]
 
 app = Commands(first=None)  # The settings file may be stale or broken.
@@ -44,59 +46,47 @@ def rollback(
     allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
 ) -> Outcome:
-    """Go back to a recorded release, with its images and its settings."""
+    """Roll back to an earlier release, with its images and its settings."""
     if not dry_run:
         apply.require_no_running_command(stack, break_lock=break_lock)
-    history = stack.releases()
-    record = choose_record(history, release)
-    if history.is_unfinished and not release:  # A rollback goes on as it began.
-        code_only = code_only or history.attempt.code_only
-    plan = plan_rollback(stack.name, history, record, code_only=code_only)
+    live = Live.of(stack)
+    target = choose_target(live.history, release)
+    if live.history.unfinished and not release:  # A rollback resumes with its original option.
+        code_only |= live.history.unfinished[-1].code_only
+    plan = plan_for(stack, live, target, code_only=code_only)
 
-    title = _show_plan(plan, record, code_only=code_only, allowed=allow_danger or dry_run)
-    _require_cloudflare_for_hosts(plan, record)
+    title = _show_plan(stack, live, plan, target)
+    found = dangers(plan)
+    options = both_options(stack, live, target) if found else ""
+    require_consent(found, allowed=allow_danger or dry_run, fix=options)
+    _require_cloudflare_for_hosts(stack, live, plan, target)
     if dry_run or not confirmed(f"{title}?", yes=yes):
         return apply.decline(dry_run=dry_run)
 
-    with apply.locked(stack, f"rollback {record.number}", history):
+    with apply.locked(stack, f"rollback {target.number}", live):
         clock = Clock()
-        _apply(stack, record, clock, code_only=code_only)
+        try:
+            run_rollback(stack, plan, clock)
+        except UpdateError as error:
+            raise OpsError(error.what, error.fix or "ops status") from None
         _write_settings(stack, plan)
-        return apply.conclude(stack, clock, Outcome.DONE)
+        return apply.conclude(stack, live.history, clock, Outcome.DONE)
 
 
-def _show_plan(plan: Plan, record: Record, *, code_only: bool, allowed: bool) -> str:
-    """Print its summary, and return its title. Refuse a danger that is not `allowed`."""
-    other_way = _code_only(plan.history, record)
-    if code_only and not plan.is_an_attempt:
-        raise OpsError(f"the images of {record} run already", other_way)
-    title = f"roll back to the images of {record}" if code_only else f"roll back to {record}"
-    say(f"{title}, on the stack {plan.settings.stack}", "bold")
-    summary = summarize(plan)
-    say(indent(str(summary), "  "))
-    whole = f"the whole release all the same: ops rollback {record.number} --allow-danger"
-    require_consent(summary.dangers, allowed=allowed, fix=f"{whole}\n       {other_way}")
+def _show_plan(stack: Stack, live: Live, plan: Plan, target: Revision) -> str:
+    """Print the summary, and return its title."""
+    if plan.code_only and not plan.deploys:
+        what = f"the images of {target} are already running"
+        raise OpsError(what, code_only_option(stack, live, target))
+    title = f"roll back to the images of {target}" if plan.code_only else f"roll back to {target}"
+    say(f"{title}, on the stack {stack.name}", "bold")
+    say(indent(render(summarize(plan)), "  "))
     return title
 
 
-def _apply(stack: Stack, record: Record, clock: Clock, *, code_only: bool) -> None:
-    try:
-        apply.apply_record(stack, record, clock, code_only=code_only)
-    except UpdateError as error:
-        other = "To take another release, name its number: ops releases"
-        raise OpsError(error.what, f"{error.fix or 'ops status'}\n       {other}") from None
-
-
-def _code_only(history: History, target: Record) -> str:
-    """Offer the target's images. If they run already, offer the ones before them."""
-    for record in history.records[history.records.index(target) :]:
-        if history.is_unfinished or record.release.images != history.past[0].release.images:
-            return f"only the images of {record}: ops rollback {record.number} --code-only"
-    return "no earlier release has other images, so for anything else edit the settings: pulumi up"
-
-
-def _require_cloudflare_for_hosts(plan: Plan, record: Record) -> None:
-    hosts = ", ".join(sorted(plan.release.hosts ^ plan.history.past[0].release.hosts))
+def _require_cloudflare_for_hosts(stack: Stack, live: Live, plan: Plan, target: Revision) -> None:
+    deployed = live.history.release_of(live.history.targets[-1])
+    hosts = ", ".join(sorted(plan.release.hosts ^ deployed.hosts))
     if not hosts:
         return
     say(f"  {'DNS':<11}Cloudflare is needed for the records of {hosts}")
@@ -105,7 +95,7 @@ def _require_cloudflare_for_hosts(plan: Plan, record: Record) -> None:
         Cloudflare(token, plan.settings.dns.zone_id, optional=True).records()
     except OpsError as error:
         what = f"nothing was changed: {error.what}"
-        raise OpsError(what, _code_only(plan.history, record)) from None
+        raise OpsError(what, code_only_option(stack, live, target)) from None
 
 
 def _write_settings(stack: Stack, plan: Plan) -> None:
@@ -120,7 +110,7 @@ def _write_settings(stack: Stack, plan: Plan) -> None:
             say(f"{file.name} gets this release. Commit it. Your old version is {copy}")
         stack.settings.write({**change, changes.IMAGES: plan.release.digests or None})
     except OpsError as error:
-        fix = stack.addressed(f"ops rollback {stack.releases().past[0].number}")
+        fix = stack.addressed(f"ops rollback {stack.releases().targets[-1].number}")
         say(
             f"{file.name} was not written: {error.what}\n  fix: correct it, then: {fix}",
             "red",

@@ -5,24 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from enum import IntEnum
-from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import mode
 from honeydue.errors import OpsError
-from honeydue.release.history import History, Record
+from honeydue.release import smoke_test
+from honeydue.release.history import History
 from ops.cluster import traffic
+from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
-from ops.pulumi.engine import variables
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, say, waiting
 from ops.vendors.inventory import VENDORS
 from ops.vendors.state import pending_types
-
-_HETZNER: Final = "**hcloud:index/**"
 
 
 class Outcome(IntEnum):
@@ -39,7 +37,7 @@ def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
     """Raise OpsError while another command runs. Remove the locks of one that was killed."""
     stack.connect()
     break_cluster_lock(stack, force=break_lock)
-    if break_lock or stack.releases().is_unfinished or pending_types(stack.backend.state()):
+    if break_lock or stack.releases().unfinished or pending_types(stack.backend.state()):
         break_pulumi_lock(stack, force=break_lock)
         stack.forget()  # It may have waited for a run.
 
@@ -50,12 +48,10 @@ def decline(*, dry_run: bool) -> Outcome:
 
 
 @contextmanager
-def locked(stack: Stack, title: str, seen: History) -> Iterator[None]:
-    """Hold the lock. `seen`: the history to which the operator has agreed."""
+def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
+    """Hold the lock. `seen`: the basis of the summary that the operator confirmed."""
     with acquire_lock(stack, title):
-        stack.forget()
-        if stack.releases() != seen:
-            raise OpsError("somebody else has changed production meanwhile", "run the same again")
+        seen.require_unchanged(stack)
         pending = pending_types(stack.backend.state())
         if pending and not any(type_.startswith(VENDORS) for type_ in pending):
             # The plugin takes over what they have left.
@@ -63,7 +59,7 @@ def locked(stack: Stack, title: str, seen: History) -> Iterator[None]:
         try:
             yield
         except KeyboardInterrupt:
-            say(stack.addressed("Stopped half way. Run the same again, or: ops rollback"))
+            say(stack.addressed("Interrupted. Rerun the command to resume, or: ops rollback"))
             raise
 
 
@@ -100,27 +96,24 @@ def _warning_in(event: EngineEvent) -> str:
     return without_marks(diagnostic.message)
 
 
-def apply_record(stack: Stack, record: Record, clock: Clock, *, code_only: bool = False) -> None:
-    """Run the program with the settings of a record. A lost server must not stop that."""
-    options = {mode.ROLLBACK: str(record.number), mode.CODE_ONLY: str(code_only)}
-    with stack.draft(empty=True) as draft, variables(**options):
-        run_up(draft, f"roll back to {record}", clock, exclude=[_HETZNER])
-
-
-def conclude(stack: Stack, clock: Clock, outcome: Outcome) -> Outcome:
+def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> Outcome:
     """Print what runs now, and what users have noticed."""
     history = stack.releases()
-    if history.unverified:
-        line = f"Production runs {history.unverified.release.commit or 'it'}, without a record."
-    else:
-        line = f"Production runs {history.records[0]}"
-        line += "." if outcome == Outcome.DONE else " again."
+    line = f"Production runs {history.deployed}"
+    line += "." if outcome == Outcome.DONE else ", the same release as before."
     with suppress(OpsError):
         if requests := traffic.requests(stack.connect(), clock.began):
             failed = sum(request.failed for request in requests)
             line += f" Meanwhile {failed} of {len(requests)} requests got a server error."
-    if history.failing_urls:
-        line += stack.addressed(f" {history.failing_urls[0]} does not work. Next: ops status")
+    if failing := _failing_urls(stack, before, history):
+        line += stack.addressed(f" {failing[0]} does not work. Next: ops status")
         outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED
     say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
     return outcome
+
+
+def _failing_urls(stack: Stack, before: History, after: History) -> Sequence[str]:
+    """Take them from the new revision. A run that changed nothing has none, so check again."""
+    if after.next_number != before.next_number:
+        return after.revisions[-1].failing_urls
+    return [one.url for one in smoke_test.check_urls(stack.table_of(after)) if one.wrong]

@@ -9,6 +9,7 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
+from honeydue.release.dangers import Danger
 from ops.pulumi.engine import Step
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
@@ -44,10 +45,10 @@ def _show_counts(steps: Sequence[Step]) -> None:
             say(f"  {operation:<11}{', '.join(f'{count} {kind}' for kind, count in kinds.items())}")
 
 
-def losses(steps: Sequence[Step]) -> list[str]:
+def losses(steps: Sequence[Step]) -> list[Danger]:
     """Name the servers, addresses and keys that would go. The summary names the hosts."""
     return [
-        f"{_kind(step)} {step.urn.rpartition('::')[2]} would be deleted or replaced"
+        Danger(f"{_kind(step)} {step.urn.rpartition('::')[2]} will be deleted or replaced")
         for step in steps
         if step.op.value in ("delete", "replace")
         and step.type.startswith(_IRREPLACEABLE)

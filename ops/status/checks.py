@@ -29,6 +29,7 @@ from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import end_of_life_warning, minor, numbers
 from honeydue.release.drift import Drift
 from honeydue.release.history import History
+from honeydue.release.rollback import recovery
 from ops.cluster import old_cluster, traffic
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot
@@ -36,7 +37,7 @@ from ops.vendors import backups, images
 from ops.vendors.state import pending_types
 
 REBUILD: Final = "ops rebuild"
-REFRESH: Final = "pulumi up --refresh"
+REPAIR: Final = "ops repair"
 _MOST_DRIFTS: Final = 5
 
 
@@ -86,29 +87,28 @@ def _servers(snapshot: Snapshot) -> Iterator[Line]:
 
 def _release(snapshot: Snapshot) -> Iterator[Line]:
     history = snapshot.history
-    if history.records:
-        newest = history.records[0]
-        age = ago(datetime.fromisoformat(newest.time))
-        yield Fact("release", f"{newest.number}, recorded {age} by {newest.who}")
+    if deployed := history.deployed:
+        age = ago(datetime.fromisoformat(deployed.time))
+        yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
     if snapshot.running_command:
         yield Fact("under way", str(snapshot.running_command))
-    elif history.has_left_a_record:
-        yield _unfinished_release(snapshot)
+    elif _needs_recovery(history):
+        yield _unfinished_release(history)
     elif finding := _unfinished_run(snapshot):
         yield finding
-    elif history.unverified:
-        cause = f"{history.failing_urls[0]} did not pass its smoke test"
-        yield Finding("the running release", "not recorded", "", cause, "pulumi up", critical=False)
 
 
-def _unfinished_release(snapshot: Snapshot) -> Finding:
-    attempt = snapshot.history.attempt
-    cause = "it has failed, was killed, or still runs. The same command goes on with it"
-    if attempt.rollback_to:
-        title = f"the rollback to release {attempt.rollback_to}"
-        return Finding(title, "unfinished", "", cause, ROLL_BACK, critical=False)
-    title = f"the release of {attempt.commit or 'new settings'}"
-    return Finding(title, "unfinished", "", cause, ROLL_BACK, critical=False)
+def _needs_recovery(history: History) -> bool:
+    return bool(history.deployed and history.unfinished)
+
+
+def _unfinished_release(history: History) -> Finding:
+    last = history.unfinished[-1]
+    cause = "; ".join(last.notes) or "it is still running, was interrupted, or has failed"
+    title = f"the release of {last.commit or 'new settings'}"
+    if last.rollback_to:
+        title = f"the rollback to revision {last.rollback_to}"
+    return Finding(title, "unfinished", "", cause, recovery(history), critical=False)
 
 
 def _unfinished_run(snapshot: Snapshot) -> Finding | None:
@@ -159,22 +159,24 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
             yield Finding(answer.url, "no answer", answer.wrong, cause, "open it on your phone")
         elif answer.wrong:
             by_pod = answer.by_application and answer.status != 404
-            fix = _for_a_broken(answer.row, snapshot) if by_pod else REFRESH
+            fix = _for_a_broken(answer.row, snapshot) if by_pod else REPAIR
             yield Finding(answer.url, "fails", "", answer.wrong, fix)
 
 
 def _for_a_broken(service: str, snapshot: Snapshot) -> str:
     history = snapshot.history
-    if history.has_left_a_record or (service in snapshot.table and _is_the_release_new(history)):
+    if _needs_recovery(history):
+        return recovery(history)
+    if service in snapshot.table and _is_the_release_new(history):
         return ROLL_BACK
     return LOGS.format(service=service)
 
 
 def _is_the_release_new(history: History) -> bool:
     """True for one that came in the last day, and is neither the first nor a rollback."""
-    if len(history.past) < 2 or history.past[0].rollback_to:
+    if len(history.targets) < 2 or history.targets[-1].rollback_to:
         return False
-    return datetime.now(UTC) - datetime.fromisoformat(history.past[0].time) < timedelta(days=1)
+    return datetime.now(UTC) - datetime.fromisoformat(history.targets[-1].time) < timedelta(days=1)
 
 
 # With the cluster
@@ -285,7 +287,7 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 def _fix_for_drift(snapshot: Snapshot) -> str:
     if snapshot.running_command:
         return "wait; if it was killed, run it again with --break-lock"
-    return ROLL_BACK if snapshot.history.has_left_a_record else "pulumi up"
+    return recovery(snapshot.history) if _needs_recovery(snapshot.history) else REPAIR
 
 
 def _drifted(drift: Drift) -> Finding:
@@ -294,6 +296,8 @@ def _drifted(drift: Drift) -> Finding:
     cause = str(drift)
     if symptom == "changed by hand" and drift.kind == "Deployment":
         cause += ". If you have undone a bad release, run `rollback` instead"
+    elif drift.is_manual:
+        cause += ". If this is your emergency fix, keep it: the command below reverts it"
     return Finding(drift.name, symptom, "", cause, "", critical)
 
 
@@ -303,9 +307,9 @@ def _symptom(drift: Drift) -> str:
     if not drift.manifest:
         return "left over"
     symptoms = {"spec.replicas": "scaled by hand", "spec.suspend": "job has stopped"}
-    if drift.by_hand and len(drift.fields) == 1 and drift.fields[0] in symptoms:
+    if drift.is_manual and len(drift.fields) == 1 and drift.fields[0] in symptoms:
         return symptoms[drift.fields[0]]
-    return "changed by hand" if drift.by_hand else "not as declared"
+    return "changed by hand" if drift.is_manual else "not as declared"
 
 
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
@@ -321,7 +325,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         return
     if wrong := [entry for entry in planned if names.get(entry["id"]) != entry["inputs"]["name"]]:
         cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
-        yield Finding("DNS", "changed", "", cause, REFRESH)
+        yield Finding("DNS", "changed", "", cause, REPAIR)
 
 
 def _usage(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:

@@ -172,7 +172,9 @@ def screen(status: Status) -> str:
 def explain(finding: Finding) -> str:
     """Formats a finding: the problem, its cause and its fix."""
     lines = [("said", finding.message), *(("log", f"| {line}") for line in finding.log)]
-    lines += [("cause", finding.cause), ("fix", finding.fix)]
+    lines += [("cause", finding.cause)]
+    first, *others = finding.fix.split("\n       ")
+    lines += [("fix", first), *(("", line) for line in others)]
     indented = [f"    {name:<6} {sanitize(text)}" for name, text in lines if text]
     return "\n".join(
         [paint(sanitize(finding.title), "red" if finding.critical else "yellow"), *indented]

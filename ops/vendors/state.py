@@ -13,9 +13,10 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
 from honeydue.clients.state import SECRET
-from honeydue.config.changes import Change, applied
+from honeydue.config.changes import Change, applied, short_name
 from honeydue.errors import OpsError
-from honeydue.release.store import STASH
+from honeydue.release import store
+from honeydue.release.history import Revision, signature
 from ops.pulumi.backend import Exported
 from ops.pulumi.stack import Stack
 from ops.terminal import say
@@ -143,7 +144,7 @@ def put(state: Exported, resource: Resource) -> None:
 
 
 def note_applied(stack: Stack, change: Change) -> None:
-    """Remember infrastructure that was changed without `up`, because a rollback applies that."""
+    """Record an infrastructure change that was made without `up`, so that a rollback keeps it."""
     stack.forget()
     before = stack.releases().infrastructure
     after = applied(before, change)
@@ -152,10 +153,26 @@ def note_applied(stack: Stack, change: Change) -> None:
         return
     state = stack.backend.export()
     for entry in state["resources"]:
-        if entry["urn"].endswith(f"{STASH}::infrastructure"):
+        if entry["urn"].endswith(f"{store.STASH}::infrastructure"):
             for values in (entry["inputs"], entry["outputs"]):
                 values["input"] = _secret(json.dumps(after, sort_keys=True))
+        elif entry["type"] == store.ARCHIVE:
+            entry["outputs"] = _history_with(stack, change)
     stack.backend.replace_state(state)
+
+
+def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
+    history = stack.releases()
+    revision = Revision(
+        number=history.next_number,
+        action="infrastructure",
+        status="pending",
+        changed=tuple(map(short_name, change)),
+        **signature(),
+    )
+    sequence = store.next_sequence(stack.backend.state()["resources"])
+    encoded = store.encode(history.appended(revision).succeeded(), sequence)
+    return {**encoded, "releases": _secret(encoded["releases"])}
 
 
 def drop_dead_links(state: Exported) -> None:

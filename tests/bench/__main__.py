@@ -20,6 +20,7 @@ from pathlib import Path
 from statistics import median
 from typing import Final
 
+from honeydue.release.store import ARCHIVE
 from rehearsal import images, serve
 from rehearsal.environment import STACK
 from rehearsal.home import REPOSITORY, Home
@@ -54,6 +55,7 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 | that preview | that of version 2.0, without summary and drift | **{version_2}** |
 | that preview with 5 managers and 10 agents | the one with 3 managers | **{nodes}** |
 | that preview with 30 services | the one with 3 | **{services}** |
+| that preview with 2,000 revisions | the one with a few | **{history}** |
 | `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | **{deploy}** |
 | `ops rollback` of that change | `kubectl rollout undo` | **{rollback}** |
 
@@ -94,6 +96,22 @@ def preview_against_version_2(operator: Operator, folder: Path) -> float:
         )
     finally:
         old.rehearsal("reset")
+
+
+def long_history_against_short(operator: Operator) -> float:
+    """The two states take turns. The added revisions are copies of the newest one."""
+    short = operator.run("pulumi", "stack", "export").out
+    state = json.loads(short)
+    (archive,) = (one for one in state["deployment"]["resources"] if one["type"] == ARCHIVE)
+    revisions = archive["outputs"]["revisions"]
+    newest = json.loads(revisions[-1])
+    revisions += [json.dumps({**newest, "number": n + 1}) for n in range(len(revisions), 2000)]
+
+    def preview(exported: str) -> float:
+        operator.must("pulumi", "stack", "import", typed=exported)
+        return seconds(operator, *PREVIEW)
+
+    return median(preview(json.dumps(state)) / preview(short) for _ in range(2 * ROUNDS))
 
 
 def more_nodes_against_three(operator: Operator) -> float:
@@ -152,7 +170,7 @@ def deploy_against_by_hand(operator: Operator) -> float:
     credentials = json.dumps({"auths": {image.partition("/")[0]: {"auth": password}}})
     script = BY_HAND.format(app=shlex.quote(str(app)), image=image, login=shlex.quote(credentials))
     by_hand = median(release("sh", "-ec", script) for _ in range(ROUNDS))
-    operator.up()  # takes back what kubectl has changed
+    operator.must(*OPS, "repair", "--yes")
     return by_ops / by_hand
 
 
@@ -165,6 +183,7 @@ def measure(operator: Operator, folder: Path) -> str:
         "rollback": rollback_against_by_hand,
         "version_2": partial(preview_against_version_2, folder=folder / "old"),
         "preview": partial(preview_against_empty, folder=folder / "empty"),
+        "history": long_history_against_short,
         "deploy": deploy_against_by_hand,
         "services": thirty_services_against_three,
         "nodes": more_nodes_against_three,

@@ -12,10 +12,11 @@ import pytest
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Service
 
+from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
 from honeydue.clients.objects import metadata
-from honeydue.release import drift
+from honeydue.release import drift, revert
 from rehearsal.cluster.clients import APPLY, Api
 from rehearsal.plugins.kubernetes import id_of, path_of
 from tests.program.cluster_program import declared
@@ -55,8 +56,7 @@ class Production:
         return drift.compare(self.cluster, self.entries, drift.as_declared)
 
     def restore(self) -> None:
-        for difference in self.drifts():
-            drift.restore(self.cluster, difference)
+        revert.restore(self.cluster, self.drifts())
 
     def entry(self, kind: str, name: str) -> dict[str, Any]:
         """A copy."""
@@ -65,7 +65,8 @@ class Production:
 
 
 @pytest.fixture
-def production(kubeconfig: str, tmp_path: Path) -> Production:
+def production(kubeconfig: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Production:
+    monkeypatch.setattr(revert, "TRAEFIK_SECONDS", 0)
     return Production(kubeconfig, tmp_path)
 
 
@@ -79,6 +80,7 @@ BY_HAND = {
     "kubectl set image deploy/worker worker=another": "worker",
     "kubectl set resources deploy/admin --limits=cpu=2": "admin",
     "kubectl scale deploy/api --replicas=7": "api",
+    "kubectl scale deploy/worker --replicas=0": "worker",
     "kubectl rollout pause deploy/api": "api",
     patch("deploy/api", SIDECAR): "api",
     "kubectl delete deploy/worker": "worker",
@@ -100,6 +102,7 @@ def test_each_change_by_hand_is_found_without_its_value_and_undone(production: P
         production.shell(line)
         (difference,) = production.drifts()
         assert difference.name == name, line
+        assert difference.is_manual, line
         assert "hunter2" not in str(difference)
         production.restore()
         assert production.drifts() == [], line
@@ -126,7 +129,7 @@ def test_drift_includes_pods_with_another_secret(production: Production, undo: b
         production.shell("kubectl rollout undo deploy/api")
     (difference,) = production.drifts()
     assert "secretRef.name" in str(difference) or "secretKeyRef.name" in str(difference)
-    assert difference.by_hand or not undo
+    assert difference.is_manual or not undo
     production.restore()
     assert production.drifts() == []
 
@@ -139,7 +142,7 @@ def _wait_for_its_replicaset(production: Production) -> None:
 
 def test_the_next_apply_of_pulumi_removes_what_kubectl_has_added(production: Production) -> None:
     production.shell("kubectl set env deploy/api CRASH=1; kubectl rollout pause deploy/api")
-    drift.prepare(production.cluster, production.drifts())
+    revert.prepare(production.cluster, production.drifts())
     assert production.drifts(), "no pod of the old release starts before Pulumi's change"
     production.apply(production.entry("Deployment", "api"))
     assert production.drifts() == []
@@ -165,3 +168,16 @@ def test_an_immutable_object_that_was_made_anew_is_restored(production: Producti
     assert len(production.drifts()) == 1
     production.restore()
     assert production.drifts() == []
+
+
+def test_what_an_unfinished_run_has_changed_is_not_a_manual_change(production: Production) -> None:
+    newer = production.entry("Deployment", "api")
+    newer["inputs"]["metadata"]["annotations"][SPEC_HASH] = "another"
+    newer["inputs"]["spec"]["minReadySeconds"] = 1
+    production.shell("kubectl rollout restart deploy/api")
+    production.apply(newer)
+    production.cluster.patch(Deployment, "worker", spec={"replicas": 0})
+    assert [one.is_manual for one in production.drifts()] == [False, False]
+    production.shell("kubectl scale deploy/api --replicas=0; kubectl set env deploy/worker A=b")
+    assert [one.is_manual for one in production.drifts()] == [True, True]
+    production.restore()

@@ -8,9 +8,9 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 from unittest import mock
 
 import pytest
@@ -19,7 +19,7 @@ import yaml
 from honeydue.config import changes, mode
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s import go_yaml
-from honeydue.release.history import History
+from honeydue.release.history import Action, History
 from ops.commands import releases
 from ops.commands.deploy import deploy
 from ops.commands.rollback import rollback
@@ -29,7 +29,7 @@ from ops.pulumi.failures import UpdateError
 from ops.pulumi.settings import StackSettings
 from ops.pulumi.stack import Stack
 from tests.program.fake_cluster import FakeCluster
-from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited
+from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited, scaled
 
 Output = pytest.CaptureFixture[str]
 
@@ -63,13 +63,14 @@ class FakeEngine(Engine):
         production = self.fake.production
         if number := os.environ.get(mode.ROLLBACK):
             plan = production.plan_rollback(number, code_only=mode.is_set(mode.CODE_ONLY))
+            plan = replace(plan, command=cast("Action", os.environ[mode.COMMAND]))
         else:
             plan = production.plan(yaml.safe_load(self.settings_file.read_text())["config"])
         self.changes.append("api")
         self.fake.meanwhile()
         end = self.fake.ends.get(plan.release.commit, "passes")
         self.fake.production = production.run(plan, end)
-        if end == "fails":
+        if end.startswith("fails"):
             raise UpdateError([("", "api: its new pod cannot start")])
 
 
@@ -78,7 +79,7 @@ class FakeStack(Stack):
         super().__init__("prod", folder)
         cli = Cli("prod", folder)
         state = {"secrets_providers": {"type": "passphrase", "state": {"salt": ""}}}
-        self.backend = mock.Mock(state=lambda: state, locked=lambda: None)
+        self.backend = mock.Mock(state=lambda: {**state, "resources": []}, locked=lambda: None)
         self.settings = PlainSettings(cli)
         self.engine = engine = FakeEngine(cli, self.backend, self.settings.file, self.changes)
         self.fake = engine.fake = Backend(Production().run(Production().plan(FIRST)))
@@ -87,6 +88,9 @@ class FakeStack(Stack):
 
     def releases(self) -> History:
         return self.fake.production.history
+
+    def outputs(self) -> dict[str, Any]:
+        return {"adminKubeconfig": ""}
 
     def connect(self) -> FakeCluster:
         return self.api
@@ -104,14 +108,17 @@ class FakeStack(Stack):
         return changes.value(self.releases().config, f"honeydue:{path}")
 
     def is_as_its_file(self) -> bool:
-        return not self.fake.production.plan(self.settings.written()).is_an_attempt
+        return not self.fake.production.plan(self.settings.written()).deploys
 
 
 @pytest.fixture
 def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeStack:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     monkeypatch.setattr("ops.commands.rollback.Cloudflare", mock.Mock())
-    return FakeStack(tmp_path)
+    monkeypatch.setattr("honeydue.release.smoke_test.check_urls", lambda _: [])
+    fake = FakeStack(tmp_path)
+    monkeypatch.setattr("honeydue.release.drift.compare", lambda *_: fake.fake.production.drifts)
+    return fake
 
 
 def refusal(stack: FakeStack, command: Callable[..., object], *words: str, **options: bool) -> str:
@@ -131,11 +138,9 @@ def test_a_deploy_leaves_the_same_history_as_pulumi_up(stack: FakeStack, capsys:
         before.plan(edited(FIRST, {**edits, "release": "bbbbbbb"}))
     )
     assert stack.is_as_its_file()
-    assert (
-        stack.settings.written()["honeydue:images"] == stack.releases().records[0].release.digests
-    )
+    assert stack.settings.written()["honeydue:images"] == stack.releases().releases[2].digests
     releases.show(stack)
-    line = r"2 +2026-12-27 03:00 +anna@laptop +bbbbbbb +environment.EMAIL_PORT, commit"
+    line = r"2 +2026-12-27 03:00 +anna@laptop +deploy +deployed +bbbbbbb +backup2 .*PORT, commit"
     assert re.search(line, capsys.readouterr().out)
 
 
@@ -147,16 +152,16 @@ def test_a_bad_commit_before_a_restored_database_and_a_rotated_password(
     stack.release("bbbbbbb", edits)
     capsys.readouterr()
     ways = re.findall("ops rollback .*", refusal(stack, rollback))
-    assert ways == ["ops rollback 2 --allow-danger", "ops rollback 1 --code-only"]
+    assert ways == ["ops rollback 1 --code-only", "ops rollback 2 --allow-danger"]
     assert re.search(
-        "(?s)POSTGRES_PASSWORD gets a value.*another database", capsys.readouterr().out
+        "(?s)POSTGRES_PASSWORD will return.*database will change", capsys.readouterr().out
     )
-    assert "run already" in refusal(stack, rollback, code_only=True)
+    assert "already running" in refusal(stack, rollback, code_only=True)
     assert rollback(stack, "1", code_only=True, yes=True) == 0
     assert stack.running() == "aaaaaaa"
     assert {path: stack.running(path) for path in edits} == edits
     assert stack.is_as_its_file()
-    assert stack.releases().records[0].code_only
+    assert stack.releases().revisions[-1].code_only
 
 
 def test_a_commit_with_basic_auth_and_another_host_for_admin(
@@ -168,9 +173,9 @@ def test_a_commit_with_basic_auth_and_another_host_for_admin(
     capsys.readouterr()
     refusal(stack, rollback)
     assert re.findall("DANGER: (.*)", capsys.readouterr().out) == [
-        "admin.myhoneydue.com/ loses Cloudflare Access",
-        "admin.myhoneydue.com/ loses its password",
-        "the host panel.myhoneydue.com goes",
+        "admin.myhoneydue.com/ will lose Cloudflare Access",
+        "admin.myhoneydue.com/ will lose its password",
+        "host panel.myhoneydue.com will be removed",
     ]
     assert rollback(stack, yes=True, allow_danger=True) == 0
     assert stack.is_as_its_file()
@@ -237,7 +242,7 @@ def test_a_failed_deploy_goes_back_and_leaves_the_file_alone(stack: FakeStack) -
     text = stack.settings.file.read_text()
     assert deploy(stack, "badbad0", yes=True) == 3
     assert (stack.running(), stack.running("environment.EMAIL_PORT")) == ("aaaaaaa", None)
-    assert not stack.releases().is_unfinished
+    assert not stack.releases().unfinished
     assert stack.settings.file.read_text() == text
 
 
@@ -246,7 +251,7 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
 ) -> None:
     with pytest.raises(OpsError, match="cannot start"):
         deploy(stack, "badbad0", yes=True, no_rollback=True)
-    assert stack.releases().is_unfinished
+    assert stack.releases().unfinished
     stack.fake.ends["aaaaaaa"] = "fails"
     with pytest.raises(OpsError, match="the rollback failed too"):
         deploy(stack, "badbad0", yes=True)
@@ -255,7 +260,7 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
 def test_a_url_that_failed_before_causes_no_rollback_and_no_success(stack: FakeStack) -> None:
     stack.fake.ends["bbbbbbb"] = "was broken"
     assert deploy(stack, "bbbbbbb", yes=True) == 5
-    assert (stack.running(), len(stack.releases().records)) == ("bbbbbbb", 1)
+    assert stack.running() == "bbbbbbb"
 
 
 def test_an_edit_during_a_rollout_stays_and_is_not_deployed(stack: FakeStack) -> None:
@@ -283,7 +288,7 @@ def test_a_release_that_came_during_the_question_is_not_overwritten(
         return True
 
     monkeypatch.setattr("ops.commands.deploy.confirmed", yes_but_late)
-    with pytest.raises(OpsError, match="meanwhile"):
+    with pytest.raises(OpsError, match="since the summary"):
         deploy(stack, "bbbbbbb")
     assert stack.running() == "ccccccc"
 
@@ -304,10 +309,10 @@ def test_access_and_the_hosts_come_back_after_a_failed_deploy_without_them(
 ) -> None:
     access = {"dns.adminHosts": ["admin"], "dns.adminEmails": ["me@myhoneydue.com"]}
     stack.release("bbbbbbb", access)
-    records = stack.releases().records
+    before = stack.releases().current
     stack.edit({**dict.fromkeys(access), "dns.suffix": "x"})
     assert deploy(stack, "badbad0", yes=True, allow_danger=True) == 3
-    assert stack.releases().records == records
+    assert stack.releases().current == before
     assert rollback(stack, "2", yes=True) == 0
     assert stack.is_as_its_file()
 
@@ -320,3 +325,38 @@ def test_an_unfinished_rollback_of_the_code_does_not_go_on_as_a_whole_one(stack:
     stack.fake.ends.clear()
     assert rollback(stack, yes=True) == 0
     assert (stack.running(), stack.running("environment.EMAIL_PORT")) == ("aaaaaaa", "2525")
+
+
+@pytest.mark.parametrize("end", ["fails", "fails halfway"])
+def test_a_new_password_is_rolled_back_automatically_unless_it_is_live(
+    stack: FakeStack, end: End
+) -> None:
+    stack.edit({"secrets.POSTGRES_PASSWORD": "a-rotated-one"})
+    stack.fake.ends["badbad0"] = end
+    if end == "fails":
+        assert deploy(stack, "badbad0", yes=True) == 3
+        assert deploy(stack, "badbad0", yes=True) == 3, "a retry needs no consent"
+        return
+    with pytest.raises(OpsError, match="ops rollback 1 --code-only\n"):
+        deploy(stack, "badbad0", yes=True)
+    assert rollback(stack, "1", code_only=True, yes=True) == 0
+    assert stack.running("secrets.POSTGRES_PASSWORD") == "a-rotated-one"
+
+
+def test_the_failed_fix_of_a_stopped_worker_does_not_start_the_old_worker(stack: FakeStack) -> None:
+    stack.fake.production = replace(stack.fake.production, drifts=(scaled("worker", 0),))
+    stack.fake.ends["badbad0"] = "fails halfway"
+    assert "ops deploy badbad0 --allow-danger" in refusal(stack, deploy, "badbad0")
+    with pytest.raises(OpsError, match="was not rolled back"):
+        deploy(stack, "badbad0", yes=True, allow_danger=True)
+
+
+def test_a_manual_change_during_the_prompt_is_not_reverted(
+    stack: FakeStack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def confirm_late(*_: object, **__: object) -> bool:
+        stack.fake.production = replace(stack.fake.production, drifts=(scaled("worker", 0),))
+        return True
+
+    monkeypatch.setattr("ops.commands.deploy.confirmed", confirm_late)
+    assert "since the summary" in refusal(stack, deploy, "bbbbbbb")

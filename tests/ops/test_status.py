@@ -155,7 +155,7 @@ def test_a_change_by_hand_is_named_with_the_way_back(
     production.objects(node("honeydue-1"), live)
     status = health.read(production.stack)
     assert status.verdict == verdict
-    assert "pulumi up" in health.screen(status)
+    assert "ops repair" in health.screen(status)
 
 
 def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(

@@ -31,6 +31,10 @@ STACK_FILE = "Pulumi.rehearsal.yaml"
 OPS = (sys.executable, "-m", "ops")
 
 
+def audit_commands() -> list[str]:
+    return re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/audit.md").read_text())
+
+
 @dataclass(frozen=True)
 class Answer:
     """What a command printed and how it ended."""
@@ -179,11 +183,10 @@ class Operator:
         answer = self.run("pulumi", "stack", "output", name, "--show-secrets", "--json")
         return json.loads(answer.out)
 
-    def records(self) -> list[dict[str, Any]]:
-        """The part of each record that is in clear, newest first."""
-        resources = json.loads(self.run("pulumi", "stack", "export").out)["deployment"]["resources"]
-        (stash,) = (entry for entry in resources if entry["urn"].endswith("Stash::releases"))
-        return [{**record, "release": None} for record in stash["inputs"]["input"]["records"]]
+    def revisions(self) -> list[dict[str, Any]]:
+        """Return the history, oldest first, by running the commands in docs/audit.md."""
+        export, extract, *_ = audit_commands()
+        return list(json.loads(self.must("sh", "-ec", f"{export}{extract}cat revisions.json")))
 
     def settings(self) -> dict[str, Any]:
         """The configuration in the stack's file."""

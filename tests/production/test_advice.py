@@ -112,7 +112,8 @@ def test_a_rollback_after_kubectl_has_undone_the_release_does_not_bring_it_back(
     operator.rehearsal("behave", "api", "ok", "63")
     operator.must(*OPS, "deploy", "--yes")
     operator.must(*KUBECTL, "rollout", "undo", "deploy/api")
-    assert f"({before})." in operator.must(*OPS, "rollback", "--yes")
+    assert "manual change to api" in operator.run(*OPS, "rollback", "--yes").text
+    assert f"({before})." in operator.must(*OPS, "rollback", "--yes", "--allow-danger")
     operator.must(*OPS, "status")
 
 

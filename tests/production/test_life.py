@@ -58,7 +58,7 @@ def test_a_service_that_crashes_is_rolled_back_and_the_file_keeps_its_edits(
     assert answer.code == 3
     assert len(answer.text.splitlines()) <= 36, "it fits on a screen"
     assert "| panic: this commit crashes" in answer.text
-    assert f"({before['honeydue:release']}) again" in answer.out.splitlines()[-1]
+    assert f"({before['honeydue:release']}), the same release" in answer.out.splitlines()[-1]
     assert operator.settings()["honeydue:environment"]["EMAIL_PORT"] == 2525
     operator.must("pulumi", "config", "rm", "--path", "honeydue:environment.EMAIL_PORT")
     assert operator.changes() == {}
@@ -74,7 +74,7 @@ def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) 
     assert re.search("database +backup .* ago, verify .* ago", operator.must(*OPS, "status"))
     server.ask("DELETE FROM people")
     restore = (*DATABASE, "restore", "latest", "honeydue_2", "--yes")
-    change, deploy = map(shlex.split, operator.must(*restore).splitlines()[-2:])
+    change, deploy = map(shlex.split, re.findall("pulumi .*", operator.must(*restore)))
     assert server.ask("SELECT count(*) FROM people", database="honeydue_2") == "1000"
     assert server.ask("SELECT count(*) FROM people") == "0", "the living one is as it was"
     refused = operator.run(*restore)

@@ -96,7 +96,7 @@ def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
     assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("The old cluster has this")[2])[
         :3
     ] == [*("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")]
-    assert mover.records()[0]["commits"]["api"] == "inherited", (
+    assert mover.revisions()[0]["commits"]["api"] == "inherited", (
         "`latest` is not built from the checkout"
     )
     assert users_are_at(mover) == {"old"}

@@ -7,11 +7,12 @@ import re
 import shlex
 import signal
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Final
 
 import pytest
 
-from tests.production.operator import OPS, ROOT, STACK_FILE, Operator
+from tests.production.operator import OPS, STACK_FILE, Operator, audit_commands
 from tests.production.test_outages import PARTIES, away
 from tests.production.test_table import (
     DEPLOY,
@@ -38,9 +39,14 @@ def _put_back() -> None:
 
 @pytest.fixture(scope="module")
 def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    operator = Operator.in_folder(tmp_path_factory.mktemp("plain"))
+    yield from small_production(tmp_path_factory.mktemp("plain"), api_replicas=2)
+
+
+def small_production(folder: Path, *, api_replicas: int) -> Iterator[Operator]:
+    """Yield a rehearsal with one node."""
+    operator = Operator.in_folder(folder)
     operator.edit("honeydue:cluster", lambda cluster: cluster | {"nodes": cluster["nodes"][:1]})
-    change(operator, {"api": {"replicas": 2}, "admin": {"replicas": 1}})
+    change(operator, {"api": {"replicas": api_replicas}, "admin": {"replicas": 1}})
     try:
         answer = operator.rehearsal()
         assert answer.code == 0, answer.text
@@ -56,11 +62,11 @@ def set_commit(operator: Operator, *behaviour: str) -> None:
 
 
 def fails(operator: Operator) -> str:
-    """Run an `up` that adds no record, loses none, and leaves no pending operation."""
-    records = operator.records()
+    """Run an `up` that is recorded as failed, and leaves no pending operation."""
+    count = len(operator.revisions())
     text = said(operator, *UP, code=1)
     assert "Traceback" not in text
-    assert operator.records() == records
+    assert [revision["status"] for revision in operator.revisions()[count:]] == ["failed"]
     assert "pending_operations" not in operator.must("pulumi", "stack", "export")
     return text
 
@@ -76,13 +82,13 @@ def test_a_preview_says_how_to_release_a_commit_and_up_backs_up_before_it_migrat
     preview = said(operator, *PREVIEW)
     for line in (
         "commit .* → ",
-        "secret +secrets.TRIAL is new",
-        "preDeploy of api runs",
+        "secret +secrets.TRIAL will be added",
+        "preDeploy of api will run",
         "restart +api",
     ):
         assert re.search(line, preview)
     text = said(operator, *UP)
-    assert re.search(r"(?s)api: \d of 2 ready.*Production runs release 2", text)
+    assert re.search(r"(?s)api: \d of 2 ready.*Production runs revision 2", text)
     assert "planted" not in preview + text
     jobs = objects(operator, "jobs")
     backup = jobs.pop("database-backup-now")
@@ -97,6 +103,7 @@ def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file
     pods = templates(operator)
     set_commit(operator, "api", "ok", "1")
     said(operator, *UP)
+    jobs = migrations(operator)
     file = operator.checkout / STACK_FILE
     text = file.read_text()
     file.write_text("<<<<<<< HEAD: {")
@@ -104,7 +111,7 @@ def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file
         answer = operator.run(*ROLLBACK, **shell)
     file.write_text(text)
     assert templates(operator) == pods, answer.text
-    assert not migrations(operator)
+    assert migrations(operator) == jobs
     said(operator, *ROLLBACK, *re.findall(r"then: ops rollback (\d+)", answer.text))
     assert operator.changes() == {}
 
@@ -115,7 +122,7 @@ def test_a_crashing_worker_is_named_and_fails_each_time(operator: Operator) -> N
     for _ in range(2):
         assert re.search(r"(?s)\| panic: this commit crashes.*fix: ops rollback", fails(operator))
     for _ in range(2):
-        assert re.search("Production runs .* again", said(operator, *DEPLOY, code=3))
+        assert "the same release as before" in said(operator, *DEPLOY, code=3)
         assert templates(operator) == pods
         assert objects(operator, "deployments")["worker"]["status"]["availableReplicas"] == 1
     set_commit(operator, "worker", "ok")
@@ -134,7 +141,7 @@ def test_a_migration_that_never_ends_shows_its_last_line_until_its_job_is_delete
     assert templates(operator) == pods
 
 
-def test_after_ctrl_c_a_rollback_takes_the_newest_record(operator: Operator) -> None:
+def test_after_ctrl_c_a_rollback_applies_the_deployed_release(operator: Operator) -> None:
     pods = templates(operator)
     set_commit(operator, "api", "never-ready")
     with operator.terminal(*UP) as terminal:
@@ -145,7 +152,7 @@ def test_after_ctrl_c_a_rollback_takes_the_newest_record(operator: Operator) -> 
     assert templates(operator) == pods
 
 
-def test_a_release_whose_urls_fail_or_loop_is_not_recorded(operator: Operator) -> None:
+def test_a_release_whose_urls_fail_or_loop_fails(operator: Operator) -> None:
     set_commit(operator, "api", "answers-500")
     change(operator, {"api": {"middlewares": [{"replacePath": {"path": "/api/tasks"}}]}})
     assert re.search("the smoke test failed: https://.*: 500", fails(operator))
@@ -158,15 +165,15 @@ def test_a_release_whose_urls_fail_or_loop_is_not_recorded(operator: Operator) -
     said(operator, *ROLLBACK)
 
 
-def test_a_preview_names_changes_by_hand_and_up_restores_them(operator: Operator) -> None:
+def test_a_preview_lists_manual_changes_and_a_deploy_reverts_them(operator: Operator) -> None:
     operator.must(*KUBECTL, "scale", "deploy/api", "--replicas=1")
     operator.must(*KUBECTL, "delete", "networkpolicy/default-deny", "deploy/admin")
     change(operator, {"admin": {"memory": "400Mi"}})  # an update of the missing object
     preview = said(operator, *PREVIEW)
     for line in (
-        "api: it differs in replicas",
-        "default-deny: it is missing",
-        "admin: it is missing",
+        "api will be reverted: it differs in replicas",
+        "default-deny will be reverted: it is missing",
+        "admin will be reverted: it is missing",
     ):
         assert line in preview
     said(operator, *UP)
@@ -182,7 +189,7 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     holder = json.dumps({"title": "nodes upgrade", "user": "anna", "machine": "mac", "process": 1})
     operator.must(*KUBECTL, "create", "configmap", "operation", f"--from-literal=by={holder}")
     operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
-    assert "nodes upgrade, by anna" in fails(operator)
+    assert "nodes upgrade, by anna" in said(operator, *UP, code=1)
     assert "198.51.100.7" not in str(operator.stand_in("hcloud")["firewalls"])
     operator.must(*KUBECTL, "delete", "configmap", "operation")
     operator.rehearsal("refuse", "hcloud", "forbidden", "POST /firewalls*")
@@ -196,12 +203,12 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     assert "198.51.100.7" in str(operator.stand_in("hcloud")["firewalls"])
 
 
-def test_a_targeted_run_adds_no_record_and_loses_none(operator: Operator) -> None:
-    records = operator.records()
+def test_a_targeted_run_never_counts_as_a_successful_deploy(operator: Operator) -> None:
+    count = len(operator.revisions())
     change(operator, {"worker": {"memory": "400Mi"}})
-    for option in ("--target=**:Firewall::**", "--exclude=**::workloads-worker"):
-        assert "is not recorded" in said(operator, *UP, option)
-        assert operator.records() == records
+    for option, statuses in (("--target=**:Firewall::**", []), ("--exclude=**-worker", ["failed"])):
+        assert "nothing was verified" in said(operator, *UP, option)
+        assert [revision["status"] for revision in operator.revisions()[count:]] == statuses
 
 
 def test_the_page_of_the_audit_answers_each_question_without_the_passphrase(
@@ -211,19 +218,23 @@ def test_the_page_of_the_audit_answers_each_question_without_the_passphrase(
         script = f"unset PULUMI_CONFIG_PASSPHRASE; set -eo pipefail; {block}"
         return operator.must("bash", "-c", script)
 
-    blocks = re.findall(r"(?s)```sh\n(.*?)```", (ROOT / "docs/audit.md").read_text())
-    _, running, releases, ports, people, certificates, in_clear = map(ask, blocks)
+    blocks = [
+        re.sub(r"--arg from .*T08:00", "--arg from 2 --arg to 3", b) for b in audit_commands()
+    ]
+    _, _, releases, running, ports, people, certificates, in_clear = map(ask, blocks)
     print(running, releases, ports, people, certificates, sep="\n")
     image = templates(operator)["api"]["spec"]["containers"][0]["image"]
     assert f"api\t{operator.settings()['honeydue:release']}\t{image}" in running
+    changed = "release,secrets.TRIAL,services.api.preDeploy"
     assert re.search(
-        r"2\t20\S+\t\S+@\S+\t\w{7}\trelease,secrets.TRIAL,services.api.preDeploy", releases
+        rf"2\t20\S+\t\S+@\S+\tdeploy\t.*{changed}\tbackup \w{{8}}\tmigration", releases
     )
-    assert "back to 2" in releases
+    assert re.search(r"rollback\t.*to revision 2", releases)
+    assert re.search(r"failed\t.*worker: its new pod cannot start", releases)
     assert re.search(r"tcp\t22\t.*\t198.51.100.7/32", ports)
     assert people.startswith("operator\tsince 20")
     assert re.search(r"(?s)^20\d\d-\d\d-\d\d\t.*kubeconfigs-operator.*edge-origin", certificates)
     assert in_clear == ""
     assert "planted" not in (operator.checkout / "state.json").read_text()
     operator.must("pulumi", "stack", "export", "--show-secrets", "--file", "state.json")
-    assert "Stash::releases" in ask(blocks[-1])
+    assert "History::history" in ask(blocks[-1])

@@ -63,7 +63,7 @@ SLIPS: Final = {
     "ops deploy 1234567": "has no commit 1234567",
     "with app.path ../nowhere; ops deploy": "is no git checkout",
     "with environment.EMAIL_PORT 2525; ops deploy": "there is no terminal to ask on",
-    "ops rollback 1234567": "no release 1234567 is recorded",
+    "ops rollback 1234567": "1234567 is not one of the last 30 successful releases",
     "ops nodes replace honeydue2": "take one of honeydue-1",
     "ops database restore yesterday again": "there is no backup yesterday",
     "mkdir ~/.kube; echo https://old > ~/.kube/honeydue-rehearsal.yaml; make kubeconfig": (

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 from pathlib import Path
 from typing import Final
@@ -24,11 +25,15 @@ def _put_back() -> None:
     """This test has a production of its own."""
 
 
-def take_version_2(checkout: Path) -> None:
+def take(commit: str, checkout: Path) -> None:
     """Replace the program in this checkout."""
     subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
-    archive = subprocess.check_output(["git", "archive", BEFORE, *PROGRAM], cwd=ROOT)
+    archive = subprocess.check_output(["git", "archive", commit, *PROGRAM], cwd=ROOT)
     subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
+
+
+def take_version_2(checkout: Path) -> None:
+    take(BEFORE, checkout)
     file = checkout / STACK_FILE
     file.write_text(file.read_text().replace("honeydue:preset:", "# honeydue:preset:"))
 
@@ -63,10 +68,10 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
         said(operator, *OPS, "status")
         assert "record what runs: pulumi up" in said(operator, *DEPLOY, code=1)
         with away(operator, "Docker") as shell, User(operator).asking_all_the_time() as answers:
-            operator.up(**shell)
+            operator.up(**shell, HONEYDUE_NO_MIGRATION="1")
         assert {status for _, status in answers} == {200}
         assert lasting() == before
-        (record,) = operator.records()
+        (record,) = operator.revisions()
         assert record["commits"]["api"] == operator.settings()["honeydue:release"]
         assert operator.changes() == {}
 
@@ -75,5 +80,32 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
         said(operator, *DEPLOY)
         said(operator, *ROLLBACK)
         assert templates(operator) == pods
+    finally:
+        operator.rehearsal("reset")
+
+
+def test_the_records_of_6228cac8_become_revisions_and_remain_rollback_targets(
+    tmp_path: Path,
+) -> None:
+    operator = Operator.in_folder(tmp_path)
+    take("6228cac8", operator.checkout)
+    direct = {"host": "direct.honeydue.test"}
+    operator.edit("honeydue:database", lambda old: {"backups": old["backups"] | direct})
+    try:
+        assert operator.rehearsal().code == 0
+        first = templates(operator)
+        operator.rehearsal("behave", "api", "ok")
+        said(operator, *DEPLOY)
+        before = operator.servers(), templates(operator)
+        pull(operator.checkout)
+        fix = re.findall("fix: +(.*)", said(operator, "pulumi", "preview", code=1))[-1]
+        operator.must("sh", "-c", fix)
+        operator.up()
+        assert (operator.servers(), templates(operator)) == before
+        assert [one["status"] for one in operator.revisions()] == ["superseded", "deployed"]
+        assert operator.changes() == {}
+        said(operator, *ROLLBACK)
+        assert templates(operator) == first
+        assert operator.settings()["honeydue:database"]["directHost"] == direct["host"]
     finally:
         operator.rehearsal("reset")

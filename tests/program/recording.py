@@ -192,6 +192,9 @@ class _Monitor(mocks.MockMonitor):
     def RegisterResourceOutputs(self, request: Any) -> Any:  # noqa: N802 (gRPC's name)
         plain, _ = _plain(json_format.MessageToDict(request.outputs))
         self._recording.component_outputs[request.urn] = plain
+        for recorded in self._recording:
+            if recorded.urn == request.urn:
+                recorded.outputs.update(plain)
         return super().RegisterResourceOutputs(request)  # type: ignore[no-untyped-call]  # the SDK's
 
 

@@ -30,7 +30,7 @@ class Steps:
 
     def install(self, monkeypatch: pytest.MonkeyPatch) -> None:
         replacements = {
-            "application.database_runs.run": lambda *_, **__: self.note("backup"),
+            "application.database_runs.back_up": lambda *_: self.note("backup") or "1234abcd",
             "application.pre_deploy.run": lambda _, job, __: self.note(job.name),
             "application.rollout.wait": lambda _, name, __: self._roll_out(name),
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
@@ -43,7 +43,6 @@ class Steps:
         for name, replacement in replacements.items():
             monkeypatch.setattr(f"honeydue.{name}", replacement)
         for name in (
-            "application.pre_deploy.is_done",
             "application.rollout.require_no_singleton_on_lost_node",
             "clients.jobs.wait_for_pre_deploy",
             "release.smoke_test.failing_urls",

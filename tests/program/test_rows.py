@@ -6,13 +6,12 @@ from typing import Any
 
 import pulumi
 import pulumi_kubernetes as k8s
-import pytest
 
 from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.images.images import request
 from honeydue.kubernetes import provider
 from tests.settings import sample
-from tests.settings.sample import GROWN, config, env, row
+from tests.settings.sample import GROWN, config, row
 
 from .cluster_program import declared, pod, workloads
 from .recording import record
@@ -29,24 +28,6 @@ def test_a_migration_has_a_template_that_never_runs_by_itself() -> None:
     job = spec["jobTemplate"]["spec"]
     assert job.keys() == {"backoffLimit", "template"}, "a deadline would kill a migration"
     assert job["template"]["spec"]["containers"][0]["args"] == ["migrate"]
-
-
-@pytest.mark.parametrize(
-    ("change", "runs_again"),
-    [
-        (row("api", replicas=4), False),
-        (env("POSTGRES_DB", "restored"), True),
-        (config("secrets.B2_KEY_ID", "another-key"), True),
-    ],
-)
-def test_the_migration_runs_again_only_with_new_values(
-    change: sample.Change, runs_again: bool
-) -> None:
-    before, after = (
-        declared(*changes).named("workloads-api-pre-deploy")
-        for changes in ([GROWN], [GROWN, change])
-    )
-    assert (before.inputs != after.inputs) == runs_again
 
 
 def test_another_repository_does_not_build_the_application_again() -> None:

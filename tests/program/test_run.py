@@ -25,9 +25,9 @@ from .test_whole_program import EVERYTHING, run, run_anew
 MIGRATES: Final = row("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")
 ORDER: Final = [
-    *("release", "backup", "api-pre-deploy"),
+    *("release", "backup", "revision-prepared", "api-pre-deploy"),
     *("workloads-api", "api is ready", "room for worker", "workloads-worker", "worker is ready"),
-    *("smoke test", "releases", "retirement", "pruning"),
+    *("smoke test", "revision-finished", "retirement", "pruning"),
 ]
 
 
@@ -45,7 +45,7 @@ def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -
         steps.done.append(resource.name)
         return before.named(left_out).outputs if resource.name == left_out else vendor(resource)
 
-    changes = (EVERYTHING, MIGRATES, COMMIT, env("EMAIL_PORT", "2525"))
+    changes = (EVERYTHING, MIGRATES, COMMIT, env("POSTGRES_DB", "restored"))
     return run_anew(monkeypatch, *changes, state=before, outputs=made, steps=steps)
 
 
@@ -55,13 +55,16 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
     steps = Steps()
     history = history_of(release(monkeypatch, steps))
     assert [step for step in steps.done if step in ORDER] == ORDER
-    assert steps.done.index("attempt") < steps.done.index("backup")
-    assert [str(record) for record in history.records] == [
-        "release 2 (bbbbbbb)",
-        "release 1 (237c6b8)",
+    assert steps.done.index("revision-started") < min(
+        map(steps.done.index, ("hcloud", "cloudflare"))
+    )
+    assert [str(record) for record in history.revisions] == [
+        "revision 1 (237c6b8)",
+        "revision 2 (bbbbbbb)",
     ]
-    assert history.records[0].changed == ["environment.EMAIL_PORT", "release"]
-    assert not history.is_unfinished
+    assert history.revisions[1].changed == ("environment.POSTGRES_DB", "release")
+    assert (history.revisions[1].backup, history.revisions[1].migrations) == ("1234abcd", ("api",))
+    assert not history.unfinished
     assert "all pods at once" not in steps.done, "only a rollback may"
 
 
@@ -73,23 +76,24 @@ def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, fail
     steps = Steps(failing)
     with pytest.raises(OpsError, match=f"{failing} has failed"):
         release(monkeypatch, steps)
-    assert [step for step in steps.done if step in ORDER] == ORDER[: ORDER.index(failing)]
+    expected = [*ORDER[: ORDER.index(failing)], "revision-finished"]
+    assert [step for step in steps.done if step in ORDER] == expected
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
-@pytest.mark.parametrize("left_out", ["attempt", "release", "configuration-config-api"])
+@pytest.mark.parametrize("left_out", ["revision-started", "release", "configuration-config-api"])
 def test_a_targeted_run_rolls_nothing_out_without_its_migration(
     monkeypatch: pytest.MonkeyPatch, left_out: str
 ) -> None:
     steps = Steps()
     with pytest.raises(OpsError, match="needs its backup or its migration first"):
         release(monkeypatch, steps, left_out)
-    assert not {"workloads-api", "workloads-worker", "releases"} & {*steps.done}
+    assert not {"workloads-api", "workloads-worker"} & {*steps.done}
 
 
-def test_a_targeted_run_is_not_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_targeted_run_does_not_count_as_deployed(monkeypatch: pytest.MonkeyPatch) -> None:
     history = history_of(release(monkeypatch, Steps(), "workloads-worker"))
-    assert [record.number for record in history.records] == [1]
+    assert [revision.status for revision in history.revisions] == ["deployed", "failed"]
 
 
 @pytest.mark.parametrize(
@@ -127,3 +131,18 @@ def test_a_password_comes_before_its_route_which_keeps_its_name(
     assert middleware.name in route.inputs["metadata"]["annotations"][ANNOTATION]
     assert {middleware.urn, users.urn} <= guarded.closure(route)
     assert run(monkeypatch).named(route.name)
+
+
+@pytest.mark.parametrize(
+    ("written", "expected"),
+    [(1, ("pending", "")), (2, ("pending", "1234abcd")), (3, ("deployed", "1234abcd"))],
+)
+def test_a_run_that_is_killed_after_any_checkpoint_loses_no_revision(
+    monkeypatch: pytest.MonkeyPatch, written: int, expected: tuple[str, str]
+) -> None:
+    before = run(monkeypatch, EVERYTHING, MIGRATES)
+    checkpoints = [one for one in release(monkeypatch, Steps()) if one.name.startswith("revision-")]
+    history = read_history(map(vars, [*before, *checkpoints[:written]]))
+    first, second = history.revisions
+    assert (second.status, second.backup) == expected
+    assert len(history.releases_of([first, second])) == 2

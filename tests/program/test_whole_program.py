@@ -63,7 +63,7 @@ def run_anew(
     (steps or Steps()).install(monkeypatch)
     settings = sample.settings(*changes)
     monkeypatch.setattr("honeydue.release.begin.load_settings", lambda: settings)
-    monkeypatch.setattr("honeydue.clients.state.export", lambda *_: [*map(vars, state)])
+    monkeypatch.setattr("honeydue.clients.state.resources_now", lambda *_: [*map(vars, state)])
     return record(
         lambda: runpy.run_path(str(MAIN)),
         outputs=outputs,

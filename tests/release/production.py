@@ -15,14 +15,16 @@ from honeydue.config import changes, sides
 from honeydue.config.changes import Config
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
+from honeydue.release.drift import Drift
 from honeydue.release.history import History
 from honeydue.release.plan import Plan
 from honeydue.release.release import Release
-from honeydue.release.rollback import choose_record, plan_rollback
+from honeydue.release.rollback import choose_target, plan_rollback
 from tests.program.test_whole_program import EVERYTHING
 from tests.settings import sample
 
-End = Literal["passes", "fails", "was broken"]
+End = Literal["passes", "fails", "fails halfway", "is killed", "was broken"]
+SIGNATURE: Final = {"user": "anna@laptop", "time": "2026-12-27T03:00:00+00:00"}
 USERS: Final = "anna:$2y$05$" + "a" * 53
 PASSWORD: Final = [{"basicAuth": {"secret": "USERS"}}]
 FIRST: Final = changes.applied(
@@ -51,31 +53,49 @@ def _parsed(text: str) -> Settings:
     return parse("prod", json.loads(text))
 
 
+def scaled(name: str, replicas: int) -> Drift:
+    """Return the drift that `kubectl scale` causes."""
+    live = {"metadata": {"name": name}, "spec": {"replicas": replicas}}
+    return Drift("Deployment", "", {**live, "spec": {}}, live, ["spec.replicas"])
+
+
 @dataclass(frozen=True)
 class Production:
     history: History = field(default_factory=History)
+    drifts: tuple[Drift, ...] = ()
 
-    def plan(self, config: Config) -> Plan:
-        return Plan(self.history, settings_of(config))
+    def plan(self, config: Config, **options: Any) -> Plan:
+        return Plan(self.history, settings_of(config), self.drifts, **options)
 
     def plan_rollback(self, wanted: str | None = None, *, code_only: bool = False) -> Plan:
-        record = choose_record(self.history, wanted)
-        return plan_rollback("prod", self.history, record, code_only=code_only)
+        target = choose_target(self.history, wanted)
+        plan = plan_rollback("prod", self.history, target, code_only=code_only)
+        return replace(plan, drifts=self.drifts)
 
     def run(self, plan: Plan, end: End = "passes") -> Production:
-        """A run that is killed leaves the same history as one that fails."""
-        failing = ["https://api.myhoneydue.com/"] if end == "was broken" else []
+        """Of the unsuccessful ends, only "fails halfway" has rolled a service out."""
+        if not plan.has_revision:
+            return self
+        failing = ("https://api.myhoneydue.com/",) if end == "was broken" else ()
         infrastructure = sides.infrastructure_of(plan.settings.config)
-        begun = {"attempt": plan.attempt(failing), "infrastructure": infrastructure}
-        history = self.history.model_copy(update=begun)
-        if end != "fails":
-            history = history.completed(
-                _built(plan),
-                failing_urls=failing,
-                who="anna@laptop",
-                time="2026-12-27T03:00:00+00:00",
+        history = plan.started(failing, **SIGNATURE)
+        history = history.model_copy(update={"infrastructure": infrastructure})
+        number = history.revisions[-1].number
+        if plan.deploys:
+            history = history.with_release(_built(plan)).with_results(
+                backup=f"backup{number}" if plan.takes_a_backup else "",
+                migrations=tuple(job.row for job in plan.migrations),
             )
-        return replace(self, history=history)
+        if end == "is killed":
+            return replace(self, history=history)
+        if end == "fails":
+            return replace(self, history=history.failed("api crashes"))
+        history = history.with_live([number])
+        if end == "fails halfway":
+            history = history.failed("worker crashes")
+        else:
+            history = history.with_results(failing_urls=failing).succeeded()
+        return Production(history, () if plan.reverts_drift else self.drifts)
 
 
 def _built(plan: Plan) -> Release:

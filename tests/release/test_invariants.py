@@ -18,9 +18,11 @@ from hypothesis import strategies
 from honeydue.config import changes, sides
 from honeydue.config.changes import Config
 from honeydue.errors import OpsError
+from honeydue.release.dangers import dangers
+from honeydue.release.history import Action
 from honeydue.release.plan import Plan
 from honeydue.release.summary import summarize
-from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited
+from tests.release.production import FIRST, PASSWORD, USERS, End, Production, edited, scaled
 
 SECRET: Final = "database.password"
 DATABASE: Final = "database.name"
@@ -48,83 +50,144 @@ def values(config: Config, paths: tuple[str, ...] = RELEASE) -> dict[str, Any]:
     return {path: changes.value(config, f"honeydue:{path}") for path in paths}
 
 
+Values = dict[str, Any]
+
+
 @dataclass(frozen=True)
 class World:
+    """The production under test, and the test's own account of what has happened to it."""
+
     production: Production
     file: Config
-    passed: tuple[dict[str, Any], ...]
-    """The releases that have passed, oldest first."""
-    running: dict[str, Any]
-    infrastructure: dict[str, Any]
-    commits: tuple[str, ...]
-    """Of each run, failed ones too."""
+    infrastructure: Values
+    used: tuple[Values, ...]
+    """Each release that some service has run, oldest first."""
+    passed: dict[int, Values]
+    """Revision number → the release that it deployed successfully."""
+    live: int = 1
+    """How many of the last `used` releases are live."""
+    attempts: tuple[Values, ...] = ()
+    """The releases that were tried after the last successful one."""
+    outcomes: tuple[bool, ...] = (True,)
+    """For each run that must have a revision: whether it succeeded."""
+    rolled_back: frozenset[str] = frozenset()
+    is_stopped: bool = False
+    """The operator has scaled the API to zero."""
+
+    @property
+    def deployed(self) -> Values:
+        return self.used[-self.live]
 
 
 def first_world() -> World:
     production = Production().run(Production().plan(SMALL))
     first = values(SMALL)
-    return World(production, SMALL, (first,), first, values(SMALL, INFRASTRUCTURE), ("aaaaaaa",))
+    return World(production, SMALL, values(SMALL, INFRASTRUCTURE), (first,), {1: first})
 
 
 def run(world: World, plan: Plan, end: End) -> World:
     wanted = values(plan.settings.config)
-    check_summary(world, plan)
+    infrastructure = values(plan.settings.config, INFRASTRUCTURE)
+    deploys = wanted != world.deployed or bool(world.attempts)
+    reverts = world.is_stopped and (deploys or plan.command in ("rollback", "repair"))
+    check_summary(world, plan, reverts=reverts)
+    check_dangers(world, plan, reverts=reverts)
     check_migration(world, plan)
-    is_recorded = end == "passes" and wanted != world.passed[-1]
+
     after = replace(
-        world,
-        production=world.production.run(plan, end),
-        passed=(*world.passed, wanted) if is_recorded else world.passed,
-        running=world.running if end == "fails" else wanted,
-        infrastructure=values(plan.settings.config, INFRASTRUCTURE),
-        commits=(*world.commits, wanted["release"]),
+        world, production=world.production.run(plan, end), infrastructure=infrastructure
     )
-    records = after.production.history.records[::-1]
-    recorded = [(record.number, values(record.release.settings)) for record in records]
-    assert recorded == [*enumerate(after.passed, 1)], "1: the records are what has passed"
-    if end != "fails":
+    succeeds = end in ("passes", "was broken")
+    is_listed = infrastructure != world.infrastructure or plan.command == "rebuild"
+    if deploys or reverts or is_listed or not world.outcomes[-1]:
+        after = replace(after, outcomes=(*world.outcomes, succeeds))
+    if reverts and end not in ("fails", "is killed"):
+        after = replace(after, is_stopped=False)
+    if deploys:
+        after = succeeded(after, plan) if succeeds else failed(after, wanted, end)
+    check_history(world, after)
+    assert bool(after.production.drifts) == after.is_stopped, "3: a manual fix is kept"
+    if succeeds:
         again = after.production.plan(after.file)
-        assert not any([again.is_an_attempt, again.migrations, again.restarts]), (
-            "7: nothing is left"
-        )
+        assert not any([again.deploys, again.migrations, again.restarts]), "7: nothing is left"
     return after
 
 
-def check_summary(world: World, plan: Plan) -> None:
-    summary = summarize(plan)
-    old = world.running | world.infrastructure
-    new = values(plan.settings.config, RELEASE + INFRASTRUCTURE)
-    text = str([line for line in summary.lines if line[0] in ("commit", "setting", "secret")])
-    for path in old:
+def succeeded(world: World, plan: Plan) -> World:
+    wanted = values(plan.settings.config)
+    left = {old["release"] for old in (world.deployed, *world.attempts) if plan.rollback_to}
+    return replace(
+        world,
+        used=(*world.used, wanted),
+        live=1,
+        attempts=(),
+        passed=world.passed | {len(world.outcomes): wanted},
+        rolled_back=(world.rolled_back | left) - {wanted["release"]},
+    )
+
+
+def failed(world: World, wanted: Values, end: End) -> World:
+    if end == "fails halfway":
+        world = replace(world, used=(*world.used, wanted), live=world.live + 1)
+    return replace(world, attempts=(*world.attempts, wanted))
+
+
+def check_history(before: World, after: World) -> None:
+    history = after.production.history
+    listed = [(revision.number, revision.has_succeeded) for revision in history.revisions]
+    assert listed == [*enumerate(after.outcomes, 1)], "1: every run is listed"
+    for old, new in zip(before.production.history.revisions, history.revisions, strict=False):
+        assert old == new.model_copy(update={"status": old.status, "notes": old.notes}), (
+            "1: it grows"
+        )
+    assert "pending" not in [revision.status for revision in history.revisions[:-1]]
+    deployed = [one.number for one in history.targets if one.status == "deployed"]
+    assert deployed == [max(after.passed)]
+    assert "hunter" not in repr(history.revisions[-1])
+
+
+def check_summary(world: World, plan: Plan, *, reverts: bool) -> None:
+    lines = summarize(plan)
+    running = [old | world.infrastructure for old in (world.deployed, *world.attempts)]
+    text = str([line for line in lines if line[0] in ("commit", "setting", "secret")])
+    for path, new in values(plan.settings.config, RELEASE + INFRASTRUCTURE).items():
         name = "commit" if path == "release" else path
-        assert (name in text) == (old[path] != new[path]), "4: each change is named"
-    assert "hunter" not in repr(summary)
-    assert "sample-" not in repr(summary)
-    dangers = {
-        "had before": new[SECRET] != old[SECRET]
-        and any(r[SECRET] == new[SECRET] for r in world.passed),
-        "another database": new[DATABASE] != old[DATABASE],
-        "loses its password": old[GUARD] and not new[GUARD],
-        "goes": new[HOSTS] != old[HOSTS],
-        "backups": old[BACKUPS] and not new[BACKUPS],
+        assert (name in text) == any(old[path] != new for old in running), "4: it lists each change"
+    assert ("drift" in dict(lines)) == reverts, "4: it lists the drift that it reverts"
+    assert "hunter" not in repr(lines)
+    assert "sample-" not in repr(lines)
+
+
+def check_dangers(world: World, plan: Plan, *, reverts: bool) -> None:
+    new = values(plan.settings.config, RELEASE + INFRASTRUCTURE)
+    places = range(-1 if plan.code_only else -world.live, 0)
+    live = [world.used[place] for place in places]
+    secrets = [old[SECRET] for old in world.used]
+    expected = {
+        "earlier value": any(new[SECRET] in {*secrets[:n]} - {secrets[n]} for n in places),
+        "database will change": any(old[DATABASE] != new[DATABASE] for old in live),
+        "lose its password": any(old[GUARD] for old in live) and not new[GUARD],
+        "host api": any(old[HOSTS] != new[HOSTS] for old in live),
+        "backups": world.infrastructure[BACKUPS] and not new[BACKUPS],
+        "was rolled back": new["release"] in world.rolled_back,
+        "manual change to api": reverts and plan.command != "repair",
     }
-    for words, is_so in dangers.items():
-        assert (words in str(summary.dangers)) == bool(is_so), "3: each danger is announced"
+    text = str(dangers(plan))
+    assert "hunter" not in text
+    for words, is_dangerous in expected.items():
+        assert (words in text) == bool(is_dangerous), f"3: each danger is announced: {words}"
 
 
 def check_migration(world: World, plan: Plan) -> None:
-    commit = str(plan.settings.release)
-    if commit not in world.commits:
-        assert plan.migrations
-        assert plan.takes_a_backup == bool(plan.settings.database.backups), (
-            "5: a backup comes first"
-        )
-    elif commit == world.commits[0] and len({*world.commits}) > 1:
-        assert not plan.migrations, "an image that has come back does not migrate"
+    new = values(plan.settings.config)
+    differs = any(new[path] != world.deployed[path] for path in ("release", DATABASE))
+    assert bool(plan.migrations) == (differs and not plan.rollback_to), "the one rule"
+    needs_a_backup = bool(plan.migrations and plan.settings.database.backups)
+    assert plan.takes_a_backup == needs_a_backup, "5: a backup precedes each migration"
 
 
-def up(world: World, *paths: str, end: End = "passes") -> World:
-    step = len(world.commits)
+def up(world: World, *paths: str, end: End = "passes", command: Action | None = None) -> World:
+    step = len(world.outcomes)
     new = {
         "release": f"b{step:06}",
         SECRET: f"hunter-{step}-new",
@@ -136,7 +199,17 @@ def up(world: World, *paths: str, end: End = "passes") -> World:
         "dns.clientLimit": step,
     }
     world = replace(world, file=edited(world.file, {path: new[path] for path in paths}))
-    return run(world, world.production.plan(world.file), end)
+    return run(world, world.production.plan(world.file, command=command), end)
+
+
+def deploy_the_checkout(world: World) -> World:
+    newest = max(release["release"] for release in world.used)
+    return up(replace(world, file=edited(world.file, {"release": newest})), "environment.COLOR")
+
+
+def stop_manually(world: World) -> World:
+    production = replace(world.production, drifts=(scaled("api", 0),))
+    return replace(world, production=production, is_stopped=True)
 
 
 def roll_back(
@@ -145,36 +218,43 @@ def roll_back(
     try:
         plan = world.production.plan_rollback(wanted, code_only=code_only)
     except OpsError as error:
-        if "no release before release 1" not in error.what:
+        if "no earlier release" not in error.what:
             raise
         return world
     assert plan.rollback_to
-    target = world.passed[plan.rollback_to - 1]
-    expected = {**world.running, "release": target["release"]} if code_only else target
+    target = world.passed[plan.rollback_to.number]
+    expected = {**world.used[-1], "release": target["release"]} if code_only else target
     assert values(plan.settings.config) == expected, "2: it applies what has run together"
     assert values(plan.settings.config, INFRASTRUCTURE) == world.infrastructure
     assert plan.release.images["api"].startswith("sha256:"), "2: it builds nothing"
-    assert not plan.migrations, "2: it migrates nothing"
-    if end != "fails":
+    if end in ("passes", "was broken"):
         world = replace(world, file=sides.with_release(world.file, plan.release.settings))
     return run(world, plan, end)
 
 
 OPERATIONS: Final[dict[str, Callable[[World], World]]] = {
     "a commit with another route": lambda world: up(world, "release", GUARD, HOSTS),
-    "a restore and a rotation": lambda world: up(world, DATABASE, SECRET),
+    "half a restore and rotation": lambda world: up(world, DATABASE, SECRET, end="fails halfway"),
     "a commit that fails": lambda world: up(world, "release", "dns.clientLimit", end="fails"),
     "a stale file": lambda world: up(replace(world, file=SMALL), BACKUPS),
+    "a manual change": stop_manually,
     "a rollback": roll_back,
     "a rollback of the code": partial(roll_back, code_only=True),
-    "a rollback that is killed": partial(roll_back, end="fails"),
 }
 MORE: Final[dict[str, Callable[[World], World]]] = OPERATIONS | {
-    "the same again": up,
+    "a rerun": up,
+    "a repair": partial(up, command="repair"),
+    "a rebuild": partial(up, command="rebuild"),
     "a commit": lambda world: up(world, "release"),
-    "a variable": lambda world: up(world, "environment.COLOR"),
+    "a variable with the checked-out commit": deploy_the_checkout,
+    "a restore and a rotation": lambda world: up(world, DATABASE, SECRET),
+    "a rate limit": lambda world: up(world, "dns.clientLimit"),
+    "a rate limit that is killed": lambda world: up(world, "dns.clientLimit", end="is killed"),
     "a rotation that fails": lambda world: up(world, SECRET, end="fails"),
+    "half a commit": lambda world: up(world, "release", GUARD, end="fails halfway"),
     "a commit while a URL is broken": lambda world: up(world, "release", end="was broken"),
+    "a rollback that is killed": partial(roll_back, end="is killed"),
+    "half a rollback": partial(roll_back, end="fails halfway"),
     "a rollback while a URL is broken": partial(roll_back, end="was broken"),
     "a rollback to the first": partial(roll_back, wanted="1"),
 }

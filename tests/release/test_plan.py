@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from typing import Any, Final
 
@@ -9,9 +10,13 @@ import pytest
 
 from honeydue.config import messages, sides
 from honeydue.config.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.release.dangers import dangers
 from honeydue.release.history import KEPT
+from honeydue.release.plan import Plan
+from honeydue.release.rollback import recovery
 from honeydue.release.summary import summarize
-from tests.release.production import FIRST, PASSWORD, USERS, Production, edited
+from tests.release.production import FIRST, PASSWORD, SIGNATURE, USERS, Production, edited, scaled
 
 INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),
@@ -26,6 +31,10 @@ def after(*releases: dict[str, Any]) -> Production:
     for edits in releases:
         production = production.run(production.plan(edited(FIRST, edits)))
     return production
+
+
+def texts(plan: Plan) -> list[str]:
+    return [danger.text for danger in dangers(plan)]
 
 
 def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
@@ -48,27 +57,60 @@ def test_rollbacks_go_further_back_and_never_to_a_release_that_was_left() -> Non
         assert plan.release.commit == commit
         assert production.run(plan, "fails").plan_rollback().release.commit == commit
         production = production.run(plan)
-    assert production.plan_rollback("badbad0123").rollback_to == 3
+    assert production.plan_rollback("badbad0123").release.commit == "badbad0"
 
 
-def test_after_a_failed_or_unverified_release_a_rollback_takes_the_newest_record() -> None:
-    production = after({}, {"release": "bbbbbbb"})
-    plan = production.plan(edited(FIRST, {"release": "badbad0"}))
-    assert production.run(plan, "fails").plan_rollback().rollback_to == 2
-    assert production.run(plan, "was broken").plan_rollback().rollback_to == 2
+@pytest.mark.parametrize("edit", [{"release": "badbad0"}, {"dns.clientLimit": 5}])
+def test_after_a_failed_run_a_rollback_applies_the_deployed_release(edit: dict[str, Any]) -> None:
+    production = after({"release": "bbbbbbb"}, {})
+    plan = production.plan(edited(FIRST, edit))
+    for failed in (production.run(plan, "fails"), production.run(plan, "is killed")):
+        assert failed.plan_rollback().rollback_to == production.history.deployed
+        with pytest.raises(OpsError, match="3 is not one of the last"):
+            failed.plan_rollback("3")
 
 
 def test_what_a_failed_release_has_broken_is_no_excuse_for_its_second_try() -> None:
     production = after({})
     bad = edited(FIRST, {"release": "badbad0"})
-    assert production.plan(bad).failing_before(["url"]) == ["url"]
+    assert production.plan(bad).failing_before(["url"]) == ("url",)
     production = production.run(production.plan(bad), "fails")
-    assert production.plan(bad).failing_before(["url"]) == []
+    assert production.plan(bad).failing_before(["url"]) == ()
 
 
-def test_only_the_newest_records_are_kept() -> None:
-    records = after(*({"release": f"a{n:06}"} for n in range(KEPT + 2))).history.records
-    assert [record.number for record in records] == [*range(KEPT + 2, 2, -1)]
+def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:
+    history = after(*({"release": f"a{n:06}"} for n in range(KEPT + 2))).history
+    assert len(history.revisions) == KEPT + 2
+    assert [*history.releases] == [one.number for one in history.targets] == [*range(3, KEPT + 3)]
+
+
+def test_failures_their_rollbacks_and_infrastructure_push_no_target_out() -> None:
+    production = after({"release": "bbbbbbb"}, {})
+    for n in range(1, KEPT + 2):
+        production = production.run(production.plan(edited(FIRST, {"dns.clientLimit": n})))
+        bad = production.plan(edited(FIRST, {"release": f"c{n:06}"}))
+        production = production.run(bad, "fails")
+        production = production.run(production.plan_rollback())
+    assert production.plan_rollback().release.commit == "bbbbbbb"
+    assert len(production.history.releases) == 2
+
+
+def test_the_statuses_of_an_eventful_night() -> None:
+    production = after({}, {"release": "bbbbbbb"}, {"release": "bbbbbbb", "dns.clientLimit": 5})
+    production = production.run(production.plan_rollback())
+    production = production.run(production.plan(edited(FIRST, {"release": "ccccccc"})), "is killed")
+    assert production.history.revisions[-1].status == "pending"
+    production = production.run(production.plan_rollback())
+    production = production.run(production.plan(FIRST, command="rebuild"))
+    assert [(one.action, one.status, one.went_live) for one in production.history.revisions] == [
+        ("deploy", "superseded", False),
+        ("deploy", "rolled-back", False),
+        ("infrastructure", "superseded", False),
+        ("rollback", "superseded", False),
+        ("deploy", "failed", False),
+        ("rollback", "deployed", False),
+        ("rebuild", "deployed", False),
+    ]
 
 
 @pytest.mark.parametrize(
@@ -76,7 +118,7 @@ def test_only_the_newest_records_are_kept() -> None:
     [
         ({"services.api.replicas": 4}, False, False),
         ({"dns.clientLimit": 5}, False, False),
-        ({"environment.EMAIL_PORT": "2525"}, True, False),
+        ({"environment.EMAIL_PORT": "2525"}, False, False),
         ({"environment.POSTGRES_DB": "restored"}, True, True),
         ({"services.api.preDeploy": ["migrate", "up"]}, True, True),
         ({"release": "bbbbbbb", "services.api.preDeploy": None}, False, True),
@@ -94,7 +136,7 @@ def test_what_migrates_and_what_gets_a_backup(
 def test_old_code_with_a_newer_build_argument_and_a_newer_row_needs_no_build() -> None:
     newer = {"environment.NEXT_PUBLIC_NAME": "new", "services.web": {"build": {"target": "web"}}}
     production = after({}, {"release": "bbbbbbb", **newer})
-    second, first = (record.release.images for record in production.history.records)
+    first, second = (revision.images for revision in production.history.revisions)
     assert production.plan_rollback(code_only=True).release.images == {
         **first,
         "web": second["web"],
@@ -106,19 +148,78 @@ ALLOW: Final = [{"ipAllowList": {"sourceRange": ["198.51.100.0/24"]}}]
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "dangers"),
+    ("old", "new", "expected"),
     [
-        ({GUARD: ALLOW}, {GUARD: PASSWORD}, ["admin.myhoneydue.com/ loses its allow list"]),
+        ({GUARD: ALLOW}, {GUARD: PASSWORD}, ["admin.myhoneydue.com/ will lose its allow list"]),
         (
             {GUARD: [{**PASSWORD[0], "path": "/x"}]},
             {},
-            ["admin.myhoneydue.com/x loses its password"],
+            ["admin.myhoneydue.com/x will lose its password"],
         ),
         ({GUARD: [{**PASSWORD[0], "path": "/x"}]}, {GUARD: PASSWORD}, []),
         ({}, {"environment.POSTGRES_USER": "another"}, []),
-        ({}, {"environment.POSTGRES_DB": "another"}, ["the application gets another database"]),
     ],
 )
-def test_dangers(old: dict[str, Any], new: dict[str, Any], dangers: list[str]) -> None:
+def test_dangers(old: dict[str, Any], new: dict[str, Any], expected: list[str]) -> None:
     users = {"secrets.USERS": USERS}
-    assert summarize(after(users | old).plan(edited(FIRST, users | new))).dangers == dangers
+    assert texts(after(users | old).plan(edited(FIRST, users | new))) == expected
+
+
+@pytest.mark.parametrize(
+    ("host", "direct", "is_reported"),
+    [("pool2", "pg1", True), ("pool1", "pg2", True), ("pool2", "pg2", False), ("pg2", "", False)],
+)
+def test_the_two_database_hosts_must_change_together(
+    host: str, direct: str, is_reported: bool
+) -> None:
+    def hosts(pooled: str, direct: str) -> dict[str, Any]:
+        direct_host = f"{direct}.vendor.net" if direct else None
+        return {"environment.DB_HOST": f"{pooled}.vendor.net", "database.directHost": direct_host}
+
+    plan = after(hosts("pool1", "pg1")).plan(edited(FIRST, hosts(host, direct)))
+    assert ("only one of the two" in str(texts(plan))) == is_reported
+    assert ("FLUSHALL" in str(summarize(plan))) == (host != "pool1")
+
+
+def test_only_the_migration_gets_the_direct_host() -> None:
+    edits = {"database.directHost": "pg.vendor.net:6000", "services.api.database": {"URL": "url"}}
+    plan = Production().plan(edited(FIRST, edits))
+    settings, (job,) = plan.settings, plan.migrations
+    given = settings.values_of(job)
+    assert (given["DB_HOST"], given["DB_PORT"]) == ("pg.vendor.net", "6000")
+    assert "@pg.vendor.net:6000/" in given["URL"]
+    assert 6000 in settings.egress_of(job)
+    assert "pg.vendor.net" not in str(settings.values_of(settings.services["api"]))
+
+
+def test_scaling_that_the_settings_adopt_is_not_dangerous() -> None:
+    production = replace(after({}), drifts=(scaled("worker", 0),))
+    (danger,) = dangers(production.plan(edited(FIRST, {"release": "bbbbbbb"})))
+    assert danger.alternative.endswith("--path honeydue:services.worker.replicas 0")
+    assert not dangers(production.plan(edited(FIRST, {"services.worker.replicas": 0})))
+
+
+@pytest.mark.parametrize(
+    ("resource", "count"), [("hcloud:Firewall a", 0), ("cloudflare:Rule b", 1)]
+)
+def test_a_rollback_announces_that_it_reverts_a_targeted_change(resource: str, count: int) -> None:
+    plan = after({}, {"release": "bbbbbbb"}).plan(edited(FIRST, {"dns.clientLimit": 5}))
+    targeted = Production(plan.targeted([resource], **SIGNATURE))
+    assert targeted.history.revisions[-1].changed == ("dns.clientLimit",)
+    assert len(dangers(targeted.plan_rollback())) == count
+    assert not dangers(targeted.run(targeted.plan(plan.settings.config)).plan_rollback())
+
+
+def test_the_advice_after_a_failed_rollback_has_the_backup_before_the_first_migration() -> None:
+    production = after({}, {"release": "bbbbbbb"}, {"release": "ccccccc"})
+    plan = production.plan_rollback("1")
+    assert "revision 2 (bbbbbbb) ran a migration" in dict(summarize(plan))["migration"]
+    assert recovery(production.history) == "ops status"
+    assert recovery(production.run(plan, "is killed").history) == "ops rollback"
+    advice = recovery(production.run(plan, "fails").history)
+    assert re.findall("(?:ops|pulumi) .*", advice) == [
+        "ops deploy",
+        "ops rollback 3",
+        "pulumi config set honeydue:release aaaaaaa",
+        "ops database restore backup2 honeydue_before_2",
+    ]

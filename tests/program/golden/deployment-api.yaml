@@ -3,6 +3,7 @@ kind: Deployment
 metadata:
   annotations:
     honeydue.com/image-tag: 237c6b8
+    honeydue.com/revision: '1'
     honeydue.com/spec-hash: 7e6ae94a27
     kubernetes.io/change-cause: gitea.treytartt.com/admin/honeydue-api@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa
     pulumi.com/patchFieldManager: pulumi-kubernetes-honeydue

@@ -1,0 +1,130 @@
+"""Finds what is dangerous about a plan, compared with what is live. No text holds a secret."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from honeydue.config import changes
+from honeydue.config.changes import DIRECT_HOST, SERVICES
+from honeydue.release.history import Revision
+from honeydue.release.plan import Plan
+from honeydue.release.release import Release, longest_prefix
+
+
+class Danger(NamedTuple):
+    """`alternative`: how to deploy without this danger, if there is a specific way."""
+
+    text: str
+    alternative: str = ""
+
+
+def dangers(plan: Plan) -> list[Danger]:
+    """Return each danger once. The first deploy has none."""
+    history = plan.history
+    if not history.current:
+        return []
+    found = [*_rolled_back_commits(plan, history.current), *_manual_changes(plan)]
+    # A rollback of the code keeps the newest live settings by definition.
+    for revision in history.live[-1:] if plan.code_only else history.live:
+        live = history.release_of(revision)
+        found += _returning_secrets(plan, revision)
+        found += _database_changes(live, plan.release)
+        found += map(Danger, _lost_protections(live, plan.release))
+        removed = sorted(live.hosts - plan.release.hosts)
+        found += (Danger(f"host {host} will be removed") for host in removed)
+    had_backups = changes.value(history.infrastructure, "honeydue:database.backups")
+    if had_backups and not plan.settings.database.backups:
+        found.append(Danger("the database backups will be removed"))
+    if plan.rollback_to:
+        found += _fixes_that_a_rollback_lacks(plan)
+    return [*dict.fromkeys(found)]
+
+
+def _rolled_back_commits(plan: Plan, deployed: Release) -> Iterator[Danger]:
+    rolled_back = plan.history.rolled_back_commits
+    for name, commit in plan.release.commits.items():
+        if commit not in rolled_back:
+            continue
+        has_own_repository = plan.settings.services[name].repository
+        running = deployed.commits.get(name) if has_own_repository else deployed.commit
+        option = f" --service {name}" if has_own_repository else ""
+        yield Danger(
+            f"commit {commit} was rolled back, and will be deployed again",
+            f"to deploy only the settings: ops deploy {running}{option}" if running else "",
+        )
+
+
+def _manual_changes(plan: Plan) -> Iterator[Danger]:
+    if plan.command == "repair":  # Reverting them is its purpose.
+        return
+    for drift in plan.reverted_changes:
+        alternative = ""
+        if drift.replicas is not None and drift.name in plan.settings.services:
+            command = f"pulumi config set --path {SERVICES}.{drift.name}.replicas {drift.replicas}"
+            alternative = f"to keep {drift.name} as it is, first run: {command}"
+        yield Danger(f"a manual change to {drift.name} will be reverted: {drift}", alternative)
+
+
+def _fixes_that_a_rollback_lacks(plan: Plan) -> Iterator[Danger]:
+    """Yield the changes that are in no release, and that the drift no longer shows."""
+    still_drifted = {drift.name for drift in plan.reverted_changes}
+    for revision in plan.history.unfinished:
+        names = sorted({*revision.reverted} - still_drifted)
+        if names and not revision.rollback_to:
+            yield Danger(f"{', '.join(names)} will lack the manual change that {revision} reverted")
+    for revision in reversed(plan.history.revisions):
+        if revision.action != "targeted":
+            break
+        for name in revision.resources:
+            if not name.startswith("hcloud:"):  # A rollback excludes Hetzner's resources.
+                yield Danger(f"the targeted change to {name} will be reverted")
+
+
+def _returning_secrets(plan: Plan, live: Revision) -> Iterator[Danger]:
+    history = plan.history
+    used = (one for one in history.revisions if one.has_succeeded or one.went_live)
+    earlier = history.releases_of(one for one in used if one.number < live.number)
+    changed = changes.difference(history.release_of(live).settings, plan.release.settings)
+    for path, new in changed.items():
+        is_a_secret = path.startswith(changes.ENCRYPTED) and new is not None
+        if is_a_secret and any(changes.value(old.settings, path) == new for old in earlier):
+            yield Danger(f"{changes.short_name(path)} will return to an earlier value")
+
+
+def _database_changes(old: Release, new: Release) -> Iterator[Danger]:
+    if not old.database:
+        return
+    if old.database != new.database:
+        yield Danger(f"the database will change from {old.database} to {new.database or 'none'}")
+    old_direct, new_direct = (changes.value(one.settings, DIRECT_HOST) for one in (old, new))
+    old_server, new_server = (one.database.partition("/")[0] for one in (old, new))
+    if old_direct and new_direct and (old_direct == new_direct) != (old_server == new_server):
+        yield Danger(
+            f"only one of the two database hosts will change: the application will use "
+            f"{new_server}, but backups and migrations will use {new_direct}",
+            f"if those are different servers, change {DIRECT_HOST} and the host together",
+        )
+
+
+def _lost_protections(old: Release, new: Release) -> Iterator[str]:
+    paths = {route.partition("/")[2] for route in old.routes | new.routes}
+    named = set()
+    for address in sorted(f"{host}/{path}" for host in new.hosts for path in paths):
+        if route := longest_prefix(address, new.routes):
+            after = new.routes[route]
+            for lost in sorted(_protections(old, address, after.row) - {*after.protections}):
+                if (route, lost) not in named:
+                    named.add((route, lost))
+                    yield f"{address} will lose {lost}"
+
+
+def _protections(release: Release, address: str, row: str) -> set[str]:
+    """Return what protected this address. For a new one, what protected that path of its row."""
+    if route := longest_prefix(address, release.routes):
+        return {*release.routes[route].protections}
+    path = address.partition("/")[2]
+    routes = [longest_prefix(f"{host}/{path}", release.routes) for host in release.hosts]
+    exposures = [release.routes[route] for route in routes if route]
+    own = [{*exposure.protections} for exposure in exposures if exposure.row == row]
+    return set.intersection(*own) if own else set()

@@ -1,0 +1,75 @@
+"""Plans a run against what is live, and requires the operator's consent to its dangers."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.release import drift
+from honeydue.release.begin import with_live_revisions
+from honeydue.release.dangers import Danger
+from honeydue.release.history import Action, History
+from honeydue.release.plan import Plan
+from ops.cluster import old_cluster
+from ops.pulumi.stack import Stack
+from ops.terminal import say
+
+
+@dataclass(frozen=True)
+class Live:
+    """The history and the drift, as the program will see them."""
+
+    history: History
+    drifts: Sequence[drift.Drift] = ()
+
+    @staticmethod
+    def of(stack: Stack) -> Live:
+        """Query the cluster. If it is unreachable, return only what the state knows."""
+        history = stack.releases()
+        if not history.revisions or "adminKubeconfig" not in stack.outputs():
+            return Live(history)
+        cluster = stack.connect()
+        expected: drift.Expected = drift.as_declared
+        with suppress(OpsError):  # A rollback must work with a broken settings file.
+            expected = old_cluster.current.expected(stack, cluster)
+        try:
+            drifts = drift.compare(cluster, stack.backend.state()["resources"], expected)
+            return Live(with_live_revisions(history, cluster), drifts)
+        except NoAnswerError:
+            return Live(history)
+
+    def plan(self, stack: Stack, command: Action | None = None) -> Plan:
+        """Return the plan of a `pulumi up` with this stack's settings file."""
+        return Plan(self.history, stack.settings.checked(), self.drifts, command=command)
+
+    def require_unchanged(self, stack: Stack) -> None:
+        """Raise OpsError if production is no longer what the operator has consented to change."""
+        stack.forget()
+        now = Live.of(stack)
+        if now.history != self.history or now._drifted_fields != self._drifted_fields:
+            what = "nothing was changed, because production has changed since the summary"
+            raise OpsError(what, "rerun the command")
+
+    @property
+    def _drifted_fields(self) -> dict[str, Sequence[str]]:
+        return {one.name: one.fields for one in self.drifts}
+
+
+def show_dangers(dangers: Sequence[Danger]) -> None:
+    for danger in dangers:
+        say(f"DANGER: {danger.text}", "red")
+
+
+def require_consent(dangers: Sequence[Danger], *, allowed: bool, fix: str) -> None:
+    """Print each danger, and raise OpsError unless the operator has allowed them."""
+    show_dangers(dangers)
+    if dangers and not allowed:
+        raise OpsError("nothing was changed: --yes does not cover the lines marked DANGER", fix)
+
+
+def ways_to_proceed(dangers: Sequence[Danger], command: str) -> str:
+    """Return the safe alternatives, and then the command with the operator's consent."""
+    alternatives = dict.fromkeys(danger.alternative for danger in dangers if danger.alternative)
+    return "\n       ".join([*alternatives, f"to proceed anyway: {command} --allow-danger"])

@@ -1,0 +1,62 @@
+"""The parts of a rollback that `ops rollback` and a failed `ops deploy` share."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from honeydue.config import mode
+from honeydue.errors import OpsError
+from honeydue.release.dangers import dangers
+from honeydue.release.history import Revision
+from honeydue.release.plan import Plan
+from honeydue.release.rollback import plan_rollback
+from ops.cluster.consent import Live
+from ops.pulumi.engine import variables
+from ops.pulumi.stack import Stack
+from ops.release.apply import run_up
+from ops.terminal import Clock
+
+_HETZNER: Final = "**hcloud:index/**"
+
+
+def plan_for(stack: Stack, live: Live, target: Revision, *, code_only: bool = False) -> Plan:
+    """Return the plan of a rollback to this revision. Raises OpsError."""
+    plan = plan_rollback(stack.name, live.history, target, code_only=code_only)
+    return replace(plan, drifts=live.drifts)
+
+
+def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
+    """Run the program with the target's settings. A lost server must not prevent that."""
+    assert plan.rollback_to
+    options = {
+        mode.COMMAND: str(plan.command),
+        mode.ROLLBACK: str(plan.rollback_to.number),
+        mode.CODE_ONLY: str(plan.code_only),
+    }
+    with stack.draft(empty=True) as draft, variables(**options):
+        run_up(draft, f"roll back to {plan.rollback_to}", clock, exclude=[_HETZNER])
+
+
+def both_options(stack: Stack, live: Live, target: Revision) -> str:
+    """Return the two commands that the operator can choose from when a rollback is dangerous."""
+    whole = f"to roll back the settings too: ops rollback {target.number} --allow-danger"
+    return f"{code_only_option(stack, live, target)}\n       {whole}"
+
+
+def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
+    """Offer the target's images, or if they are already running, the ones before them."""
+    for revision in reversed(live.history.targets):
+        is_earlier = revision.number < target.number and revision.status != "rolled-back"
+        if revision != target and not is_earlier:
+            continue
+        with suppress(OpsError):
+            plan = plan_for(stack, live, revision, code_only=True)
+            if plan.release.images != live.history.live[-1].images:
+                consent = " --allow-danger" if dangers(plan) else ""
+                command = f"ops rollback {revision.number} --code-only{consent}"
+                return f"to keep the live settings, with the images of {revision}: {command}"
+            if live.history.unfinished:  # Only its settings can be the cause of the failure.
+                break
+    return "to keep the live settings, correct the faulty one in your file, then: pulumi up"

@@ -1,0 +1,172 @@
+"""Incidents in which two things go wrong, on the official Kubernetes provider.
+
+Each test continues from the previous one, and runs the printed advice literally.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+import shlex
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from rehearsal.database import Postgres
+from rehearsal.home import Home
+from tests.production.operator import OPS, Operator
+from tests.production.test_plain_pulumi import KUBECTL, SET, UP, set_commit, small_production
+from tests.production.test_table import (
+    DEPLOY,
+    ROLLBACK,
+    change,
+    migrations,
+    objects,
+    said,
+    templates,
+)
+from tests.production.user import User
+from tests.release.production import PASSWORD, USERS
+
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have their own production."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    yield from small_production(tmp_path_factory.mktemp("incidents"), api_replicas=1)
+
+
+def paste(operator: Operator, pattern: str, text: str) -> str:
+    """Run each command that the pattern finds in the text, confirming its prompt."""
+    commands = re.findall(pattern, text)
+    assert commands, text
+    output = ""
+    for command in commands:
+        words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
+        prompts = command.startswith(("ops", "pulumi up"))
+        output += said(operator, *words, *(["--yes"] if prompts else []))
+    return output
+
+
+def available(operator: Operator, name: str) -> int:
+    return int(objects(operator, "deployments")[name]["status"].get("availableReplicas", 0))
+
+
+def test_a_stopped_worker_stays_stopped_until_the_operator_repairs_it(operator: Operator) -> None:
+    operator.must(*KUBECTL, "scale", "deploy/worker", "--replicas=0")
+    operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
+    for options in (["--target=**:Firewall::**"], []):
+        assert "worker has drifted" in said(operator, *UP, *options)
+        assert objects(operator, "deployments")["worker"]["spec"]["replicas"] == 0
+    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
+    assert "DANGER: a manual change to worker" in said(operator, *DEPLOY, code=1)
+    operator.must("pulumi", "config", "rm", "--path", "honeydue:environment.EMAIL_PORT")
+    paste(operator, "fix +(ops .*)", said(operator, *OPS, "status", code=1))
+    assert available(operator, "worker") == 1
+    _, targeted, infrastructure, repair = operator.revisions()
+    assert targeted["resources"] == ["hcloud:Firewall nodes-firewall"]
+    assert infrastructure["changed"] == ["operator.sshCidrs"]
+    assert (repair["action"], repair["reverted"]) == ("repair", ["worker"])
+
+
+def test_a_rolled_back_commit_does_not_return_with_the_next_setting(operator: Operator) -> None:
+    good = operator.settings()["honeydue:release"]
+    operator.rehearsal("behave", "admin", "ok", "1")
+    said(operator, *DEPLOY)
+    said(operator, *ROLLBACK)
+    operator.must(*SET, "honeydue:database.directHost", "direct.honeydue.test")
+    paste(operator, "only the settings: (.*)", said(operator, *DEPLOY, code=1))
+    bad, _, settings = operator.revisions()[-3:]
+    assert bad["status"] == "rolled-back"
+    assert (settings["commit"], settings["changed"]) == (good, ["database.directHost"])
+
+
+def test_a_restore_to_another_server_switches_the_backups_and_the_migration(
+    operator: Operator,
+) -> None:
+    change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
+    operator.must(*KUBECTL, "exec", "deploy/redis", "--", "redis-cli", "SET", "session", "7")
+    restore = ("restore", "latest", "restored", "--server", "pg2.honeydue.test", "--yes")
+    advice = said(operator, *OPS, "database", *restore)
+    assert "preDeploy of api will run" in paste(operator, r"(?m)^  ((?:pulumi|kubectl) .*)", advice)
+    assert migrations(operator)
+    login = objects(operator, "secrets")["database-login"]["data"]
+    assert base64.b64decode(login["PGHOST"]) == b"pg2.honeydue.test"
+    assert operator.must(*KUBECTL, "exec", "deploy/redis", "--", "redis-cli", "DBSIZE") == "0\n"
+
+
+def test_a_rollback_keeps_the_secret_and_the_database_of_a_half_finished_deploy(
+    operator: Operator,
+) -> None:
+    Postgres(operator.home / "database").create_database("repaired")
+    operator.must(*SET, "honeydue:environment.POSTGRES_DB", "repaired")
+    operator.must(*SET, "--secret", "honeydue:secrets.B2_APP_KEY", typed="a-rotated-secret")
+    set_commit(operator, "worker", "crashes")
+    said(operator, *UP, code=1)
+    api = templates(operator)["api"]
+    refusal = said(operator, *ROLLBACK, code=1)
+    assert "secrets.B2_APP_KEY will return to an earlier value" in refusal
+    assert "the database will change" in refusal
+    paste(operator, "ops rollback .*--code-only.*", refusal)
+    assert templates(operator)["api"] == api
+    assert available(operator, "worker") == 1
+    assert re.search(r"(?s)rollback +deployed.*deploy +failed", said(operator, *OPS, "releases"))
+
+
+def test_after_a_migration_a_failed_rollback_restores_the_worker_and_offers_the_backup(
+    operator: Operator,
+) -> None:
+    image = templates(operator)["api"]["spec"]["containers"][0]["image"]
+    set_commit(operator, "api", "ok", "2")  # The worker still crashes.
+    said(operator, *UP, code=1)
+    backup = operator.revisions()[-1]["backup"]
+    old_api = Home(operator.home).clouds / "images" / f"{image.partition('@')[2]}.failure"
+    old_api.write_text("rehearsal: crashes")  # It cannot start on the new schema.
+    failure = said(operator, *ROLLBACK, code=4)
+    assert f"ran a migration, which will not be reverted. Backup {backup}" in failure
+    assert available(operator, "worker") == 1
+    status = said(operator, *OPS, "status", code=1)
+    assert f"ops database restore {backup}" in status
+    assert "ops rollback" not in failure + status
+    switch = paste(operator, r"(?m)^ +((?:pulumi|ops) .*)", failure)
+    old_api.unlink()
+    paste(operator, r"(?m)^  (pulumi .*)", switch)
+    assert templates(operator)["api"]["spec"]["containers"][0]["image"] == image
+
+
+def test_a_route_that_was_closed_manually_stays_closed_until_it_has_its_password(
+    operator: Operator,
+) -> None:
+    def statuses_during(*command: str) -> set[int]:
+        user.soon(lambda: user.statuses(host=host) == {404})
+        seen = set()
+        with ThreadPoolExecutor(1) as pool:
+            run = pool.submit(said, operator, *command)
+            while not run.done():
+                seen |= user.statuses(1, host)
+                time.sleep(0.2)
+            run.result()
+        return seen | user.statuses(1, host)
+
+    user, host = User(operator), "admin.honeydue.test"
+    (route,) = (name for name, item in objects(operator, "ingresses").items() if host in str(item))
+    operator.must(*KUBECTL, "delete", "ingress", route)
+    operator.must(*SET, "--secret", "honeydue:secrets.USERS", typed=USERS)
+    change(operator, {"admin": {"middlewares": PASSWORD}})
+    assert statuses_during(*UP) == {404, 401}
+
+    (middleware,) = objects(operator, "middlewares")
+    operator.must(*KUBECTL, "delete", "ingress", route)
+    operator.must(*KUBECTL, "delete", "deploy/worker")
+    no_password = json.dumps({"spec": {"basicAuth": {"secret": "missing"}}})
+    operator.must(*KUBECTL, "patch", "middleware", middleware, "--type=merge", "-p", no_password)
+    assert statuses_during(*OPS, "repair", "--yes") == {404, 401}
+    assert "warning" not in said(operator, "pulumi", "preview", "--expect-no-changes")
