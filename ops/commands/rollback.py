@@ -8,6 +8,7 @@ from typing import Annotated
 import typer
 
 from honeydue.clients.cloudflare import Cloudflare
+from honeydue.clients.local_files import save_file
 from honeydue.config import changes, sides
 from honeydue.errors import OpsError
 from honeydue.release.dangers import dangers
@@ -17,7 +18,6 @@ from honeydue.release.rollback import choose_target, with_people
 from honeydue.release.summary import render, summarize
 from ops.cluster.consent import Live, require_consent
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
-from ops.local_files import save_file
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply

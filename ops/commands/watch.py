@@ -17,11 +17,11 @@ from typing import Annotated, Final
 import httpx
 import typer
 
+from honeydue.clients.local_files import local_folder
 from honeydue.clients.log_lines import plain
 from honeydue.clients.waiting import hiding_waits, waiting_for
 from honeydue.errors import OpsError
 from ops.command import Commands
-from ops.local_files import local_folder
 from ops.pulumi.stack import Stack
 from ops.status.health import read, screen
 from ops.terminal import confirmed

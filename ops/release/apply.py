@@ -8,12 +8,12 @@ from enum import IntEnum
 
 from pulumi.automation.events import EngineEvent
 
+from honeydue.clients import traffic
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import mode
 from honeydue.errors import OpsError
 from honeydue.release import smoke_test
 from honeydue.release.history import History
-from ops.cluster import traffic
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
 from ops.pulumi.failures import without_marks

@@ -16,12 +16,12 @@ from typing import Final
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Pod
 
+from honeydue.clients import traffic
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAME
 from honeydue.clients.objects import filled, is_true, label
 from honeydue.config.changes import SERVICES
 from honeydue.errors import OpsError
-from ops.cluster import traffic
 from ops.pulumi.stack import Stack
 from ops.terminal import read_line, say, table
 

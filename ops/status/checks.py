@@ -10,6 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
+from honeydue.clients import traffic
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import (
     BUILD_AGAIN,
@@ -30,7 +31,7 @@ from honeydue.k3s.releases import end_of_life_warning, minor, numbers
 from honeydue.release.drift import Drift
 from honeydue.release.history import History
 from honeydue.release.rollback import recovery
-from ops.cluster import old_cluster, traffic
+from ops.cluster import old_cluster
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot
 from ops.vendors import backups, images

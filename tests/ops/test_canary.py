@@ -7,8 +7,8 @@ import json
 import pytest
 from lightkube.resources.core_v1 import Pod
 
+from honeydue.clients import traffic
 from honeydue.errors import OpsError
-from ops.cluster import traffic
 from ops.commands.deploy import deploy
 from ops.release import canary
 from tests.ops.production import Production

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
+from honeydue.clients.local_files import save_file
 from honeydue.errors import OpsError
-from ops.local_files import save_file
 from ops.pulumi.stack import Stack
 from ops.setup import staging
 from tests.ops.production import Production

@@ -20,10 +20,10 @@ import httpx
 import pytest
 import yaml
 
+from honeydue.clients import traffic
 from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import traefik_values as kubernetes_values
 from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
-from ops.cluster import traffic
 from rehearsal.cluster.certificates import Pair, issue, self_signed
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Address, Known, Kubelets
