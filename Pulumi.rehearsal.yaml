@@ -36,6 +36,8 @@ config:
       memory: 384Mi
       writable: [/app/.next/cache]
 
+  honeydue:verifySeconds: "5" # Production observes new pods for 60 seconds.
+
   honeydue:hcloudToken:
     secure: v1:luG9jXyb97v2WJAe:JTKYm2cxFdP8VnLzpQmF8IxrLjLBQWTO40YpiqmgerBaNv37SPBexY+SEjuQrWD9MrLPAcD//I6XUpG0BXXqu9GGU/0rAd5O8EYEfkFO21k=
   honeydue:cloudflareToken:

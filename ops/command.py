@@ -80,6 +80,7 @@ DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the changes, and s
 AllowDanger = Annotated[
     bool, typer.Option("--allow-danger", help="Go on in spite of the lines marked DANGER.")
 ]
+NoVerify = Annotated[bool, typer.Option("--no-verify", help="Skip the canary and the observation.")]
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
 BreakLock = Annotated[
     bool, typer.Option("--break-lock", help="The command that holds the lock was killed.")

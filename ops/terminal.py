@@ -35,8 +35,8 @@ QUIET_SECONDS: Final = 2
 SPINNER_SECONDS: Final = 0.4
 """The same in a terminal, where a spinner for each request would flicker."""
 _console: Final = Console(markup=False, emoji=False, highlight=False, soft_wrap=True)
-_waits: Final[dict[Live, Timer]] = {}
-"""The spinner of each wait → the timer that starts it."""
+_waits: Final[set[Live]] = set()
+"""The spinner of each wait."""
 
 
 def has_colors() -> bool:
@@ -102,11 +102,11 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
             live.start(refresh=True)
 
     try:
-        with hiding_waits(), _after(SPINNER_SECONDS, start) as timer:
-            _waits[live] = timer
+        with hiding_waits(), _after(SPINNER_SECONDS, start):
+            _waits.add(live)
             yield lambda line: live.update(_last_line(line))
     finally:
-        _waits.pop(live, None)
+        _waits.discard(live)
         with suppress(OSError):
             live.stop()
 
@@ -137,15 +137,6 @@ def _last_line(line: str) -> Table:
     bar = [ProgressBar(total=int(count[2]), completed=int(count[1]), width=12)] if count else []
     grid.add_row("     ", Spinner("line"), *bar, text)
     return grid
-
-
-def read_line(prompt: str) -> str:
-    """Ask during a wait, whose line would draw over the question."""
-    for live, timer in [*_waits.items()]:
-        timer.cancel()
-        timer.join()
-        live.stop()
-    return input(prompt)
 
 
 def note(text: str) -> None:

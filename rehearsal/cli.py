@@ -142,7 +142,7 @@ def refuse(
 def behave(
     service: Literal["api", "worker", "admin"],
     kind: Annotated[Failure, typer.Argument(help=FAILURES)],
-    seconds: Annotated[float, typer.Argument(help="Of `slow`.")] = 60,
+    seconds: Annotated[float, typer.Argument(help="For `slow` and `exits`.")] = 60,
 ) -> None:
     """Commit a failure to the sample application."""
     home = Home.current()

@@ -119,6 +119,7 @@ class Copy:
             if "secure" in section:  # It would need the original's passphrase.
                 section.update(self._sample["honeydue:hcloudToken"])
         config.update({name: self._sample[name] for name in _ACCOUNTS})
+        config.setdefault("honeydue:verifySeconds", self._sample["honeydue:verifySeconds"])
         for name in _OF_THE_REAL_CLUSTER:
             config.pop(name, None)
         if config.get("honeydue:k3s") == PLACEHOLDER:

@@ -26,7 +26,8 @@ _SHARED_PRODUCTION = {"test_rehearse.py": 0, "test_life.py": 2, "test_destroy.py
 """The places of the files that must come first or last."""
 _OWN_PRODUCTION = (
     *("test_moving_in.py", "test_redis.py", "test_table.py", "test_upgrade.py"),
-    *("test_incidents.py", "test_nodes.py", "test_plain_pulumi.py", "test_your_application.py"),
+    *("test_incidents.py", "test_verification.py"),
+    *("test_nodes.py", "test_plain_pulumi.py", "test_your_application.py"),
 )
 
 

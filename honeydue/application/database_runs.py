@@ -103,7 +103,7 @@ def _is_for(job: Job, variables: Mapping[str, str]) -> bool:
 
 def _follow(cluster: Cluster, job: Job, report: Report) -> str:
     """Say when each step begins, and return what the steps have said."""
-    is_under_way = partial(_is_under_way, cluster, report)
+    is_under_way = partial(_is_under_way, cluster, job, report)
     reported = 0
     title = name_of(job).removesuffix("-now")
     for now in job_runs.follow(
@@ -118,12 +118,12 @@ def _follow(cluster: Cluster, job: Job, report: Report) -> str:
     return _quoted("".join(cluster.log(name_of(now.pods[0]), container=step) for step in steps))
 
 
-def _is_under_way(cluster: Cluster, report: Report, pods: Sequence[Pod]) -> bool:
+def _is_under_way(cluster: Cluster, own: Job, report: Report, pods: Sequence[Pod]) -> bool:
     """Its steps are init containers, so its pod is Pending while they work."""
     if pods:
         return any(state_of(one).running for pod in pods for one in container_statuses(pod))
     others = [job for job in cluster.all(Job) if label(filled(job.spec).template) == DATABASE]
-    is_busy = any(other.status and other.status.active for other in others)
+    is_busy = any(name_of(job) != name_of(own) and filled(job.status).active for job in others)
     if is_busy:
         report("waiting until another backup or test has ended")
     return is_busy

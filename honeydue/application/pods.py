@@ -25,6 +25,8 @@ from honeydue.kubernetes.manifests import BACKGROUND, SERVING, TOLERATIONS
 
 CA_FILE: Final = posixpath.basename(CA_PATH)  # in its ConfigMap, and in the pods
 PROBE_SECONDS: Final = 5  # the period of the startup and readiness probes
+COMMAND_SECONDS: Final = 15
+"""The timeout of a health check command. It may have to start an interpreter."""
 PRE_STOP_SECONDS: Final = 10
 """Between "terminating" and SIGTERM: Traefik needs that long to see the endpoint removed."""
 CALLEE_SECONDS: Final = 20
@@ -106,6 +108,8 @@ def _container(
     _add_variables(container, service, configuration)
     if service.port:
         _add_port(container, service, service.port)
+    elif not isinstance(service.healthcheck, str):
+        _add_command_probes(container, service)
     return container
 
 
@@ -197,7 +201,7 @@ def _plain_variables(
 
 
 def _add_port(container: core.ContainerArgsDict, service: Service, port: int) -> None:
-    request: core.HTTPGetActionArgsDict = {"path": service.healthcheck, "port": "http"}
+    request: core.HTTPGetActionArgsDict = {"path": service.health_path, "port": "http"}
     if service.hosts:  # Else it is the pod's address, which is in no ALLOWED_HOSTS.
         host: core.HTTPHeaderArgsDict = {"name": "Host", "value": service.routes[0].host}
         # Else the application may redirect to https, and a redirect passes for healthy.
@@ -218,6 +222,23 @@ def _add_port(container: core.ContainerArgsDict, service: Service, port: int) ->
     # Kubernetes' own sleep needs no shell in the image. It is a part of stopSeconds.
     if seconds := min(PRE_STOP_SECONDS, service.stop_seconds // 2):
         container["lifecycle"] = {"pre_stop": {"sleep": {"seconds": seconds}}}
+
+
+def _add_command_probes(container: core.ContainerArgsDict, service: Service) -> None:
+    """A worker that hangs receives no requests to take away, so it is restarted."""
+
+    def probe(period: int, failures: int) -> core.ProbeArgsDict:
+        return {
+            "exec_": {"command": list(service.healthcheck)},
+            "timeout_seconds": COMMAND_SECONDS,
+            "period_seconds": period,
+            "failure_threshold": failures,
+        }
+
+    failures = math.ceil(service.start_seconds / PROBE_SECONDS)
+    container["startup_probe"] = probe(PROBE_SECONDS, failures)
+    container["readiness_probe"] = probe(COMMAND_SECONDS, 2)
+    container["liveness_probe"] = probe(2 * COMMAND_SECONDS, 3)
 
 
 def _writable(service: Service) -> list[Mount]:

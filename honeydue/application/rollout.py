@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol
 
@@ -18,7 +18,7 @@ from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue.clients import state
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import ROLL_BACK, Finding, Objects, diagnose
+from honeydue.clients.diagnosis import ROLL_BACK, Finding, Objects, diagnose, short
 from honeydue.clients.kubernetes import NAME, NAMESPACE, name_in
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import (
@@ -26,7 +26,9 @@ from honeydue.clients.objects import (
     annotation,
     created,
     filled,
+    is_terminating,
     is_true,
+    label,
     metadata,
     name_of,
     node_of,
@@ -48,6 +50,7 @@ FAILURE_SECONDS: Final = 25
 """How long a pod must have failed for good. The kubelet starts it once more meanwhile."""
 SILENCE_SECONDS: Final = 120
 """How long the API servers or the Deployment's controller may be silent."""
+_TEMPLATE_HASH: Final = "pod-template-hash"
 _REVISION: Final = "deployment.kubernetes.io/revision"
 
 Done = pulumi.Input[pulumi.Resource]
@@ -68,7 +71,7 @@ class Steps(Protocol):
         self, name: str, spec_hash: pulumi.Input[str]
     ) -> Mapping[str, pulumi.Input[str]]: ...
 
-    def make_room(self, row: Service, after: After) -> Done: ...
+    def prepare_rollout(self, row: Service, after: After) -> Done: ...
 
     def roll_out(self, name: str, deployment: pulumi.Resource) -> Done: ...
 
@@ -137,9 +140,9 @@ def start_all_pods(cluster: Cluster, live: Deployment) -> None:
     if is_singleton(live) or spec.paused:
         return
     with suppress(OpsError):  # The rollout ends without this, too.
-        replica_sets = cluster.all(ReplicaSet, labels={NAME: name_of(live)})
-        wanted = max(replica_sets, key=_revision, default=None)
-        serving = [one for one in replica_sets if one is not wanted and filled(one.spec).replicas]
+        candidates = replica_sets(cluster, name_of(live))
+        wanted = candidates.pop() if candidates else None
+        serving = [one for one in candidates if filled(one.spec).replicas]
         # Kubernetes takes surplus pods from the oldest, which must not be the one that serves.
         if not wanted or any(created(one) <= created(wanted) for one in serving):
             return
@@ -151,30 +154,82 @@ def _revision(replica_set: ReplicaSet) -> int:
     return int(annotation(replica_set, _REVISION) or 0)
 
 
-def wait(cluster: Cluster, name: str, report: Report) -> Deployment:
-    """Return the Deployment when it is rolled out. Raises OpsError.
+def replica_sets(cluster: Cluster, name: str) -> list[ReplicaSet]:
+    """Return a Deployment's ReplicaSets. The one with its current pod template is last."""
+    return sorted(cluster.all(ReplicaSet, labels={NAME: name}), key=_revision)
 
-    It goes by the counts of pods, as `kubectl rollout status` does.
+
+def pods_of(replica_set: ReplicaSet, pods: Iterable[Pod]) -> list[Pod]:
+    """Return those of the pods that belong to this ReplicaSet, and are not terminating."""
+    own = label(replica_set, _TEMPLATE_HASH)
+    return [pod for pod in pods if label(pod, _TEMPLATE_HASH) == own and not is_terminating(pod)]
+
+
+def new_and_old_pods(cluster: Cluster, name: str) -> tuple[list[Pod], list[Pod]]:
+    """Return the pods that have a Deployment's current template, and those that do not."""
+    deployment = cluster.get(Deployment, name)
+    pods = cluster.all(Pod, labels={NAME: name})
+    new: list[Pod] = []
+    old: list[Pod] = []
+    for one in replica_sets(cluster, name):
+        (new if _is_current(one, deployment) else old).extend(pods_of(one, pods))
+    return new, old
+
+
+def _is_current(replica_set: ReplicaSet, deployment: Deployment) -> bool:
+    """Compare the templates. The revision annotation lags behind while old pods terminate."""
+    own = filled(filled(replica_set.spec).template)
+    wanted = filled(deployment.spec).template
+    return (own.spec, metadata(own).annotations) == (wanted.spec, metadata(wanted).annotations)
+
+
+def probe_failure(cluster: Cluster, pods: Sequence[Pod]) -> str:
+    """Return the kubelet's latest message about a failed probe of these pods, or ""."""
+    names = {name_of(pod) for pod in pods if not is_true(pod, "Ready")}
+    events = cluster.all(Event, fields={"reason": "Unhealthy"}) if names else []
+    own = [event for event in events if event.involvedObject.name in names]
+    latest = max(own, key=lambda event: event.lastTimestamp or created(event), default=None)
+    return short(masking(cluster)(latest.message or "")) if latest else ""
+
+
+def _is_rolled_out(deployment: Deployment) -> bool:
+    """Judge by the counts of pods, as `kubectl rollout status` does."""
+    return {*_counts(deployment)} == {filled(deployment.spec).replicas}
+
+
+def wait(
+    cluster: Cluster,
+    name: str,
+    report: Report,
+    check: Callable[[], None] = lambda: None,
+    *,
+    until: Callable[[Deployment], bool] = _is_rolled_out,
+    timeout: int | None = None,
+) -> Deployment:
+    """Return the Deployment when it is rolled out, or has reached `until`. Raises OpsError.
+
+    `check` is called regularly. `timeout`: seconds without progress; by default its own deadline.
     """
     live = observed(cluster, name, report)
-    pod = filled(filled(live.spec).template.spec)
-    timeout = filled(filled(live.spec).progressDeadlineSeconds)
+    spec = filled(live.spec)
+    pod = filled(spec.template.spec)
+    timeout = timeout or filled(spec.progressDeadlineSeconds)
     if is_singleton(live):
         timeout += filled(pod.terminationGracePeriodSeconds)
     new_pods = _NewPods(cluster, name)
     progress: dict[tuple[int, ...], float] = {}
-    while {*_counts(live)} != {(wanted := filled(live.spec).replicas)}:
+    while not until(live):
         progress.setdefault(_counts(live), time.monotonic())
+        check()
         with suppress(NoAnswerError):
             new_pods.check(live)
         if time.monotonic() - max(progress.values()) > timeout:
             raise new_pods.error(f"its rollout has made no progress for {timeout} seconds")
-        report(f"{name}: {new_pods.ready} of {wanted} ready{new_pods.symptom}")
+        report(f"{name}: new pods: {new_pods.ready} of {spec.replicas} ready{new_pods.symptom}")
         time.sleep(POLL_SECONDS)
         live = observed(cluster, name, report)
-        if filled(live.spec).template.spec != pod:
-            raise OpsError(f"the rollout of {name} was taken back while it ran")
-    report(f"{name} is rolled out")
+        if (filled(live.spec).template.spec, filled(live.spec).replicas) != (pod, spec.replicas):
+            raise OpsError(f"{name} was changed manually during its rollout")
     return live
 
 
@@ -196,12 +251,14 @@ class _NewPods:
         self._cluster = cluster
         self._name = name
         self._problem: Finding | None = None
-        self._checked_at = time.monotonic()
+        self._probe = ""
+        self._checked_at = float("-inf")
         self._failing_since: dict[str, float] = {}
 
     @property
     def symptom(self) -> str:
-        return f", {self._problem.symptom}: {self._problem.cause}" if self._problem else ""
+        problem = f", {self._problem.symptom}: {self._problem.cause}" if self._problem else ""
+        return f"{problem}; {self._probe}" if self._probe else problem
 
     def check(self, deployment: Deployment) -> None:
         """Diagnose them every few seconds. Raise OpsError when one has failed for good."""
@@ -213,6 +270,7 @@ class _NewPods:
             require_no_singleton_on_lost_node(self._cluster, self._name)
         objects = self._read(deployment)
         self.ready = sum(is_true(pod, "Ready") for pod in objects.pods)
+        self._probe = probe_failure(self._cluster, objects.pods)
         self._problem = max(diagnose(objects), key=lambda found: found.permanent, default=None)
         if self._problem and self._problem.permanent:
             since = self._failing_since.setdefault(self._problem.cause, now)
@@ -220,22 +278,19 @@ class _NewPods:
                 raise self.error("its new pod cannot start")
 
     def _read(self, deployment: Deployment) -> Objects:
-        revision = annotation(deployment, _REVISION)
-        replica_sets = self._cluster.all(ReplicaSet, labels={NAME: self._name})
-        newest = [one for one in replica_sets if annotation(one, _REVISION) == revision]
-        owners = {name_of(one) for one in newest}
-        pods = [
-            pod
-            for pod in self._cluster.all(Pod, labels={NAME: self._name})
-            if any(owner.name in owners for owner in metadata(pod).ownerReferences or ())
-        ]
+        candidates = replica_sets(self._cluster, self._name)
+        newest = [one for one in candidates if _is_current(one, deployment)]
+        listed = self._cluster.all(Pod, labels={NAME: self._name})
+        pods = [pod for one in newest for pod in pods_of(one, listed)]
         if all(is_true(pod, "Ready") for pod in pods):
             return Objects(replica_sets=newest, pods=pods)
         nodes = self._cluster.all(Node)
         return Objects(replica_sets=newest, pods=pods, nodes=nodes, events=self._cluster.all(Event))
 
     def error(self, what: str) -> OpsError:
-        return explain(self._cluster, f"{self._name}: {what}", self._problem)
+        return explain(
+            self._cluster, f"{self._name}: {what}\n  {self._probe}".strip(), self._problem
+        )
 
 
 def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:

@@ -85,8 +85,8 @@ class Workloads(pulumi.ComponentResource):
         steps = self._args.steps
         if service.name != service.row:
             return steps.migrate(service, after)
-        if (service.singleton or service.schedule) and self._replicas(service):
-            after = [*after, steps.make_room(service, after)]
+        if self._replicas(service):
+            after = [*after, steps.prepare_rollout(service, after)]
         if service.schedule:
             return self._cron_job(service, after)
         return steps.roll_out(service.name, self._deployment(service, after))

@@ -17,8 +17,9 @@ from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Event, Node, Pod
 
+from honeydue import health
 from honeydue.clients.durations import duration
-from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.kubernetes import CLIENT_NAME, NAMESPACE
 from honeydue.clients.objects import (
     condition,
     container_statuses,
@@ -28,6 +29,7 @@ from honeydue.clients.objects import (
     is_terminating,
     is_true,
     label,
+    metadata,
     name_of,
     namespace_of,
     node_of,
@@ -209,13 +211,23 @@ class _Pod:
             return self._by(_SCHEDULE, "Pending", placed.message or "", "")
         status = next((one for one in container_statuses(self.pod) if not one.ready), None)
         if not status:
-            return None
+            return self._restarting()
         state = state_of(status)
         if state.running:
             # The others wait while an init container works.
             is_init = status in (status_of(self.pod).initContainerStatuses or ())
             return None if is_init else self._running(status, state.running.startedAt)
         return self._not_running(status, state)
+
+    def _restarting(self) -> Finding | None:
+        """Find a pod that looks healthy between its crashes."""
+        pod = self.pod.to_dict()
+        if not is_ours(self.pod) or not health.keeps_restarting(pod, self.now):
+            return None
+        cause = (
+            f"it has restarted {health.exit_count(pod)} times, and last {health.pod_failure(pod)}"
+        )
+        return self._finding("keeps restarting", "", cause, ROLL_BACK)
 
     def _not_running(self, status: ContainerStatus, state: ContainerState) -> Finding | None:
         waiting = state.waiting or ContainerStateWaiting()
@@ -243,7 +255,8 @@ class _Pod:
             if age < _USUAL_START:
                 return None
             cause = "it takes more than a minute"
-            return self._finding("starting", "", cause, LOGS, critical=False)
+            message = self._event("Unhealthy", "Startup probe")
+            return self._finding("starting", message, cause, LOGS, critical=False)
         if age < _SETTLING:
             return None
         message = self._event("Unhealthy", "Readiness probe")
@@ -317,10 +330,21 @@ def _replicaset(replicaset: ReplicaSet) -> Finding | None:
     )
 
 
+def is_in_canary(deployment: Deployment) -> bool:
+    """Return True if a deploy has paused this Deployment, and has not resumed it."""
+    ours = [one for one in metadata(deployment).managedFields or () if one.manager == CLIENT_NAME]
+    return bool(filled(deployment.spec).paused) and "f:paused" in str(
+        [one.fieldsV1 for one in ours]
+    )
+
+
 def _deployment(deployment: Deployment) -> Finding | None:
     if not filled(deployment.spec).paused:
         return None
     name = name_of(deployment)
+    if is_in_canary(deployment):
+        cause = "one new pod serves unverified. If no deploy is running, it was interrupted"
+        return Finding(name, "paused for a canary", "", cause, ROLL_BACK)
     cause = "its rollout stands still, and no new release starts"
     return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")
 

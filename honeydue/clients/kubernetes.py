@@ -46,10 +46,16 @@ CLIENT_NAME: Final = "honeydue"
 TRAEFIK_PODS: Final[LabelSelector] = {NAME: "traefik"}
 APPLY: Final = "APPLY"
 """In place of a method: a PATCH that is a server-side apply."""
+JSON_PATCH: Final = "JSON_PATCH"
+"""In place of a method: a PATCH with a list of operations (RFC 6902)."""
 TIMEOUT: Final = 5.0  # seconds; the API server's own check of etcd takes up to 2
 _ANY_MANAGER: Final = "https://manager.invalid"
 """Failover puts a manager's address in its place."""
-_PATCHES: Final = {"PATCH": PatchType.MERGE.value, APPLY: PatchType.APPLY.value}
+_PATCHES: Final = {
+    "PATCH": PatchType.MERGE.value,
+    APPLY: PatchType.APPLY.value,
+    JSON_PATCH: PatchType.JSON.value,
+}
 
 Kind = TypeVar("Kind", bound=Resource)
 Manifest = dict[str, Any]
@@ -209,7 +215,7 @@ class Kubernetes:
         """Send a request, and raise nothing."""
         try:
             response = self._any.request(
-                "PATCH" if method == APPLY else method,
+                "PATCH" if method in _PATCHES else method,
                 _ANY_MANAGER + where,
                 json=body,
                 headers={"Content-Type": _PATCHES.get(method, "application/json")},

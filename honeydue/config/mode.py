@@ -14,6 +14,8 @@ CODE_ONLY: Final = "HONEYDUE_CODE_ONLY"
 NO_BACKUP: Final = "HONEYDUE_NO_BACKUP"
 NO_MIGRATION: Final = "HONEYDUE_NO_MIGRATION"
 """Skip every `preDeploy`, for example because the database is newer than the images."""
+NO_VERIFY: Final = "HONEYDUE_NO_VERIFY"
+"""Skip the canary and the observation. The smoke test still runs."""
 IGNORE_LOCK: Final = "HONEYDUE_IGNORE_LOCK"
 
 

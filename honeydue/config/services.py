@@ -190,7 +190,8 @@ class Row(Section):
     # Who reaches it, and whom it reaches.
     port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
     expose: Ports = ()  # more ports, for its callers
-    healthcheck: Annotated[str, text(r"/\S*", "a path that begins with /")] = "/"
+    healthcheck: str | tuple[str, ...] = "/"  # a path, or without a port a command
+    smoke_test: tuple[Annotated[str, text(r"/\S*", "a path that begins with /")], ...] = ()
     hosts: tuple[HostAndPath, ...] = ()
     middlewares: tuple[Middleware, ...] = ()
     calls: tuple[RowName, ...] = ()
@@ -220,6 +221,25 @@ class Row(Section):
         if not all(isinstance(n, str) and re.fullmatch(validators.VARIABLE, n) for n in names):
             raise ValueError("must be all, or a list of names in honeydue:secrets")
         return tuple(names)
+
+    @field_validator("healthcheck", mode="before")
+    @classmethod
+    def _path_or_command(cls, given: Any) -> object:
+        """Accept a path, a command, or a command with Compose's prefix CMD or CMD-SHELL."""
+        if isinstance(given, str) and re.fullmatch(r"/\S*", given):
+            return given
+        match [str(_exact_text(word)) for word in given] if isinstance(given, list | tuple) else []:
+            case [] | ["CMD" | "CMD-SHELL" | "NONE"]:
+                raise ValueError("must be a path that begins with /, or a command as a list")
+            case ["CMD-SHELL", *script]:
+                return "sh", "-c", " ".join(script)
+            case words:
+                return tuple(words[1:] if words[0] == "CMD" else words)
+
+    @property
+    def health_path(self) -> str:
+        """The path that is probed if the service has a port."""
+        return self.healthcheck if isinstance(self.healthcheck, str) else "/"
 
     @field_validator("user", mode="before")
     @classmethod
@@ -290,7 +310,10 @@ class Service(Row):
         """The Job of its `preDeploy`: the same pod with another command, which serves nobody."""
         if not self.pre_deploy:
             return None
-        defaults = ("port", "hosts", "replicas", "schedule", "singleton", "primary", "pre_deploy")
+        defaults = (
+            *("port", "hosts", "healthcheck", "smoke_test"),
+            *("replicas", "schedule", "singleton", "primary", "pre_deploy"),
+        )
         return self.model_copy(
             update={
                 **{field: Row.model_fields[field].default for field in defaults},

@@ -43,6 +43,8 @@ class Settings(Section):
     cloudflare_token: CloudflareToken = Field(description="Cloudflare: your profile, API tokens")
     protect: YesOrNo = True  # False, then `up`, is the documented first half of `destroy`
     preset: Literal["honeydue"] | None = None  # its defaults and checks (preset.py)
+    # How long the new pods of a release are observed. 0 turns that and the canary off.
+    verify_seconds: int = Field(default=60, ge=0, le=3600)
     move: Move | None = None
     # Fingerprints of the variables that ran in the old cluster. No rule refuses these values.
     inherited: SecretStr = SecretStr("")

@@ -22,6 +22,7 @@ from honeydue.config.services import (
     Row,
     Service,
     Table,
+    row_of,
 )
 
 BOOK: Final = "docs/book/06-services.md"
@@ -112,6 +113,7 @@ def _check(
     yield from _calls_of_pre_deploy(service)
     yield from _hosts(service, table, zone)
     yield from middlewares.errors(service, table)
+    yield from _health_checks(service, table)
     yield from _files(service)
     yield from _variables(service)
     yield from _patch(service.patch, ("patch",))
@@ -195,16 +197,26 @@ def _commit(row: str, build: Build) -> Iterator[Error]:
 
 
 def _contradictions(row: Row, written: Mapping[str, Any]) -> Iterator[Error]:
+    has_health_path = str(written.get("healthcheck")) == row.health_path
     if row.schedule:
         for field in ("port", "expose", "hosts", "healthcheck", "primary", "replicas", "singleton"):
             if field in written:
                 yield (field,), "has no meaning beside schedule: a job runs once, and ends", REMOVE
-    elif "port" not in written and (row.hosts or row.expose or "healthcheck" in written):
-        yield ("port",), "is missing: hosts, expose and healthcheck need it", ""
+    elif "port" not in written and (row.hosts or row.expose or has_health_path):
+        yield ("port",), "is missing: hosts, expose and a healthcheck path need it", ""
     if {80, row.port} & {*row.expose}:
         yield ("expose",), "has 80 or the row's port, which both lead to that port", REMOVE
     if row.singleton and row.replicas > 1:
         yield ("singleton",), f"allows one pod, and replicas asks for {row.replicas}", REMOVE
+
+
+def _health_checks(service: Service, table: Table) -> Iterator[Error]:
+    if service.port and not isinstance(service.healthcheck, str):
+        fix = Advice("write the path to probe, such as healthcheck: /health")
+        yield ("healthcheck",), "is a command, which is only for services without a port", fix
+    for index, path in enumerate(service.smoke_test):
+        if all(row_of(table, route.host, path) != service.name for route in service.routes):
+            yield ("smokeTest", index), "is not routed to this service on any of its hosts", REMOVE
 
 
 def _calls(row: Row, given: Mapping[str, Any]) -> Iterator[Error]:

@@ -46,18 +46,20 @@ def read_plan() -> Plan:
     command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
     if command not in (None, *get_args(Action)):
         raise OpsError(f"{mode.COMMAND} is reserved for `ops`", f"unset {mode.COMMAND}")
+    no_verify = mode.is_set(mode.NO_VERIFY)
     if mode.is_rollback():
         history = _read_history()
         target = rollback.choose_target(history, os.environ[mode.ROLLBACK])
         code_only = mode.is_set(mode.CODE_ONLY)
         plan = rollback.plan_rollback(pulumi.get_stack(), history, target, code_only=code_only)
-        return replace(plan, command=command or plan.command)
+        return replace(plan, command=command or plan.command, no_verify=no_verify)
     wanted = load_settings()
     upgrade.require_declared_egress(wanted, state.of_type(":NetworkPolicy"))
     return Plan(
         settings=wanted,
         history=_read_history(),
         command=command,
+        no_verify=no_verify,
         no_backup=mode.is_set(mode.NO_BACKUP),
         no_migration=mode.is_set(mode.NO_MIGRATION),
     )

@@ -97,12 +97,11 @@ class Drift:
         """
         if not (self.live and self.manifest):
             return not self.live
-        managers = {one["manager"]: one for one in writers(self.live) if is_foreign(one)}
-        ours = managers.pop(CLIENT_NAME, {}).get("fieldsV1", {}).get("f:spec", {})
-        fields = {*self.fields} - {f"spec.{key[2:]}" for key in ours}
-        managers.pop("kubectl-rollout", None)  # `rollout restart` is not drift.
-        if f"object.annotations.{SPEC_HASH}" in fields and not managers:
-            # An unfinished run has applied another version of this workload.
+        ours = [one for one in writers(self.live) if one["manager"] == CLIENT_NAME]
+        patched = {f"spec.{key[2:]}" for one in ours for key in one["fieldsV1"].get("f:spec", ())}
+        fields = {*self.fields} - patched
+        if f"object.annotations.{SPEC_HASH}" in fields and _we_wrote_last(self.live):
+            # An unfinished run has applied another version, or restored one after a canary.
             return bool(fields & {"spec.replicas", "spec.paused"})
         return bool(fields)
 
@@ -246,3 +245,12 @@ def is_foreign(writer: Manifest) -> bool:
     """True for a field manager such as kubectl, which has written more than metadata or status."""
     fields = (writer.get("fieldsV1") or {}).keys() - {"f:metadata", "f:status"}
     return bool(fields) and writer["manager"] != FIELD_OWNER
+
+
+def _we_wrote_last(live: Manifest) -> bool:
+    """Return True if nobody else has written the spec since this program last did."""
+    entries = [one for one in writers(live) if one["manager"] == FIELD_OWNER or is_foreign(one)]
+    times = {one["manager"]: one.get("time") or "" for one in entries}
+    ours = max(times.pop(FIELD_OWNER, ""), times.pop(CLIENT_NAME, ""))
+    times.pop("kubectl-rollout", None)  # `rollout restart` is not drift.
+    return all(time < ours for time in times.values())

@@ -13,6 +13,7 @@ from pydantic import Field
 from honeydue.config import sides
 from honeydue.config.images import Digests
 from honeydue.config.settings import Settings
+from honeydue.health import Counts
 from honeydue.release.release import Release, Stored
 
 KEPT: Final = 30
@@ -46,6 +47,8 @@ class Revision(Stored):
     # The results, which are added during the run.
     backup: str = ""
     migrations: tuple[str, ...] = ()
+    baseline: dict[str, Counts] = Field(default_factory=dict)
+    verification: str = ""
     went_live: bool = False
     """The run did not succeed, but a service has completely rolled it out."""
     resources: tuple[str, ...] = ()

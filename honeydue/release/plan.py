@@ -12,6 +12,7 @@ from honeydue.config.images import Digests
 from honeydue.config.parsing import read_table
 from honeydue.config.services import Service, Table
 from honeydue.config.settings import Settings
+from honeydue.health import Counts
 from honeydue.release.drift import Drift
 from honeydue.release.history import Action, History, Revision
 from honeydue.release.release import Release
@@ -32,6 +33,7 @@ class Plan:
     code_only: bool = False
     no_backup: bool = False
     no_migration: bool = False
+    no_verify: bool = False
 
     @cached_property
     def release(self) -> Release:
@@ -124,15 +126,41 @@ class Plan:
             return any(drift.missing_route not in old.routes for old in self._running)
         return False
 
-    def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
-        """Return the URLs whose errors will not fail this run.
+    # Verification
 
-        Ignore URLs that a failed deploy broke only when returning to an earlier release, so that
-        retrying the deploy still fails.
-        """
-        if self.history.unfinished and self.changes_the_release and not self.rollback_to:
-            return self.history.unfinished[0].failing_before
-        return tuple(failing_now)
+    @property
+    def verify_seconds(self) -> int:
+        """How long new pods will be observed. 0 turns the canary off too."""
+        is_skipped = self.no_verify or self.command == "rebuild" or not self.deploys
+        return 0 if is_skipped else self.settings.verify_seconds
+
+    @property
+    def canary(self) -> str | None:
+        """The service whose rollout will pause after one new pod."""
+        if not (self.verify_seconds and self._is_new_release):
+            return None
+        for name, service in self.settings.services.items():
+            if service.primary and service.hosts and service.replicas and not service.singleton:
+                return name
+        return None
+
+    @property
+    def _is_new_release(self) -> bool:
+        return bool(self.history.current) and self.changes_the_release and not self.rollback_to
+
+    @property
+    def _failed_attempts(self) -> list[Revision]:
+        """What these have broken must not become the standard for a retry, or it would pass."""
+        return self.history.unfinished if self.changes_the_release and not self.rollback_to else []
+
+    def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
+        """Return the URLs whose errors will not fail this run."""
+        return next((one.failing_before for one in self._failed_attempts), tuple(failing_now))
+
+    def baseline(self, measured_now: dict[str, Counts]) -> dict[str, Counts]:
+        """Return the requests of each service with which its new pods will be compared."""
+        earlier = (one.baseline for one in self._failed_attempts if one.went_live or one.migrations)
+        return measured_now | next(earlier, {})
 
     # The revision
 

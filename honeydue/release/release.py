@@ -16,7 +16,7 @@ from honeydue.config.services import REDIS, Service
 from honeydue.config.settings import Settings
 
 _NOT_IN_A_POD: Final = {
-    *("build", "image", "image_row", "extends", "pre_deploy", "schedule"),
+    *("build", "image", "image_row", "extends", "pre_deploy", "schedule", "smoke_test"),
     *("replicas", "singleton", "hosts", "middlewares", "calls", "egress", "expose", "stage"),
 }
 _PROTECTIONS: Final = {
@@ -113,7 +113,8 @@ class Release(Stored):
 
 
 def _fingerprint(settings: Settings, pod: Service) -> str:
-    unused = set() if pod.port else {"healthcheck", "start_seconds"}
+    is_probed = pod.port or not isinstance(pod.healthcheck, str)
+    unused = set() if is_probed else {"healthcheck", "start_seconds"}
     secrets = settings.secret_values_of(pod)
     parts = {
         "fields": pod.model_dump(

@@ -13,9 +13,15 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.batch_v1 import CronJob
+
 from honeydue.application.ingress import TRAEFIK_SECONDS
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, name_in
+from honeydue.clients.objects import metadata, name_of
+from honeydue.config.services import Service
+from honeydue.errors import OpsError
 from honeydue.release.drift import AS_PULUMI, Drift, is_foreign, writers
 
 _INACTIVE: Final[dict[str, dict[str, Any]]] = {
@@ -25,6 +31,9 @@ _INACTIVE: Final[dict[str, dict[str, Any]]] = {
 }
 """The provider cannot update a missing object. It gets a placeholder with these `spec` fields."""
 _PROTECTIONS: Final = ("Middleware", "Secret")
+
+Generations = dict[tuple[type, str], int | None]
+"""The kind and name of each workload → the counter of changes to its spec."""
 
 
 def prepare(cluster: Cluster, drifts: Sequence[Drift]) -> list[Drift]:
@@ -53,6 +62,21 @@ def restore(cluster: Cluster, drifts: Sequence[Drift]) -> None:
     if any(drift.kind in _PROTECTIONS for drift in drifts):
         # Until Traefik has loaded them, requests for a protected path take a shorter route.
         time.sleep(TRAEFIK_SECONDS)
+
+
+def generations(cluster: Cluster) -> Generations:
+    workloads: list[Deployment | CronJob] = [*cluster.all(Deployment), *cluster.all(CronJob)]
+    return {(type(one), name_of(one)): metadata(one).generation for one in workloads}
+
+
+def require_unchanged(cluster: Cluster, service: Service, earlier: Generations) -> None:
+    """Stop before an update overwrites a manual change that the summary did not list."""
+    kind: Any = CronJob if service.schedule else Deployment
+    if generation := earlier.get((kind, service.name)):
+        live = cluster.find(kind, service.name)
+        if not live or metadata(live).generation != generation:
+            what = f"{service.name} was changed manually during this run, and was left as it is"
+            raise OpsError(what, "rerun the command; its summary will list that change")
 
 
 def delete_left_over(

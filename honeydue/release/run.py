@@ -1,6 +1,7 @@
 """The steps of `pulumi up`, in the order of the methods below.
 
-    start → build → backup → migration → rollout → routes → smoke test → record → prune
+    start → build → backup → migration → canary → rollout → routes
+          → smoke test → observation → record → prune
 
 Each step returns an input that the following resources depend on. A step that raises stops the run
 between two Pulumi operations, so none is left pending. A preview runs no step.
@@ -35,6 +36,7 @@ from honeydue.release.background import Background
 from honeydue.release.plan import Plan
 from honeydue.release.recorder import Recorder
 from honeydue.release.resources import Resources
+from honeydue.release.verification import Verification
 
 _FULL_RUN: Final = "run `pulumi up` without other options"
 _INCOMPLETE: Final = "a resource failed or was skipped, so nothing in the cluster was changed"
@@ -50,17 +52,22 @@ class ReleaseRun:
     `parked`: the hosts that an old cluster still serves. `expected`: see drift.py.
     """
 
+    # Both are set by `enter_cluster`, on which every later step depends.
+    _cluster: Cluster
+    _verification: Verification
+
     def __init__(self, plan: Plan, parked: Collection[str], expected: drift.Expected) -> None:
         self._inspection = begin.inspect_cluster(plan, expected)
         self._plan = plan = replace(plan, drifts=self._inspection.drifts)
         self._expected = expected
         self._hosts = plan.release.hosts - {*parked}
         self._new_hosts = self._hosts - {record["name"] for record in state.of_type(":DnsRecord")}
-        self._connected: Cluster | None = None
+        self._has_cluster = False
         self._built = plan
         """The plan with the digests of its images, after the build."""
         self._drifts: list[drift.Drift] = []
         """The drift that is still to be reverted."""
+        self._generations: revert.Generations = {}
         self._rollouts: dict[str, list[str]] = {}
 
         begin.announce(plan)
@@ -69,11 +76,6 @@ class ReleaseRun:
         self._resources = Resources(plan)
         self._recorder = Recorder(plan, failing)
         self._steps = Background(self._record_failure)
-
-    @property
-    def _cluster(self) -> Cluster:
-        assert self._connected  # Every later step depends on `enter_cluster`.
-        return self._connected
 
     def _failing_urls(self) -> list[str]:
         """Skip new hosts, because a resolver would cache that they do not exist."""
@@ -104,20 +106,24 @@ class ReleaseRun:
         async def enter() -> None:
             if not (known := await value_of(pulumi.Output.all(api, nodes, stash.urn))):
                 raise OpsError(_INCOMPLETE, _FULL_RUN)
-            self._connected = known[0]
+            self._cluster = known[0]
+            self._verification = Verification(self._cluster, self._plan)
+            self._has_cluster = True
             if self._plan.reverts_drift and not self._recorder.is_targeted:
                 await self._steps.run(self._prepare_cluster)
 
         return self._steps.add(enter(), nodes)
 
-    def _prepare_cluster(self, _: Report) -> None:
+    def _prepare_cluster(self, report: Report) -> None:
         plan = self._plan
         if plan.changes_the_release and not plan.rollback_to:
             for name in plan.restarts:
                 rollout.require_no_singleton_on_lost_node(self._cluster, name)
         if not self._inspection.is_complete:
             begin.require_no_drift(self._cluster, self._expected)
+        self._verification.start(report)
         self._drifts = revert.prepare(self._cluster, plan.drifts)
+        self._generations = revert.generations(self._cluster)
 
     async def _revert_drift(self, resources: Sequence[pulumi.Resource]) -> None:
         """Wait for these resources, and revert the drift of those that Pulumi did not update."""
@@ -144,7 +150,12 @@ class ReleaseRun:
                 raise OpsError(_UNPREPARED, _FULL_RUN)
             backup = await self._steps.run(self._take_backup) if self._plan.deploys else ""
             migrations = tuple(job.row for job in self._built.migrations)
-            await self._recorder.prepare(self._built.release, backup=backup, migrations=migrations)
+            await self._recorder.prepare(
+                self._built.release,
+                backup=backup,
+                migrations=migrations,
+                baseline=self._verification.baseline,
+            )
 
         return self._steps.add(step(), last)
 
@@ -176,7 +187,7 @@ class ReleaseRun:
 
         return self._steps.add_blocking(work, after)
 
-    # Rollout
+    # Canary and rollout
 
     def is_urgent(self, name: str) -> bool:
         """Return True for a service that is down, and that a rollback must restore at once."""
@@ -197,11 +208,12 @@ class ReleaseRun:
 
         return {rollout.CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
 
-    def make_room(self, row: Service, after: After) -> Done:
-        """Stop whatever does the work of this singleton or scheduled service under another name."""
+    def prepare_rollout(self, row: Service, after: After) -> Done:
+        """Check for a new manual change, and stop a renamed service's predecessor."""
 
         def work(report: Report) -> None:
-            if not self._plan.deploys:
+            revert.require_unchanged(self._cluster, row, self._generations)
+            if not self._plan.deploys or not (row.singleton or row.schedule):
                 return
             old = succession.predecessors(self._cluster, row, self._plan.settings.services)
             if old and self._recorder.is_targeted:
@@ -235,7 +247,8 @@ class ReleaseRun:
         if is_updated or is_reverted or (is_unverified and not self._recorder.is_targeted):
             if self._plan.rollback_to:  # Users are waiting for these pods.
                 rollout.start_all_pods(self._cluster, live)
-            live = rollout.wait(self._cluster, name, report)
+            live = self._verification.roll_out(name, report)
+            report(f"{name} is rolled out")
             self._rollouts[name] = rollout.identity(live)
             self._recorder.note_live(rollout.live_revisions([live]))
 
@@ -250,7 +263,7 @@ class ReleaseRun:
 
         return self._steps.add(step(), ingress)
 
-    # Smoke test, record and prune
+    # Smoke test, observation, record and prune
 
     def finish(self) -> None:
         """Record the result after every resource and every check. Call it last."""
@@ -269,8 +282,11 @@ class ReleaseRun:
             await asyncio.to_thread(revert.delete_left_over, self._cluster, self._drifts, declared)
             self._recorder.note_live([self._plan.history.next_number])
             results = await self._smoke_test(declared)
+            verified = await self._steps.run(self._verification.finish)
             rollouts = self._plan.history.rollouts | self._rollouts
-            await self._recorder.succeed(self._built.release, rollouts, **results)
+            await self._recorder.succeed(
+                self._built.release, rollouts, verification=verified, **results
+            )
             await self._steps.run(partial(self._prune, declared))
 
         self._steps.add(step(), None)
@@ -293,10 +309,15 @@ class ReleaseRun:
         return {"failing_urls": failing, "notes": tuple(notes)}
 
     async def _record_failure(self, error: OpsError) -> OpsError:
-        """Mark the revision `failed`. Return the error, with advice if it has none."""
+        """Mark the revision `failed`, and save the evidence. Return the error with advice."""
         with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
             await self._recorder.stop(error.what.partition("\n")[0])
-        return OpsError(error.what, error.fix or rollback.recovery(self._recorder.history))
+        what = error.what
+        if self._has_cluster and (
+            file := await asyncio.to_thread(self._verification.save_evidence)
+        ):
+            what += f"\n  logs and events: {file}"
+        return OpsError(what, error.fix or rollback.recovery(self._recorder.history))
 
     def _prune(self, declared: set[tuple[str, str]], report: Report) -> None:
         plan = self._plan
@@ -312,4 +333,6 @@ class ReleaseRun:
                 pruning.prune_images(self._cluster, plan.settings, history)
         except OpsError as error:
             pulumi.log.warn(f"{error.what}. The next deploy will retry.")
-        pulumi.log.info(f"Production runs {history.deployed}.")
+        pulumi.log.info(
+            f"Production runs {history.deployed}. {history.revisions[-1].verification}."
+        )

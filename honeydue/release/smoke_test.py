@@ -12,7 +12,7 @@ from honeydue.clients.urls import UrlAnswer, UrlCheck
 from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, services
 from honeydue.config.middlewares import PASSWORDS
-from honeydue.config.services import Middleware, Route, Table
+from honeydue.config.services import Middleware, Route, Service, Table
 from honeydue.errors import OpsError
 
 NEW_HOST_SECONDS: Final = 300
@@ -33,21 +33,24 @@ _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
 
 
 def checks(table: Table) -> list[UrlCheck]:
-    """Return the health check of each row on each of its hosts, and each route with a password.
+    """Return each health check, each path in `smokeTest`, and each route with a password.
 
-    Another route, such as `@/ingest`, is not asked: nobody knows what it answers when it is well.
+    Other routes, such as `@/ingest`, are not requested, because their healthy response is unknown.
     """
-    serving = [row for row in table.values() if row.replicas]
-    routes = [
-        Route(host, row.healthcheck, row.name)
-        for row in serving
-        for host in services.hosts([row])
-        if services.row_of(table, host, row.healthcheck) == row.name
-    ]
+    routes = [route for row in table.values() if row.replicas for route in _own_routes(row, table)]
     for route, chain in middlewares.chains(table).items():
         if _has_a_password(chain) and table[route.row].replicas and route not in routes:
             routes.append(route)
     return [_check(route, middlewares.passed_by(route, table)) for route in routes]
+
+
+def _own_routes(service: Service, table: Table) -> list[Route]:
+    return [
+        Route(host, path, service.name)
+        for host in services.hosts([service])
+        for path in dict.fromkeys((service.health_path, *service.smoke_test))
+        if services.row_of(table, host, path) == service.name
+    ]
 
 
 def public_urls(table: Table) -> dict[str, list[str]]:

@@ -36,7 +36,7 @@ def summarize(plan: Plan) -> list[Line]:
         lines.append(("release", f"{plan.release.commit or 'this'} will be the first release"))
     elif not plan.deploys:
         lines.append(("release", "unchanged"))
-    lines += [*_settings(plan), *_steps(plan), *_redis(plan)]
+    lines += [*_settings(plan), *_steps(plan), *_verification(plan), *_redis(plan)]
     if plan.rollback_to:
         lines += _rollback(plan, plan.rollback_to)
     if plan.reverts_drift:
@@ -107,6 +107,16 @@ def _migrations(plan: Plan) -> Iterator[Line]:
         is_certain = job in replace(plan, built=same_images | plan.release.digests).migrations
         condition = "" if is_certain else " if the build changes its image"
         yield "migration", f"preDeploy of {job.row} will run{condition}{when}"
+
+
+def _verification(plan: Plan) -> Iterator[Line]:
+    if plan.restarts and plan.verify_seconds:
+        canary = (
+            f", starting with a canary of {plan.canary}" if plan.canary in plan.restarts else ""
+        )
+        yield "verify", f"new pods will be observed for {plan.verify_seconds} s{canary}"
+    elif plan.restarts:
+        yield "verify", "skipped"
 
 
 def _redis(plan: Plan) -> Iterator[Line]:

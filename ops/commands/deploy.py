@@ -14,13 +14,12 @@ from honeydue.release.dangers import dangers
 from honeydue.release.history import History
 from honeydue.release.summary import summarize
 from ops.cluster.consent import Live, require_consent, show_dangers, ways_to_proceed
-from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
+from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.engine import variables
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply
 from ops.release.apply import Outcome
-from ops.release.canary import choose_primary, with_canary
 from ops.release.commits import choose_commits
 from ops.release.preview import losses, show_preview
 from ops.release.rollback import both_options, plan_for, run_rollback
@@ -34,7 +33,6 @@ Service = Annotated[
 ]
 NoRollback = Annotated[bool, typer.Option("--no-rollback", help="Do not go back after a failure.")]
 NoBackup = Annotated[bool, typer.Option("--no-backup", help="Take no backup before the release.")]
-Canary = Annotated[bool, typer.Option("--canary", help="Ask after the primary's first new pod.")]
 
 app = Commands()
 
@@ -47,14 +45,13 @@ def deploy(
     service: Service = "",
     no_rollback: NoRollback = False,
     no_backup: NoBackup = False,
-    canary: Canary = False,
+    no_verify: NoVerify = False,
     dry_run: DryRun = False,
     yes: Yes = False,
     allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
 ) -> Outcome:
     """Release a commit, with your settings. If it fails, the last good release comes back."""
-    canary_row = choose_primary(stack) if canary and not dry_run else ""
     commits = choose_commits(stack, service, commit)
     title = f"deploy {next(iter(commits.values()), 'the settings')}"
     if not dry_run:
@@ -65,11 +62,13 @@ def deploy(
         f"--service {service}": service,
         "--no-rollback": no_rollback,
         "--no-backup": no_backup,
+        "--no-verify": no_verify,
     }
     command = " ".join(filter(None, ["ops deploy", commit, *filter(flags.get, flags)]))
 
     say(f"{title}, on the stack {stack.name}", "bold")
-    with stack.draft() as draft, variables(**{mode.NO_BACKUP: "1"} if no_backup else {}):
+    skipped = {mode.NO_BACKUP: no_backup, mode.NO_VERIFY: no_verify}
+    with stack.draft() as draft, variables(**{name: "1" for name in skipped if skipped[name]}):
         draft.settings.write(commits)
         steps = show_preview(draft)
         found = [*dangers(live.plan(draft)), *losses(steps)]
@@ -79,7 +78,7 @@ def deploy(
         require_vendors(draft, [step.type for step in steps])
 
         with apply.locked(draft, title, live):
-            outcome = _release(draft, title, canary_row, no_rollback=no_rollback)
+            outcome = _release(draft, title, no_rollback=no_rollback)
             _write_settings(stack, commits, outcome)
             return outcome
 
@@ -90,15 +89,14 @@ def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
         raise OpsError(what, "record what runs: pulumi up; or run the same with --no-rollback")
 
 
-def _release(draft: Stack, title: str, canary_row: str, *, no_rollback: bool) -> Outcome:
-    """Run `up`, and go back after a failure. An empty `canary_row` means no canary."""
+def _release(draft: Stack, title: str, *, no_rollback: bool) -> Outcome:
+    """Run `up`, and roll back after a failure."""
     if pending_types(draft.backend.state()):
         complete_state(draft)
     before = draft.releases()
     clock = Clock()
     try:
-        with with_canary(draft.connect(), canary_row):
-            apply.run_up(draft, title, clock)
+        apply.run_up(draft, title, clock)
     except UpdateError as error:
         if no_rollback or len(draft.releases().unfinished) <= len(before.unfinished):
             raise

@@ -64,4 +64,4 @@ def _details(revision: Revision) -> Iterator[str]:
             yield f"{label}: {', '.join(names)}"
     if revision.went_live:
         yield "partly rolled out"
-    yield from revision.notes
+    yield from filter(None, [revision.verification, *revision.notes])

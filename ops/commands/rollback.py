@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from textwrap import indent
 from typing import Annotated
 
@@ -17,7 +18,7 @@ from honeydue.release.plan import Plan
 from honeydue.release.rollback import choose_target, with_people
 from honeydue.release.summary import render, summarize
 from ops.cluster.consent import Live, require_consent
-from ops.command import AllowDanger, BreakLock, Commands, DryRun, StackOption, Yes
+from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.failures import UpdateError
 from ops.pulumi.stack import Stack
 from ops.release import apply
@@ -41,6 +42,7 @@ def rollback(
     release: Wanted = None,
     *,
     code_only: CodeOnly = False,
+    no_verify: NoVerify = False,
     dry_run: DryRun = False,
     yes: Yes = False,
     allow_danger: AllowDanger = False,
@@ -54,6 +56,7 @@ def rollback(
     if live.history.unfinished and not release:  # A rollback resumes with its original option.
         code_only |= live.history.unfinished[-1].code_only
     plan = plan_for(stack, live, target, code_only=code_only)
+    plan = replace(plan, no_verify=no_verify or plan.no_verify)
 
     title = _show_plan(stack, live, plan, target)
     found = dangers(plan)

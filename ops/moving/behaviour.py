@@ -80,7 +80,7 @@ def of_the_old_cluster(
     for host in hosts:
         paths = {"/", *(rule.path for rule in rules if rule.host in (host, ""))}
         paths |= {route.path for route in middlewares.chains(table) if route.host == host}
-        paths |= {row.healthcheck for row in table.values() if host in services.hosts([row])}
+        paths |= {row.health_path for row in table.values() if host in services.hosts([row])}
         wanted += [host + path for path in sorted(paths)]
     with ThreadPoolExecutor(4) as pool:
         replies = dict(zip(wanted, pool.map(as_a_user, wanted), strict=True))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from enum import IntEnum
 
 from pulumi.automation.events import EngineEvent
@@ -12,6 +13,7 @@ from honeydue.clients import traffic
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import mode
 from honeydue.errors import OpsError
+from honeydue.health import Counts
 from honeydue.release import smoke_test
 from honeydue.release.history import History
 from ops.cluster.consent import Live
@@ -101,10 +103,13 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
     history = stack.releases()
     line = f"Production runs {history.deployed}"
     line += "." if outcome == Outcome.DONE else ", the same release as before."
+    if history.next_number != before.next_number and history.revisions[-1].verification:
+        line += f" {history.revisions[-1].verification}."
     with suppress(OpsError):
-        if requests := traffic.requests(stack.connect(), clock.began):
-            failed = sum(request.failed for request in requests)
-            line += f" Meanwhile {failed} of {len(requests)} requests got a server error."
+        seconds = (datetime.now(UTC) - clock.began).total_seconds()
+        counts = Counts.of(traffic.read(stack.connect(), seconds).requests)
+        if counts.errors:
+            line += f" During this command, users got {counts}."
     if failing := _failing_urls(stack, before, history):
         line += stack.addressed(f" {failing[0]} does not work. Next: ops status")
         outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED

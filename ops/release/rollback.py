@@ -24,7 +24,7 @@ _HETZNER: Final = "**hcloud:index/**"
 def plan_for(stack: Stack, live: Live, target: Revision, *, code_only: bool = False) -> Plan:
     """Return the plan of a rollback to this revision. Raises OpsError."""
     plan = plan_rollback(stack.name, live.history, target, code_only=code_only)
-    return replace(plan, drifts=live.drifts)
+    return replace(plan, drifts=live.drifts, no_verify=mode.is_set(mode.NO_VERIFY))
 
 
 def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
@@ -33,6 +33,7 @@ def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
     options = {
         mode.COMMAND: str(plan.command),
         mode.ROLLBACK: str(plan.rollback_to.number),
+        mode.NO_VERIFY: str(plan.no_verify),
         mode.CODE_ONLY: str(plan.code_only),
     }
     with stack.draft(empty=True) as draft, variables(**options):

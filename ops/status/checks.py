@@ -10,6 +10,7 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
+from honeydue import health
 from honeydue.clients import traffic
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import (
@@ -248,7 +249,10 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """An application can be broken behind its health check."""
-    logged = traffic.requests(cluster, datetime.now(UTC) - timedelta(minutes=5))
+    logged, is_complete = traffic.read(cluster, 5 * 60)
+    if not is_complete and any(service.hosts for service in snapshot.table.values()):
+        cause = "Traefik's access log could not be read on every node"
+        yield Finding("requests", "not checked", "", cause, "", unknown=True)
     at_least = "+" if len(logged) >= traffic.MOST else ""
     for row, own in traffic.by_row(logged, snapshot.table).items():
         errors = sum(request.failed for request in own)
@@ -256,14 +260,13 @@ def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     yield from _failing_rows(snapshot, logged)
 
 
-def _failing_rows(snapshot: Snapshot, logged: Sequence[traffic.Request]) -> Iterator[Line]:
+def _failing_rows(snapshot: Snapshot, logged: Sequence[health.Request]) -> Iterator[Line]:
     living = [pod for pod in snapshot.objects.pods if not is_terminating(pod)]
     for service in (name for name, row in snapshot.table.items() if row.hosts):
         pods = [pod for pod in living if label(pod) == service]
-        requests = traffic.answered_by(pods, logged)
-        failed = sum(request.failed for request in requests)
-        if failed >= max(5, len(requests) / 20):
-            cause = f"{failed} of {len(requests)} requests failed in the last five minutes"
+        counts = health.Counts.of(traffic.served_by(pods, logged))
+        if health.users_get_errors(counts):
+            cause = f"{counts} in the last five minutes"
             yield Finding(service, "users get errors", "", cause, _for_a_broken(service, snapshot))
 
 
@@ -275,14 +278,14 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     # Nobody here knows whether another machine's command, or a run of Pulumi, still works on it.
     is_unsure = bool(running or (pending_types(snapshot.state) and not snapshot.operation))
     # A paused Deployment has a finding of its own.
-    drifts = [drift for drift in snapshot.drifts if drift.fields != ["spec.paused"]]
+    drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
     for drift in drifts[:_MOST_DRIFTS]:
         finding = _drifted(drift)
         yield replace(finding, fix=fix, unknown=is_unsure)
         if finding.critical:
             fix = ""
     if more := drifts[_MOST_DRIFTS:]:
-        yield Finding(f"{len(more)} more objects", "not as declared", "", "", "", unknown=is_unsure)
+        yield Finding(f"{len(more)} more objects", "out of sync", "", "", "", unknown=is_unsure)
 
 
 def _fix_for_drift(snapshot: Snapshot) -> str:
@@ -293,7 +296,8 @@ def _fix_for_drift(snapshot: Snapshot) -> str:
 
 def _drifted(drift: Drift) -> Finding:
     symptom = _symptom(drift)
-    critical = symptom != "scaled by hand" or not drift.live["spec"]["replicas"]
+    is_harmless = symptom in ("scaled by hand", "out of sync") and drift.kind == "Deployment"
+    critical = not (is_harmless and drift.live["spec"]["replicas"])
     cause = str(drift)
     if symptom == "changed by hand" and drift.kind == "Deployment":
         cause += ". If you have undone a bad release, run `rollback` instead"
@@ -310,7 +314,7 @@ def _symptom(drift: Drift) -> str:
     symptoms = {"spec.replicas": "scaled by hand", "spec.suspend": "job has stopped"}
     if drift.is_manual and len(drift.fields) == 1 and drift.fields[0] in symptoms:
         return symptoms[drift.fields[0]]
-    return "changed by hand" if drift.is_manual else "not as declared"
+    return "changed by hand" if drift.is_manual else "out of sync"
 
 
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:

@@ -14,6 +14,7 @@ KINDS: Final[Mapping[str, str]] = {
     "ok": "it works",
     "pull-fails": "the registry has no such image",
     "crashes": "it ends with exit code 1 soon after each start",
+    "exits": "it is ready, and exits with code 1 after SECONDS",
     "never-ready": "its readiness probe answers 503 for ever",
     "answers-500": "its health check and its first page work, and all else answers 500",
     "slow": "its startup probe fails for SECONDS, and a Job of it takes as long",

@@ -251,6 +251,11 @@ class Pod:
                 log.write_bytes(stamped(panic))
                 self._wait(CRASH_SECONDS)
                 return 1
+            case "exits" if not is_job:
+                container.becomes(runs, started=True, ready=True)
+                self._wait(failure.seconds)
+                log.write_bytes(stamped(b"fatal: this commit exits after a while\n"))
+                return 1
             case "never-ready" if not is_job:
                 self._tell("Warning", "Unhealthy", f"Readiness {_SAYS_503}")
                 container.becomes(runs, started=True)

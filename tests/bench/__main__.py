@@ -29,6 +29,7 @@ from rehearsal.tools.binaries import PULUMI_VERSION
 from tests.production.operator import OPS, Operator
 from tests.production.test_table import templates
 from tests.production.test_upgrade import take_version_2
+from tests.production.user import User
 
 ROUNDS: Final = 3
 PREVIEW: Final = ("pulumi", "preview", "--expect-no-changes")
@@ -56,8 +57,9 @@ Each figure is a ratio of two wall times from the same session, and a median of 
 | that preview with 5 managers and 10 agents | the one with 3 managers | **{nodes}** |
 | that preview with 30 services | the one with 3 | **{services}** |
 | that preview with 2,000 revisions | the one with a few | **{history}** |
-| `ops deploy` of a change in the api | `docker buildx build` and `kubectl` by hand | **{deploy}** |
-| `ops rollback` of that change | `kubectl rollout undo` | **{rollback}** |
+| `ops deploy --no-verify` of a change in the api | buildx and `kubectl` | **{deploy}** |
+| that deploy, verified for 60 s at 3 requests a second | the one without | **{verified}** |
+| `ops rollback --no-verify` of that change | `kubectl rollout undo` | **{rollback}** |
 
 Each of the 27 other services has a port, and every third one a host.
 
@@ -144,10 +146,10 @@ def rollback_against_by_hand(operator: Operator) -> float:
     by_hand = f"{kubectl} undo deployment/api; {kubectl} status deployment/api"
     for _ in range(ROUNDS):
         change_the_api(operator)
-        operator.must(*OPS, "deploy", "--yes")
+        operator.must(*OPS, "deploy", "--yes", "--no-verify")
         undo = seconds(operator, "sh", "-ec", by_hand)
         operator.must("sh", "-ec", by_hand)  # A second undo brings the new release again.
-        ratios.append(seconds(operator, *OPS, "rollback", "--yes") / undo)
+        ratios.append(seconds(operator, *OPS, "rollback", "--yes", "--no-verify") / undo)
     return median(ratios)
 
 
@@ -164,7 +166,7 @@ def deploy_against_by_hand(operator: Operator) -> float:
         change_the_api(operator)
         return seconds(operator, *command)
 
-    by_ops = median(release(*OPS, "deploy", "--yes") for _ in range(ROUNDS))
+    by_ops = median(release(*OPS, "deploy", "--yes", "--no-verify") for _ in range(ROUNDS))
     image = templates(operator)["api"]["spec"]["containers"][0]["image"].partition("@")[0]
     password = base64.b64encode(f"{gitea.USER}:{gitea.PASSWORD}".encode()).decode()
     credentials = json.dumps({"auths": {image.partition("/")[0]: {"auth": password}}})
@@ -172,6 +174,19 @@ def deploy_against_by_hand(operator: Operator) -> float:
     by_hand = median(release("sh", "-ec", script) for _ in range(ROUNDS))
     operator.must(*OPS, "repair", "--yes")
     return by_ops / by_hand
+
+
+def verified_against_unverified(operator: Operator) -> float:
+    def deploy(*options: str) -> float:
+        change_the_api(operator)
+        return seconds(operator, *OPS, "deploy", "--yes", *options)
+
+    operator.edit("honeydue:verifySeconds", lambda _: "60")
+    with User(operator).requesting(["/"], per_second=3):
+        ratio = median(deploy() / deploy("--no-verify") for _ in range(ROUNDS))
+    operator.edit("honeydue:verifySeconds", lambda _: "0")
+    operator.up()
+    return ratio
 
 
 def measure(operator: Operator, folder: Path) -> str:
@@ -185,6 +200,7 @@ def measure(operator: Operator, folder: Path) -> str:
         "preview": partial(preview_against_empty, folder=folder / "empty"),
         "history": long_history_against_short,
         "deploy": deploy_against_by_hand,
+        "verified": verified_against_unverified,
         "services": thirty_services_against_three,
         "nodes": more_nodes_against_three,
     }

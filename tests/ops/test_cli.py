@@ -55,7 +55,7 @@ def ops(*words: str, folder: Path, **variables: str) -> subprocess.CompletedProc
 def test_help_suggestions_and_completion_work_in_any_folder(tmp_path: Path) -> None:
     (tmp_path / "ops").mkdir()  # The application may have a folder of that name.
     (tmp_path / "ops/__init__.py").touch()
-    assert "--canary" in ops("deploy", "-h", folder=tmp_path).stdout
+    assert "--no-verify" in ops("deploy", "-h", folder=tmp_path).stdout
     assert cli.COMMANDS["database"] in ops("database", "-h", folder=tmp_path).stdout
     assert "Did you mean 'deploy'?" in ops("deplyo", folder=tmp_path).stderr
     assert "Did you mean 'restart'?" in ops("nodes", "restrt", folder=tmp_path).stderr

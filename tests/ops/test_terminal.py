@@ -25,18 +25,6 @@ with terminal.waiting("Pulumi makes its preview") as describe:
     terminal.say("| [/red] :smile: of a pod")
 print(terminal.table(["a", "b"], [["[red]long", "x"]]))
 """
-QUESTION: Final = """
-import builtins, time
-from ops import terminal
-
-def answer_slowly(prompt):
-    print(prompt, flush=True)
-    time.sleep(2 * terminal.SPINNER_SECONDS)
-
-builtins.input = answer_slowly
-with terminal.waiting("Pulumi makes its preview"):
-    terminal.read_line("Go on?")
-"""
 POD: Final = "| [/red] :smile: of a pod"
 TABLE: Final = ["a          b", "[red]long  x"]
 
@@ -69,8 +57,3 @@ def test_a_terminal_shows_the_wait_with_a_bar_and_takes_no_text_for_markup() -> 
     output = on_a_terminal(WAIT)
     for shown in ("Pulumi makes its preview", "━", "api: 1 of 2 ready [bold]", POD, *TABLE):
         assert shown in output
-
-
-def test_a_wait_does_not_draw_over_a_question() -> None:
-    _, after_the_question = on_a_terminal(QUESTION).split("Go on?")
-    assert "Pulumi" not in after_the_question

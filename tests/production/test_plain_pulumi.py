@@ -88,7 +88,7 @@ def test_a_preview_says_how_to_release_a_commit_and_up_backs_up_before_it_migrat
     ):
         assert re.search(line, preview)
     text = said(operator, *UP)
-    assert re.search(r"(?s)api: \d of 2 ready.*Production runs revision 2", text)
+    assert re.search(r"(?s)api: new pods: \d of 2 ready.*Production runs revision 2", text)
     assert "planted" not in preview + text
     jobs = objects(operator, "jobs")
     backup = jobs.pop("database-backup-now")
@@ -145,7 +145,7 @@ def test_after_ctrl_c_a_rollback_applies_the_deployed_release(operator: Operator
     pods = templates(operator)
     set_commit(operator, "api", "never-ready")
     with operator.terminal(*UP) as terminal:
-        terminal.wait_for("api: 0 of 2 ready")
+        terminal.wait_for("api: new pods: 0 of 2 ready; Readiness probe failed")
         terminal.process.send_signal(signal.SIGINT)
         assert terminal.process.wait(300)
     said(operator, *ROLLBACK)

@@ -6,6 +6,7 @@ Each test goes on from the one before.
 from __future__ import annotations
 
 import re
+import signal
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -15,11 +16,14 @@ from typing import Any, Final
 
 import pytest
 
+from rehearsal import images
+from rehearsal.home import Home
 from rehearsal.kubelet.router import missing_for_policies
 from rehearsal.registry.service import why_not
 from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP
 from tests.production.test_table import ROLLBACK, SERVICES, change, objects, said
+from tests.production.test_verification import expect_a_rejected_canary
 from tests.production.user import User
 
 pytestmark = [pytest.mark.images, pytest.mark.gate]
@@ -125,6 +129,31 @@ def test_a_failed_change_leaves_the_old_pods_their_ports(operator: Operator) -> 
         assert "7432: connect: connection refused" in said(operator, *UP, code=1)
         said(operator, *ROLLBACK)
     assert [answer for answer in answers if answer[1] != 200] == []
+
+
+def test_a_canary_rejects_a_real_container_and_keeps_the_only_old_pod(operator: Operator) -> None:
+    change(operator, {"api": {"replicas": 1}})
+    home = Home(operator.home)
+    source = images.app_folder(home) / "api/main.go"
+    broken = 'http.Error(w, "broken", 500)'
+    source.write_text(source.read_text().replace('fmt.Fprintln(w, "honeyDue")', broken))
+    images.commit(home, "Break the first page")
+    operator.must("pulumi", "config", "set", "honeydue:release", images.release(home))
+    assert "listens at" in expect_a_rejected_canary(operator, "/")
+    said(operator, *ROLLBACK)
+
+
+def test_a_waiting_rollout_shows_the_messages_of_both_kinds_of_probe(operator: Operator) -> None:
+    wrong_port = {"environment": {"PORT": "3001"}}
+    change(operator, {"panel": wrong_port, "jobs": {"healthcheck": ["CMD", "/missing"]}})
+    with operator.terminal(*UP) as terminal:
+        text = terminal.wait_for("connection refused")
+        if "Startup probe errored" not in text:
+            terminal.wait_for("Startup probe errored")
+        terminal.process.send_signal(signal.SIGINT)
+        assert terminal.process.wait(300)
+    (file,) = re.findall("are saved in (.*)", said(operator, *ROLLBACK))
+    assert "connection refused" in Path(file).read_text()
 
 
 def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(

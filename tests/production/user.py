@@ -81,6 +81,25 @@ class User:
             over.set()
             thread.join()
 
+    @contextmanager
+    def requesting(self, paths: list[str], *, per_second: float) -> Iterator[list[int]]:
+        """Request these paths of the API in turn. Yield the list that collects the statuses."""
+        statuses: list[int] = []
+        over = threading.Event()
+
+        def request() -> None:
+            with self.browser("api.honeydue.test") as browser:
+                while not over.wait(1 / per_second):
+                    statuses.append(browser.get(paths[len(statuses) % len(paths)]).status_code)
+
+        thread = threading.Thread(target=request)
+        thread.start()
+        try:
+            yield statuses
+        finally:
+            over.set()
+            thread.join()
+
     def statuses(self, times: int = 3, host: str = "api.honeydue.test") -> set[int]:
         """Of several requests, since the edge takes another node each time."""
         return {self.ask(host).status_code for _ in range(times)}

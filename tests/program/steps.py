@@ -32,10 +32,14 @@ class Steps:
         replacements = {
             "application.database_runs.back_up": lambda *_: self.note("backup") or "1234abcd",
             "application.pre_deploy.run": lambda _, job, __: self.note(job.name),
-            "application.rollout.wait": lambda _, name, __: self._roll_out(name),
+            "application.rollout.wait": lambda _, name, *__: self._roll_out(name),
             "application.rollout.observed": lambda *_: typed(Deployment, {}),
             "application.rollout.start_all_pods": lambda *_: self.note("all pods at once"),
             "release.smoke_test.run": lambda *_: self.note("smoke test"),
+            "release.revert.generations": lambda _: {},
+            "release.canary.is_possible": lambda *_: True,
+            "release.canary.run": lambda *_: self.note("canary"),
+            "release.verification.Verification.finish": lambda *_: self.note("observation") or "",
             "release.succession.make_room": lambda _, row, *__: self.note(f"room for {row.name}"),
             "release.succession.retire": lambda *_: self.note("retirement"),
             "release.pruning.prune_cluster": lambda *_: self.note("pruning"),
@@ -45,6 +49,9 @@ class Steps:
         for name in (
             "application.rollout.require_no_singleton_on_lost_node",
             "clients.jobs.wait_for_pre_deploy",
+            "release.canary.abort",
+            "release.evidence.save",
+            "release.verification.Verification.start",
             "release.smoke_test.failing_urls",
             "release.succession.predecessors",
         ):

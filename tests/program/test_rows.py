@@ -6,6 +6,7 @@ from typing import Any
 
 import pulumi
 import pulumi_kubernetes as k8s
+import pytest
 
 from honeydue.clients.kubernetes import FIELD_OWNER
 from honeydue.images.images import request
@@ -140,3 +141,13 @@ def test_a_row_has_an_entrypoint_a_context_and_a_second_port_for_its_callers() -
     assert not reaches("worker", "api", 4434, change)
     build = recording.named("release").inputs["create"]
     assert '"context": "web", "dockerfile": "web/Dockerfile"' in build
+
+
+@pytest.mark.parametrize(
+    "given", [["sh", "-c", "ping"], ["CMD", "sh", "-c", "ping"], ["CMD-SHELL", "ping"]]
+)
+def test_a_health_check_command_restarts_a_worker_but_not_its_migration(given: list[str]) -> None:
+    change = row("worker", healthcheck=given, preDeploy=["migrate"])
+    for probe in ("startupProbe", "readinessProbe", "livenessProbe"):
+        assert container("worker", change)[probe]["exec"] == {"command": ["sh", "-c", "ping"]}
+    assert "Probe" not in str(declared(change).named("workloads-worker-pre-deploy").inputs)

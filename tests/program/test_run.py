@@ -26,8 +26,9 @@ MIGRATES: Final = row("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")
 ORDER: Final = [
     *("release", "backup", "revision-prepared", "api-pre-deploy"),
-    *("workloads-api", "api is ready", "room for worker", "workloads-worker", "worker is ready"),
-    *("smoke test", "revision-finished", "retirement", "pruning"),
+    *("workloads-api", "canary", "api is ready"),
+    *("room for worker", "workloads-worker", "worker is ready"),
+    *("smoke test", "observation", "revision-finished", "retirement", "pruning"),
 ]
 
 
@@ -70,7 +71,16 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # the SDK's tasks
 @pytest.mark.parametrize(
-    "failing", ["backup", "api-pre-deploy", "api is ready", "worker is ready", "smoke test"]
+    "failing",
+    [
+        "backup",
+        "api-pre-deploy",
+        "canary",
+        "api is ready",
+        "worker is ready",
+        "smoke test",
+        "observation",
+    ],
 )
 def test_nothing_follows_a_step_that_fails(monkeypatch: pytest.MonkeyPatch, failing: str) -> None:
     steps = Steps(failing)

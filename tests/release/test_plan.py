@@ -11,6 +11,7 @@ import pytest
 from honeydue.config import messages, sides
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
+from honeydue.health import Counts
 from honeydue.release.dangers import dangers
 from honeydue.release.history import KEPT
 from honeydue.release.plan import Plan
@@ -20,7 +21,7 @@ from tests.release.production import FIRST, PASSWORD, SIGNATURE, USERS, Producti
 
 INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),
-    *("protect", "move", "operator", "cluster", "k3s", "database.backups"),
+    *("protect", "move", "operator", "cluster", "k3s", "database.backups", "verifySeconds"),
     *("dns.zoneId", "dns.zone", "dns.ssl", "dns.clientLimit", "dns.adminEmails"),
 }
 DERIVED: Final = {"images"}
@@ -223,3 +224,23 @@ def test_the_advice_after_a_failed_rollback_has_the_backup_before_the_first_migr
         "pulumi config set honeydue:release aaaaaaa",
         "ops database restore backup2 honeydue_before_2",
     ]
+
+
+def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
+    production = after({}, {"release": "bbbbbbb"})
+    plan = production.plan(edited(FIRST, {"release": "ccccccc"}))
+    assert (plan.canary, plan.verify_seconds) == ("api", 60)
+    for observed in (Production().plan(FIRST), production.plan_rollback()):
+        assert (observed.canary, observed.verify_seconds) == (None, 60)
+    turned_off = production.plan(edited(FIRST, {"verifySeconds": "0"}))
+    for skipped in (replace(plan, no_verify=True), replace(plan, command="rebuild"), turned_off):
+        assert (skipped.canary, skipped.verify_seconds) == (None, 0)
+
+
+def test_a_retry_is_not_compared_with_the_errors_of_its_first_attempt() -> None:
+    healthy, broken = {"api": Counts(0, 100)}, {"api": Counts(50, 100)}
+    bad = edited(FIRST, {"release": "badbad0"})
+    failed = after({}).run(after({}).plan(bad), "fails halfway")
+    production = Production(failed.history.with_results(baseline=healthy))
+    assert production.plan(bad).baseline(broken) == healthy
+    assert production.plan_rollback().baseline(broken) == broken

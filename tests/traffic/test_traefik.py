@@ -20,7 +20,7 @@ import httpx
 import pytest
 import yaml
 
-from honeydue.clients import traffic
+from honeydue import health
 from honeydue.k3s.releases import CARRIED
 from honeydue.kubernetes import traefik_values as kubernetes_values
 from honeydue.kubernetes.traefik_values import dynamic_configuration, traefik_values
@@ -238,9 +238,9 @@ def test_traefik_closes_an_idle_connection_before_the_pod_does(
 def test_only_errors_of_the_application_count_and_no_upload_that_its_sender_breaks_off(
     tmp_path: Path,
 ) -> None:
-    def logged() -> list[traffic.Request]:
+    def logged() -> list[health.Request]:
         lines = (tmp_path / "access.log").read_text().splitlines()
-        return [*traffic.read("\n".join(line for line in lines if '"PUT"' in line))]
+        return [*health.read_access_log("\n".join(line for line in lines if '"PUT"' in line))]
 
     broken = [
         *("Content-Length: 100\r\n\r\n", "Content-Length: 100\r\n\r\n12345"),

@@ -1,0 +1,73 @@
+"""Explains a failed release, and saves its pods' logs and events before the pods are removed."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Final
+
+from lightkube.resources.core_v1 import Event, Node, Pod
+
+from honeydue import health
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.local_files import save_file
+from honeydue.clients.log_lines import last_log_lines, masking
+from honeydue.clients.objects import container_statuses, created, is_true, label, name_of, node_of
+from honeydue.errors import OpsError
+
+LOG_LINES: Final = 2000
+"""Per container."""
+PODS: Final = 5
+"""Per service. The newest are saved."""
+
+
+def explain(
+    cluster: Cluster, what: str, pods: Sequence[Pod], requests: Collection[health.Request] = ()
+) -> OpsError:
+    """Return an error with the failing paths and the first pod's last lines. Secrets are masked."""
+    mask = masking(cluster)
+    paths = health.failing_paths(requests)
+    lines = [what, *(f"{count} failed: {mask(path)[:120]}" for path, count in paths[:5])]
+    if paths[5:]:
+        lines.append(f"and {len(paths) - 5} more paths")
+    lines += [
+        f"| {line}" for pod in pods[:1] for line in last_log_lines(cluster, name_of(pod), mask, 5)
+    ]
+    return OpsError("\n  ".join(lines))
+
+
+def save(cluster: Cluster, stack: str, names: Collection[str]) -> Path | None:
+    """Write the events and logs of these workloads to a file that only this user can read.
+
+    Secrets are masked. Return None if there is no pod. Raises OpsError and OSError.
+    """
+    # A request for a log on an unreachable node would time out.
+    lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
+    pods = [pod for pod in cluster.all(Pod) if node_of(pod) not in lost]
+    pods = [pod for name in sorted(names) for pod in _newest(pods, name)]
+    if not pods:
+        return None
+    events = cluster.all(Event)
+    with ThreadPoolExecutor(8) as pool:
+        text = "\n".join(pool.map(lambda pod: "\n".join(_describe(cluster, pod, events)), pods))
+    return save_file(f"{stack}-pods.log", "\n".join(map(masking(cluster), text.split("\n"))))
+
+
+def _newest(pods: Sequence[Pod], name: str) -> list[Pod]:
+    return sorted((pod for pod in pods if label(pod) == name), key=created, reverse=True)[:PODS]
+
+
+def _describe(cluster: Cluster, pod: Pod, events: Sequence[Event]) -> Iterator[str]:
+    name = name_of(pod)
+    yield f"=== pod {name}, created {created(pod)} {health.pod_failure(pod.to_dict())}"
+    yield "--- events"
+    for event in events:
+        if event.involvedObject.name == name:
+            yield f"{event.lastTimestamp or event.eventTime} {event.reason}: {event.message}"
+    for container in container_statuses(pod):
+        for previous in ("true", "false") if container.restartCount else ("false",):
+            when = ", before its last restart" if previous == "true" else ""
+            yield f"--- container {container.name} ({container.image}){when}"
+            options = {"container": container.name, "previous": previous, "timestamps": "true"}
+            yield cluster.log(name, tailLines=LOG_LINES, **options)

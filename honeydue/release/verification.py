@@ -1,0 +1,197 @@
+"""Verifies the new pods of a release: the canary, and the observation of each changed service.
+
+The rules are in honeydue/health.py. This module collects their inputs, and keeps the time.
+"""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from pathlib import Path
+from threading import Lock
+from typing import Final
+
+import pulumi
+from lightkube.resources.apps_v1 import Deployment
+from lightkube.resources.core_v1 import Pod
+
+from honeydue import health
+from honeydue.application import rollout
+from honeydue.clients import traffic
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import is_in_canary
+from honeydue.clients.objects import filled, has_ended, is_terminating, is_true, label, uid_of
+from honeydue.clients.waiting import Report
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.health import Counts
+from honeydue.release import canary, evidence
+from honeydue.release.plan import Plan
+
+BASELINE_SECONDS: Final = 300
+POLL_SECONDS: Final = 1
+
+
+@dataclass
+class _Observation:
+    """The new pods of one service."""
+
+    pods: list[Pod] = field(default_factory=list)
+    since: float | None = None
+    """When the first of them was seen ready, by the monotonic clock."""
+    exits: dict[str, int] = field(default_factory=dict)
+    """Pod UID → its number of exits when it was first seen ready."""
+
+
+class Verification:
+    """The verification of one run. Methods raise OpsError when the release is bad."""
+
+    def __init__(self, cluster: Cluster, plan: Plan) -> None:
+        self.baseline: Mapping[str, Counts] = {}
+        """Service → its requests in the minutes before the release."""
+        self._cluster = cluster
+        self._plan = plan
+        self._period = plan.verify_seconds
+        self._observations: dict[str, _Observation] = {}
+        self._earlier_pods: set[str] = set()
+        self._changed = {job.name for job in plan.migrations}
+        self._evidence: Path | None = None
+        self._lock = Lock()
+        self._checked_at = 0.0
+
+    def start(self, report: Report) -> None:
+        """End the canary of an interrupted run, and measure the baseline. Call it first."""
+        plan = self._plan
+        # A run that recorded its own failure has saved its evidence already.
+        is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
+        is_suspect = plan.rollback_to or plan.history.unfinished
+        if is_suspect and not is_saved and (file := self._save({*plan.restarts})):
+            pulumi.log.warn(f"The logs and events of the replaced pods are saved in {file}")
+        for deployment in self._cluster.all(Deployment) if plan.history.unfinished else ():
+            if is_in_canary(deployment):
+                report(f"{label(deployment)}: removing the canary of the interrupted run")
+                canary.abort(self._cluster, label(deployment))
+        if self._period:
+            self._measure_baseline()
+
+    def _measure_baseline(self) -> None:
+        pods = [pod for pod in self._cluster.all(Pod) if not is_terminating(pod)]
+        self._earlier_pods = {*map(uid_of, pods)}
+        logged = traffic.read(self._cluster, BASELINE_SECONDS).requests
+        measured = {}
+        for name, service in self._plan.settings.services.items():
+            if service.hosts:
+                own = traffic.served_by([pod for pod in pods if label(pod) == name], logged)
+                measured[name] = health.baseline(own, datetime.now(UTC))
+        self.baseline = self._plan.baseline(measured)
+
+    # During the rollouts
+
+    def roll_out(self, name: str, report: Report) -> Deployment:
+        """Return the Deployment when it is rolled out. Its observation continues."""
+        self._changed.add(name)
+        if self._period and name in self._plan.settings.services:
+            self._observations[name] = _Observation()
+        if self._plan.canary == name and canary.is_possible(self._cluster, name):
+            self._run_canary(name, report)
+        return rollout.wait(self._cluster, name, report, self._check_regularly)
+
+    def _run_canary(self, name: str, report: Report) -> None:
+        try:
+            canary.run(self._cluster, name, self._period, report, self._check_regularly)
+        except OpsError as error:
+            self.save_evidence()
+            outcome = "The old pods could not be restored."
+            with suppress(OpsError):
+                if canary.abort(self._cluster, name):
+                    outcome = f"The new pod was removed, and the old pods of {name} are serving."
+            raise OpsError(f"{error.what}\n  {outcome}", error.fix) from None
+
+    def _check_regularly(self) -> None:
+        """Check all observed services. The concurrent rollouts share this work."""
+        with self._lock, suppress(NoAnswerError):
+            if time.monotonic() - self._checked_at >= POLL_SECONDS:
+                self._check_pods()
+                self._checked_at = time.monotonic()
+
+    def _check_pods(self) -> None:
+        for name, observation in [*self._observations.items()]:
+            observation.pods, _ = rollout.new_and_old_pods(self._cluster, name)
+            for pod in observation.pods:
+                if is_true(pod, "Ready"):
+                    observation.since = observation.since or time.monotonic()
+                    observation.exits.setdefault(uid_of(pod), health.exit_count(pod.to_dict()))
+                earlier = observation.exits.get(uid_of(pod))
+                if earlier is not None and (failure := health.pod_failure(pod.to_dict(), earlier)):
+                    what = f"{name}: a new pod {failure} during the observation"
+                    raise evidence.explain(self._cluster, what, [pod])
+
+    # After the smoke test
+
+    def finish(self, report: Report) -> str:
+        """Observe each service for the rest of its period. Return what was verified."""
+        if not self._period:
+            return "Verification was skipped" if self._plan.deploys else ""
+        self._check_pods()
+        self._observations = {n: one for n, one in self._observations.items() if self._is_new(one)}
+        if not self._observations:
+            return "No service has new pods to verify"
+        while (left := self._seconds_left()) > 0:
+            names = ", ".join(self._observations)
+            report(f"observing {names} for at most {math.ceil(left / 10) * 10} more seconds")
+            time.sleep(min(POLL_SECONDS, left))
+            self._check_regularly()
+        self._check_pods()
+        results = "; ".join(f"{name}: {self._judge(name)}" for name in self._observations)
+        return f"Observed for {self._period} s: {results}"
+
+    def _is_new(self, observation: _Observation) -> bool:
+        """Return False if there is no pod, or if the deployed release has kept its pods."""
+        kept = set() if self._plan.changes_the_release else self._earlier_pods
+        return any(uid_of(pod) not in kept for pod in observation.pods)
+
+    def _seconds_left(self) -> float:
+        latest = max(observation.since or 0 for observation in self._observations.values())
+        return latest + self._period - time.monotonic()
+
+    def _judge(self, name: str) -> str:
+        observation = self._observations[name]
+        pods = [pod for pod in observation.pods if not has_ended(pod)]
+        if unready := [pod for pod in pods if not is_true(pod, "Ready")]:
+            probe = rollout.probe_failure(self._cluster, unready)
+            what = f"{name}: a new pod is no longer ready\n  {probe}".strip()
+            raise evidence.explain(self._cluster, what, unready)
+        if not pods:
+            raise OpsError(f"{name}: its new pods were removed during the observation")
+        if not self._plan.settings.services[name].hosts:
+            return "no restarts"
+        return self._judge_traffic(name, pods, time.monotonic() - filled(observation.since))
+
+    def _judge_traffic(self, name: str, pods: list[Pod], seconds: float) -> str:
+        log = traffic.read(self._cluster, seconds)
+        requests = traffic.served_by(pods, log.requests)
+        counts = Counts.of(requests)
+        before = self.baseline.get(name, Counts())
+        if health.errors_have_risen(requests, before):
+            what = f"{name}: errors have risen to {counts}, from {before} before the release"
+            raise evidence.explain(self._cluster, what, pods, requests)
+        if health.users_get_errors(counts):
+            pulumi.log.warn(f"{name} had {counts}, but no lasting rise. Next: ops status")
+        if not log.is_complete:
+            return f"{counts}, but not every access log could be read"
+        return health.describe_traffic(counts)
+
+    # After a failure
+
+    def save_evidence(self) -> Path | None:
+        """Save the logs and events of the changed workloads, once. Return the file."""
+        self._evidence = self._evidence or self._save({*self._changed})
+        return self._evidence
+
+    def _save(self, names: set[str]) -> Path | None:
+        with suppress(OpsError, OSError):  # A full disk must not prevent a rollback.
+            return evidence.save(self._cluster, self._plan.settings.stack, names) if names else None
+        return None

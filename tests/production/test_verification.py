@@ -1,0 +1,112 @@
+"""The canary and the observation of a plain `pulumi up`, with requests through the real Traefik.
+
+Each test continues from the previous one. test_pod_network.py has a canary with real containers.
+"""
+
+from __future__ import annotations
+
+import re
+import signal
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from tests.production.operator import OPS, Operator
+from tests.production.test_plain_pulumi import KUBECTL, SET, UP, fails, set_commit, small_production
+from tests.production.test_table import ROLLBACK, change, objects, said, templates
+from tests.production.user import User
+
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
+
+
+@pytest.fixture(autouse=True)
+def _put_back() -> None:
+    """These tests have their own production."""
+
+
+@pytest.fixture(scope="module")
+def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
+    yield from small_production(tmp_path_factory.mktemp("verification"), api_replicas=3)
+
+
+def expect_a_rejected_canary(operator: Operator, path: str) -> str:
+    """Run `up` while a user sends three requests a second. Return its output."""
+    user, pods = User(operator), templates(operator)
+    with user.requesting([f"{path}?token=in-the-query"], per_second=3) as statuses:
+        text = fails(operator)
+    print(statuses.count(500), "of", len(statuses), "requests failed")
+    assert re.search(rf"(?s)the canary was rejected.*\d+ failed: {path}\n +\| ", text)
+    assert "in-the-query" not in text
+    assert 3 <= len(statuses) - statuses.count(200) <= 15
+    assert templates(operator) == pods
+    assert {user.ask("api.honeydue.test", path=path).status_code for _ in range(8)} == {200}
+    return text
+
+
+def test_a_release_that_fails_behind_its_health_check_is_rejected_each_time(
+    operator: Operator,
+) -> None:
+    set_commit(operator, "api", "answers-500")
+    for _ in range(2):
+        assert "DANGER" not in expect_a_rejected_canary(operator, "/api/tasks/")
+
+
+@pytest.mark.parametrize("recovery", ["rollback", "up"])
+def test_an_interrupted_canary_is_reported_and_recovered(operator: Operator, recovery: str) -> None:
+    set_commit(operator, "api", "ok", str(len(recovery)))
+    pods = templates(operator)
+    operator.must(*SET, "honeydue:verifySeconds", "600")
+    with User(operator).requesting(["/"], per_second=3):
+        if recovery == "up":
+            operator.kill_at("api: canary:", *UP)
+            operator.must("pulumi", "cancel", "--yes")
+        else:
+            with operator.terminal(*UP) as terminal:
+                terminal.wait_for("api: canary:")
+                terminal.process.send_signal(signal.SIGINT)
+                assert terminal.process.wait(300)
+    assert "api: paused for a canary" in said(operator, *OPS, "status", code=1)
+    operator.must(*SET, "honeydue:verifySeconds", "5")
+    text = said(operator, *(UP if recovery == "up" else ROLLBACK))
+    assert ("api: too little traffic to judge" in text) == (recovery == "up")
+    assert (templates(operator) == pods) == (recovery == "rollback")
+    assert not objects(operator, "deployments")["api"]["spec"].get("paused")
+
+
+def test_a_worker_that_exits_after_its_rollout_fails_and_leaves_its_log(operator: Operator) -> None:
+    operator.must(*SET, "honeydue:verifySeconds", "60")
+    set_commit(operator, "worker", "exits", "25")
+    text = fails(operator)
+    assert "worker: a new pod exited with code 1 during the observation" in text
+    assert "Verification was skipped" in said(operator, *ROLLBACK, "--no-verify")
+    file = Path(re.findall("logs and events: (.*)", text)[-1])
+    assert "fatal: this commit exits after a while" in file.read_text()
+    assert file.stat().st_mode & 0o077 == 0
+    operator.must(*SET, "honeydue:verifySeconds", "5")
+    operator.rehearsal("behave", "worker", "ok")
+
+
+def test_an_extra_smoke_test_path_protects_a_quiet_production(operator: Operator) -> None:
+    set_commit(operator, "api", "answers-500", "1")
+    change(operator, {"api": {"smokeTest": ["/api/tasks/"]}})
+    assert re.search("the smoke test failed: https://.*/api/tasks/: 500", fails(operator))
+    change(operator, {"api": {"smokeTest": []}})
+    assert "Verification was skipped" in operator.up(HONEYDUE_NO_VERIFY="1")
+
+
+def test_a_release_passes_with_the_same_ten_percent_of_errors_as_before(operator: Operator) -> None:
+    set_commit(operator, "api", "answers-500", "2")
+    with User(operator).requesting(["/api/tasks/"] * 4 + ["/"] * 36, per_second=10):
+        text = said(operator, *UP)
+    assert re.search(r"Production runs .* api: [1-9]\d* errors in \d+ requests", text)
+    assert "errors in" in operator.revisions()[-1]["verification"]
+
+
+def test_a_worker_that_is_stopped_during_the_canary_stays_stopped(operator: Operator) -> None:
+    operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
+    with operator.terminal(*UP) as terminal:
+        terminal.wait_for("api: new pods")
+        operator.must(*KUBECTL, "scale", "deploy/worker", "--replicas=0")
+        terminal.wait_for("worker was changed manually during this run")
+    assert objects(operator, "deployments")["worker"]["spec"]["replicas"] == 0
