@@ -60,7 +60,7 @@ def test_a_command_line_needs_neither_gnu_s_tools_nor_bash_4(name: str) -> None:
 @pytest.mark.parametrize("page", TYPED)
 def test_what_the_documentation_says_can_be_pasted_into_zsh(page: str) -> None:
     """There a comment is more arguments, and * ? [ outside of quotes must fit a file."""
-    for line in re.sub(r"(?<=jq -r )'[^']*'", "", TYPED[page]).splitlines():
+    for line in re.sub(r"\bjq [-\w: ]*'[^']*'", "", TYPED[page]).splitlines():
         bare = re.sub(r"'[^']*'|\"[^\"]*\"", "", line)
         assert not re.search(r"(^|\s)#|[*?\[]", bare), line
 

@@ -26,10 +26,9 @@ class RedisSettings(Section):
 
 
 AFTER_A_DATABASE_SWITCH: Final = (
-    "Redis still holds ids from the old database, so a session or a queued task can point at "
-    "another user.",
-    "Empty it right after the switch. That loses its sessions, caches, and queued and scheduled "
-    "tasks:",
+    "A restored database reuses ids that Redis still holds, so a session or a queued task can",
+    "point at another user. If this one is restored, empty Redis right after the switch.",
+    "That loses its sessions, caches, and queued and scheduled tasks:",
     "  kubectl -n honeydue exec deploy/redis -- redis-cli FLUSHALL",
 )
 """The lines of a warning."""

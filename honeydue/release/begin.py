@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import cast, get_args
 
@@ -23,7 +23,7 @@ from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
 from honeydue.images.checkout import Checkout
-from honeydue.release import drift, rollback, store, upgrade
+from honeydue.release import drift, revert, rollback, store, upgrade
 from honeydue.release.dangers import dangers
 from honeydue.release.history import Action, History
 from honeydue.release.plan import Plan
@@ -37,6 +37,7 @@ class Inspection:
     drifts: Sequence[drift.Drift] = ()
     unavailable: Collection[str] = ()
     """In a rollback, the Deployments without an available pod."""
+    generations: revert.Generations = field(default_factory=dict)
     is_complete: bool = True
     """False if the cluster was unreachable."""
 
@@ -150,9 +151,10 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
         return Inspection()
     try:
         _respect_lock(cluster)
+        generations = revert.generations(cluster) if plan.reverts_drift else {}
         deployments = cluster.all(Deployment) if plan.rollback_to else []
         down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
-        return Inspection(drift.compare(cluster, state.objects(), expected), down)
+        return Inspection(drift.compare(cluster, state.objects(), expected), down, generations)
     except NoAnswerError as error:
         pulumi.log.warn(f"could not compare the cluster with the state: {error.what}")
         return Inspection(is_complete=False)

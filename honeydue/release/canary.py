@@ -89,7 +89,8 @@ def _compare(
         with suppress(NoAnswerError):
             log = traffic.read(cluster, now - read_at + 5)  # The set drops the overlap.
             logged.update(one for one in log.requests if not since or one.at >= since)
-            read_at = now
+            read_at = now if log.is_complete else read_at
+            new_pods, old_pods = rollout.new_and_old_pods(cluster, name)  # A pod may be replaced.
         requests = traffic.served_by(new_pods, logged)
         new = Counts.of(requests)
         old = Counts.of(traffic.served_by(old_pods, logged))
@@ -99,7 +100,12 @@ def _compare(
     if verdict == "reject":
         what = f"{name}: the canary was rejected: the new pod had {new}, the old pods had {old}"
         raise evidence.explain(cluster, what, new_pods, requests)
-    report(f"{name}: the canary was promoted: {health.describe_traffic(new)}")
+    if not _ready_since(new_pods):
+        raise evidence.explain(cluster, f"{name}: the canary is no longer ready", new_pods)
+    result = (
+        health.describe_traffic(new) if read_at == now else "not every access log could be read"
+    )
+    report(f"{name}: the canary was promoted: {result}")
 
 
 def abort(cluster: Cluster, name: str) -> bool:

@@ -25,10 +25,11 @@ def dangers(plan: Plan) -> list[Danger]:
     if not history.current:
         return []
     found = [*_rolled_back_commits(plan, history.current), *_manual_changes(plan)]
+    found += _live_without_a_rollout(plan)
     # A rollback of the code keeps the newest live settings by definition.
     for revision in history.live[-1:] if plan.code_only else history.live:
         live = history.release_of(revision)
-        found += _returning_secrets(plan, revision)
+        found += _returning_secrets(plan, revision, changes.ENCRYPTED)
         found += _database_changes(live, plan.release)
         found += map(Danger, _lost_protections(live, plan.release))
         removed = sorted(live.hosts - plan.release.hosts)
@@ -37,7 +38,7 @@ def dangers(plan: Plan) -> list[Danger]:
     if had_backups and not plan.settings.database.backups:
         found.append(Danger("the database backups will be removed"))
     if plan.rollback_to:
-        found += _fixes_that_a_rollback_lacks(plan)
+        found += [*_lost_fixes(plan), *_targeted_changes(plan)]
     return [*dict.fromkeys(found)]
 
 
@@ -48,10 +49,11 @@ def _rolled_back_commits(plan: Plan, deployed: Release) -> Iterator[Danger]:
             continue
         has_own_repository = plan.settings.services[name].repository
         running = deployed.commits.get(name) if has_own_repository else deployed.commit
+        is_usable = running and running not in rolled_back
         option = f" --service {name}" if has_own_repository else ""
         yield Danger(
             f"commit {commit} was rolled back, and will be deployed again",
-            f"to deploy only the settings: ops deploy {running}{option}" if running else "",
+            f"to deploy only the settings: ops deploy {running}{option}" if is_usable else "",
         )
 
 
@@ -66,13 +68,19 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
         yield Danger(f"a manual change to {drift.name} will be reverted: {drift}", alternative)
 
 
-def _fixes_that_a_rollback_lacks(plan: Plan) -> Iterator[Danger]:
-    """Yield the changes that are in no release, and that the drift no longer shows."""
+def _lost_fixes(plan: Plan) -> Iterator[Danger]:
+    """Yield the fixes that a rollback would lose, although they are no longer drift."""
     still_drifted = {drift.name for drift in plan.reverted_changes}
     for revision in plan.history.unfinished:
         names = sorted({*revision.reverted} - still_drifted)
         if names and not revision.rollback_to:
             yield Danger(f"{', '.join(names)} will lack the manual change that {revision} reverted")
+    for name in plan.settings.services:
+        if plan.changes.get(f"{SERVICES}.{name}.replicas", [None])[0] == 0:
+            yield Danger(f"{name} was stopped with `replicas: 0`, and will be started again")
+
+
+def _targeted_changes(plan: Plan) -> Iterator[Danger]:
     for revision in reversed(plan.history.revisions):
         if revision.action != "targeted":
             break
@@ -81,13 +89,27 @@ def _fixes_that_a_rollback_lacks(plan: Plan) -> Iterator[Danger]:
                 yield Danger(f"the targeted change to {name} will be reverted")
 
 
-def _returning_secrets(plan: Plan, live: Revision) -> Iterator[Danger]:
+def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
+    """Traefik uses a route's new password as soon as its Secret is updated."""
+    names = {name for one in plan.settings.services.values() for name in one.middleware_secrets}
+    passwords = tuple(f"{changes.SECRETS}.{name}" for name in names)
+    for revision in plan.history.unfinished:
+        if revision.release in plan.history.releases:
+            yield from _returning_secrets(plan, revision, passwords)
+        elif plan.rollback_to and (settings := sorted({*revision.changed} - {"release"})):
+            # An earlier version of this program stored only the names.
+            yield Danger(
+                f"{revision} may have applied {', '.join(settings)}, which will be reverted"
+            )
+
+
+def _returning_secrets(plan: Plan, live: Revision, paths: tuple[str, ...]) -> Iterator[Danger]:
     history = plan.history
     used = (one for one in history.revisions if one.has_succeeded or one.went_live)
     earlier = history.releases_of(one for one in used if one.number < live.number)
     changed = changes.difference(history.release_of(live).settings, plan.release.settings)
     for path, new in changed.items():
-        is_a_secret = path.startswith(changes.ENCRYPTED) and new is not None
+        is_a_secret = path.startswith(paths) and new is not None
         if is_a_secret and any(changes.value(old.settings, path) == new for old in earlier):
             yield Danger(f"{changes.short_name(path)} will return to an earlier value")
 

@@ -51,6 +51,8 @@ class Revision(Stored):
     verification: str = ""
     went_live: bool = False
     """The run did not succeed, but a service has completely rolled it out."""
+    interrupted: bool = False
+    """It was still pending when the next revision began."""
     resources: tuple[str, ...] = ()
     failing_urls: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
@@ -91,6 +93,11 @@ class History(Stored):
         return [one for one in self.revisions if one.release in self.releases and one.has_succeeded]
 
     @property
+    def is_full(self) -> bool:
+        """True once each new release pushes the oldest one out."""
+        return len({revision.release for revision in self.targets}) >= KEPT
+
+    @property
     def deployed(self) -> Revision | None:
         """The last revision that deployed a release successfully."""
         newest_first = reversed(self.revisions)
@@ -119,14 +126,14 @@ class History(Stored):
 
     @property
     def rolled_back_commits(self) -> set[str]:
-        """The commits that the operator has rolled back, and has not deployed since."""
+        """The commits that the operator has begun to roll back, and has not deployed since."""
         rolled_back: set[str] = set()
         recent: set[str] = set()
         for revision in self.revisions:
             own = {*revision.commits.values()}
+            if revision.release and revision.action == "rollback":
+                rolled_back |= recent - own
             if revision.release and revision.has_succeeded:
-                if revision.action == "rollback":
-                    rolled_back |= recent
                 rolled_back -= own
                 recent.clear()
             recent |= own
@@ -159,6 +166,7 @@ class History(Stored):
         earlier = self
         if self.revisions and self.revisions[-1].status == "pending":
             earlier = self.failed("the run was interrupted, or a build or a provider failed")
+            earlier = earlier.with_results(interrupted=True)
         return self.model_copy(update={"revisions": [*earlier.revisions, revision]})
 
     def with_results(self, **results: Any) -> History:
@@ -191,7 +199,8 @@ class History(Stored):
         history = self.with_results(status="deployed", went_live=False)
         for old in self.revisions:
             if old.status == "deployed" and (new.release or not old.release):
-                is_left = new.rollback_to and old.release not in (None, new.release)
+                is_other = old.release not in (None, new.release)
+                is_left = is_other and new.rollback_to not in (None, old.number)
                 status = "rolled-back" if is_left else "superseded"
                 history = history._updated([old.number], status=status)
         return history._without_old_releases()

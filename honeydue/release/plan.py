@@ -137,7 +137,9 @@ class Plan:
     @property
     def canary(self) -> str | None:
         """The service whose rollout will pause after one new pod."""
-        if not (self.verify_seconds and self._is_new_release):
+        # A canary would prolong the time in which users write to two databases.
+        has_same_database = {one.database for one in self.history.live} == {self.release.database}
+        if not (self.verify_seconds and self._is_new_release and has_same_database):
             return None
         for name, service in self.settings.services.items():
             if service.primary and service.hosts and service.replicas and not service.singleton:
@@ -146,21 +148,31 @@ class Plan:
 
     @property
     def _is_new_release(self) -> bool:
-        return bool(self.history.current) and self.changes_the_release and not self.rollback_to
+        return self.changes_the_release and not self.rollback_to
 
     @property
-    def _failed_attempts(self) -> list[Revision]:
-        """What these have broken must not become the standard for a retry, or it would pass."""
-        return self.history.unfinished if self.changes_the_release and not self.rollback_to else []
+    def affects_the_schema(self) -> bool:
+        """True if an unverified migration may have broken services that keep their pods."""
+        return bool(self.migrations) or any(one.migrations for one in self.history.unfinished)
 
     def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
-        """Return the URLs whose errors will not fail this run."""
-        return next((one.failing_before for one in self._failed_attempts), tuple(failing_now))
+        """Return the URLs whose errors will not fail this run.
+
+        What a failed deploy has broken must not become the standard for a retry, or it would pass.
+        """
+        if self.history.unfinished and self._is_new_release:
+            return self.history.unfinished[0].failing_before
+        return tuple(failing_now)
 
     def baseline(self, measured_now: dict[str, Counts]) -> dict[str, Counts]:
-        """Return the requests of each service with which its new pods will be compared."""
-        earlier = (one.baseline for one in self._failed_attempts if one.went_live or one.migrations)
-        return measured_now | next(earlier, {})
+        """Return the requests of each service with which its new pods will be compared.
+
+        A retry, and a rollback across a migration, must be as good as before the failed deploy.
+        """
+        for revision in self.history.unfinished:
+            if revision.migrations or (revision.went_live and self._is_new_release):
+                return measured_now | revision.baseline
+        return measured_now
 
     # The revision
 

@@ -76,9 +76,8 @@ def _in_use(cluster: Cluster) -> str:
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
     """Delete the images that neither a kept release nor the cluster uses. Raises OpsError."""
     reader = read_only_credentials(settings)
-    kept = {revision.release for revision in history.targets}
     # With fewer releases, or during a move, nobody knows whose the other images are.
-    if not reader or not settings.registry or settings.move or len(kept) < KEPT:
+    if not reader or not settings.registry or settings.move or not history.is_full:
         return
     registry = replace(reader, token=settings.registry.token.get_secret_value())
     releases = history.releases.values()

@@ -20,7 +20,6 @@ from honeydue.application.ingress import TRAEFIK_SECONDS
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import APPLY, FIELD_OWNER, name_in
 from honeydue.clients.objects import metadata, name_of
-from honeydue.config.services import Service
 from honeydue.errors import OpsError
 from honeydue.release.drift import AS_PULUMI, Drift, is_foreign, writers
 
@@ -69,13 +68,12 @@ def generations(cluster: Cluster) -> Generations:
     return {(type(one), name_of(one)): metadata(one).generation for one in workloads}
 
 
-def require_unchanged(cluster: Cluster, service: Service, earlier: Generations) -> None:
+def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
     """Stop before an update overwrites a manual change that the summary did not list."""
-    kind: Any = CronJob if service.schedule else Deployment
-    if generation := earlier.get((kind, service.name)):
-        live = cluster.find(kind, service.name)
-        if not live or metadata(live).generation != generation:
-            what = f"{service.name} was changed manually during this run, and was left as it is"
+    now = generations(cluster) if earlier else {}
+    for (kind, name), generation in earlier.items():
+        if now.get((kind, name)) != generation:
+            what = f"{name} was changed manually during this run, and was left as it is"
             raise OpsError(what, "rerun the command; its summary will list that change")
 
 

@@ -66,8 +66,24 @@ def later_schema_changes(history: History, target: int, database: str) -> list[R
 
     Without a `preDeploy`, those are the ones whose new images needed a backup.
     """
-    later = [one for one in history.revisions if one.number > target and one.database == database]
+    later = [one for one in _after(history, target) if one.database == database]
     return [one for one in later if one.migrations] or [one for one in later if one.backup]
+
+
+def _after(history: History, target: int) -> Iterator[Revision]:
+    """Return the later revisions. A rollback keeps the newer schema, so start at its target."""
+    for revision in reversed(history.revisions):
+        if revision.number == target:
+            target = revision.rollback_to or target
+    return (revision for revision in history.revisions if revision.number > target)
+
+
+def failed_rollback(history: History, target: Revision) -> Revision | None:
+    """Return the last rollback to this target, if it failed and nothing has succeeded since."""
+    for revision in reversed(history.unfinished):
+        if revision.rollback_to == target.number:
+            return revision if revision.status == "failed" and not revision.interrupted else None
+    return None
 
 
 def recovery(history: History) -> str:
@@ -75,13 +91,13 @@ def recovery(history: History) -> str:
     if not (history.unfinished and history.deployed):
         return "ops status"
     target = choose_target(history)
-    failed = [one for one in history.unfinished if one.rollback_to == target.number]
-    if not failed or failed[-1].status == "pending":
+    if not (failed := failed_rollback(history, target)):
         return "ops rollback"
     options = ["commit a fix, then deploy it: ops deploy"]
-    if target.release != history.deployed.release:
-        options.append(f"or return to {history.deployed}: ops rollback {history.deployed.number}")
-    for revision in later_schema_changes(history, target.number, failed[-1].database)[:1]:
+    deployed = history.deployed
+    if target.release != deployed.release and not failed_rollback(history, deployed):
+        options.append(f"or return to {deployed}: ops rollback {deployed.number} --allow-danger")
+    for revision in later_schema_changes(history, target.number, failed.database)[:1]:
         options += _restore_advice(history, target, revision)
     return "\n       ".join(options)
 
@@ -90,7 +106,8 @@ def _restore_advice(history: History, target: Revision, migrated: Revision) -> I
     if not migrated.backup:
         yield f"or restore a backup from before the migration of {migrated}: ops database"
         return
-    yield f"or restore the database as it was before {migrated}, which loses all later writes:"
+    time = migrated.time[:16].replace("T", " ")
+    yield f"or restore the backup before {migrated}, which loses all writes since {time} UTC:"
     # With the new images still in the settings, the switch would migrate the restored database.
     old = history.release_of(target).settings
     images: dict[str, Any] = {}

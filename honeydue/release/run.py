@@ -41,8 +41,8 @@ from honeydue.release.verification import Verification
 _FULL_RUN: Final = "run `pulumi up` without other options"
 _INCOMPLETE: Final = "a resource failed or was skipped, so nothing in the cluster was changed"
 _UNPREPARED: Final = (
-    "no service was changed: this release needs its backup or its migration first, and a resource "
-    "that they may need failed or was skipped"
+    "the release in your settings was not deployed: it needs its backup or its migration first, "
+    "and a resource was skipped or failed. Targeted infrastructure changes have been applied"
 )
 
 
@@ -121,6 +121,7 @@ class ReleaseRun:
                 rollout.require_no_singleton_on_lost_node(self._cluster, name)
         if not self._inspection.is_complete:
             begin.require_no_drift(self._cluster, self._expected)
+        revert.require_unchanged(self._cluster, self._inspection.generations)
         self._verification.start(report)
         self._drifts = revert.prepare(self._cluster, plan.drifts)
         self._generations = revert.generations(self._cluster)
@@ -147,7 +148,7 @@ class ReleaseRun:
                 self._built = replace(self._plan, built=await value_of(digests))
                 await self._revert_drift(resources)
             elif self._plan.takes_a_backup or self._plan.migrations:
-                raise OpsError(_UNPREPARED, _FULL_RUN)
+                raise OpsError(_UNPREPARED, f"only if you want to deploy it too, {_FULL_RUN}")
             backup = await self._steps.run(self._take_backup) if self._plan.deploys else ""
             migrations = tuple(job.row for job in self._built.migrations)
             await self._recorder.prepare(
@@ -172,8 +173,8 @@ class ReleaseRun:
         except OpsError as error:
             raise OpsError(
                 f"no service was changed, because the backup failed: {error.what}",
-                f"{error.fix}\n       Without a backup: {mode.NO_BACKUP}=1 pulumi up; "
-                "or: ops deploy --no-backup",
+                f"{error.fix or 'ops status'}\n       Without a backup: "
+                f"{mode.NO_BACKUP}=1 pulumi up; or: ops deploy --no-backup",
             ) from None
 
     # Migration
@@ -212,7 +213,8 @@ class ReleaseRun:
         """Check for a new manual change, and stop a renamed service's predecessor."""
 
         def work(report: Report) -> None:
-            revert.require_unchanged(self._cluster, row, self._generations)
+            own = {key: number for key, number in self._generations.items() if key[1] == row.name}
+            revert.require_unchanged(self._cluster, own)
             if not self._plan.deploys or not (row.singleton or row.schedule):
                 return
             old = succession.predecessors(self._cluster, row, self._plan.settings.services)

@@ -115,6 +115,8 @@ def _verification(plan: Plan) -> Iterator[Line]:
             f", starting with a canary of {plan.canary}" if plan.canary in plan.restarts else ""
         )
         yield "verify", f"new pods will be observed for {plan.verify_seconds} s{canary}"
+    elif plan.affects_the_schema and plan.verify_seconds:
+        yield "verify", f"errors will be observed for {plan.verify_seconds} s"
     elif plan.restarts:
         yield "verify", "skipped"
 

@@ -45,6 +45,7 @@ def _revision(old: Mapping[str, Any], number: int) -> Revision:
         status="pending",
         changed=tuple(map(changes.short_name, old["changed"])),
         commit=old.get("commit", ""),
+        commits={"application": old["commit"]} if old.get("commit") else {},
         rollback_to=old.get("rollbackTo"),
         code_only=old["codeOnly"],
         failing_before=old.get("failingBefore", ()),

@@ -16,6 +16,7 @@ from threading import Lock
 from typing import Final
 
 import pulumi
+from lightkube.models.core_v1 import PodSpec
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Pod
 
@@ -37,8 +38,11 @@ POLL_SECONDS: Final = 1
 
 @dataclass
 class _Observation:
-    """The new pods of one service."""
+    """The current pods of one service."""
 
+    template: PodSpec | None
+    has_new_pods: bool = True
+    """If False, only its errors are judged."""
     pods: list[Pod] = field(default_factory=list)
     since: float | None = None
     """When the first of them was seen ready, by the monotonic clock."""
@@ -82,10 +86,9 @@ class Verification:
         self._earlier_pods = {*map(uid_of, pods)}
         logged = traffic.read(self._cluster, BASELINE_SECONDS).requests
         measured = {}
-        for name, service in self._plan.settings.services.items():
-            if service.hosts:
-                own = traffic.served_by([pod for pod in pods if label(pod) == name], logged)
-                measured[name] = health.baseline(own, datetime.now(UTC))
+        for name in self._public_services:
+            own = traffic.served_by([pod for pod in pods if label(pod) == name], logged)
+            measured[name] = health.baseline(own, datetime.now(UTC))
         self.baseline = self._plan.baseline(measured)
 
     # During the rollouts
@@ -94,7 +97,7 @@ class Verification:
         """Return the Deployment when it is rolled out. Its observation continues."""
         self._changed.add(name)
         if self._period and name in self._plan.settings.services:
-            self._observations[name] = _Observation()
+            self._observations[name] = _Observation(self._template(name))
         if self._plan.canary == name and canary.is_possible(self._cluster, name):
             self._run_canary(name, report)
         return rollout.wait(self._cluster, name, report, self._check_regularly)
@@ -106,9 +109,14 @@ class Verification:
             self.save_evidence()
             outcome = "The old pods could not be restored."
             with suppress(OpsError):
-                if canary.abort(self._cluster, name):
+                if self._template(name) != self._observations[name].template:
+                    outcome = "The manual change was kept, and the rollout is still paused."
+                elif canary.abort(self._cluster, name):
                     outcome = f"The new pod was removed, and the old pods of {name} are serving."
             raise OpsError(f"{error.what}\n  {outcome}", error.fix) from None
+
+    def _template(self, name: str) -> PodSpec | None:
+        return filled(self._cluster.get(Deployment, name).spec).template.spec
 
     def _check_regularly(self) -> None:
         """Check all observed services. The concurrent rollouts share this work."""
@@ -120,7 +128,9 @@ class Verification:
     def _check_pods(self) -> None:
         for name, observation in [*self._observations.items()]:
             observation.pods, _ = rollout.new_and_old_pods(self._cluster, name)
-            for pod in observation.pods:
+            if self._template(name) != observation.template:
+                raise OpsError(f"{name} was changed manually before it was verified")
+            for pod in observation.pods if observation.has_new_pods else ():
                 if is_true(pod, "Ready"):
                     observation.since = observation.since or time.monotonic()
                     observation.exits.setdefault(uid_of(pod), health.exit_count(pod.to_dict()))
@@ -135,8 +145,7 @@ class Verification:
         """Observe each service for the rest of its period. Return what was verified."""
         if not self._period:
             return "Verification was skipped" if self._plan.deploys else ""
-        self._check_pods()
-        self._observations = {n: one for n, one in self._observations.items() if self._is_new(one)}
+        self._choose_services()
         if not self._observations:
             return "No service has new pods to verify"
         while (left := self._seconds_left()) > 0:
@@ -147,6 +156,22 @@ class Verification:
         self._check_pods()
         results = "; ".join(f"{name}: {self._judge(name)}" for name in self._observations)
         return f"Observed for {self._period} s: {results}"
+
+    def _choose_services(self) -> None:
+        """Keep those that have new pods. After a migration, add all others that serve users."""
+        self._check_pods()
+        self._observations = {n: one for n, one in self._observations.items() if self._is_new(one)}
+        if self._plan.affects_the_schema:
+            # The migration finished before the first rollout began.
+            starts = filter(None, (one.since for one in self._observations.values()))
+            since = min(starts, default=time.monotonic())
+            for name in self._public_services:
+                kept = _Observation(self._template(name), since=since, has_new_pods=False)
+                self._observations.setdefault(name, kept)
+
+    @property
+    def _public_services(self) -> list[str]:
+        return [name for name, service in self._plan.settings.services.items() if service.hosts]
 
     def _is_new(self, observation: _Observation) -> bool:
         """Return False if there is no pod, or if the deployed release has kept its pods."""
@@ -160,15 +185,19 @@ class Verification:
     def _judge(self, name: str) -> str:
         observation = self._observations[name]
         pods = [pod for pod in observation.pods if not has_ended(pod)]
+        if observation.has_new_pods:
+            self._require_ready(name, pods)
+        if name not in self._public_services:
+            return "no restarts"
+        return self._judge_traffic(name, pods, time.monotonic() - filled(observation.since))
+
+    def _require_ready(self, name: str, pods: list[Pod]) -> None:
+        if not pods:
+            raise OpsError(f"{name}: its new pods were removed during the observation")
         if unready := [pod for pod in pods if not is_true(pod, "Ready")]:
             probe = rollout.probe_failure(self._cluster, unready)
             what = f"{name}: a new pod is no longer ready\n  {probe}".strip()
             raise evidence.explain(self._cluster, what, unready)
-        if not pods:
-            raise OpsError(f"{name}: its new pods were removed during the observation")
-        if not self._plan.settings.services[name].hosts:
-            return "no restarts"
-        return self._judge_traffic(name, pods, time.monotonic() - filled(observation.since))
 
     def _judge_traffic(self, name: str, pods: list[Pod], seconds: float) -> str:
         log = traffic.read(self._cluster, seconds)

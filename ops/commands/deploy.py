@@ -12,6 +12,7 @@ from honeydue.config.changes import IMAGES, Change
 from honeydue.errors import OpsError
 from honeydue.release.dangers import dangers
 from honeydue.release.history import History
+from honeydue.release.rollback import failed_rollback, recovery
 from honeydue.release.summary import summarize
 from ops.cluster.consent import Live, require_consent, show_dangers, ways_to_proceed
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
@@ -113,9 +114,13 @@ def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
 
 def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
     """Apply the deployed release again, unless that is dangerous."""
-    report(OpsError(error.what, "" if error.fix == "ops rollback" else stack.addressed(error.fix)))
+    is_generic = error.fix == recovery(stack.releases())
+    report(OpsError(error.what, "" if is_generic else stack.addressed(error.fix)))
     live = Live.of(stack)
     target = live.history.targets[-1]
+    if failed_rollback(live.history, target):
+        what = f"the deploy was not rolled back, because a rollback to {target} has already failed"
+        raise OpsError(what, recovery(live.history))
     plan = replace(plan_for(stack, live, target), command="auto-rollback")
     if found := dangers(plan):
         say(f"\nA rollback to {target} needs your decision:", "bold")

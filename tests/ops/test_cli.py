@@ -20,7 +20,7 @@ def test_wrong_usage_and_refusals_have_their_codes(capsys: pytest.CaptureFixture
     assert cli.main(["deploy", "--no-such-option"]) == 2
     assert cli.main(["nodes", "--stack", "test", "restart"]) == 2  # it would take another stack
     assert cli.main(["rollback", "9999999", "--yes"]) == 1
-    assert "no release is recorded" in capsys.readouterr().err
+    assert "no deploy has succeeded" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize("error", [OpsError("Hetzner refuses"), OSError("disk"), KeyError("bug")])

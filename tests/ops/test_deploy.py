@@ -255,6 +255,8 @@ def test_without_a_rollback_or_after_a_failed_one_the_release_is_unfinished(
     stack.fake.ends["aaaaaaa"] = "fails"
     with pytest.raises(OpsError, match="the rollback failed too"):
         deploy(stack, "badbad0", yes=True)
+    with pytest.raises(OpsError, match=r"(?s)has already failed.*ops database restore backup2"):
+        deploy(stack, "badbad0", yes=True)
 
 
 def test_a_url_that_failed_before_causes_no_rollback_and_no_success(stack: FakeStack) -> None:

@@ -50,6 +50,7 @@ class Steps:
             "application.rollout.require_no_singleton_on_lost_node",
             "clients.jobs.wait_for_pre_deploy",
             "release.canary.abort",
+            "release.verification.Verification._template",
             "release.evidence.save",
             "release.verification.Verification.start",
             "release.smoke_test.failing_urls",

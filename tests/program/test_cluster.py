@@ -127,7 +127,7 @@ def test_a_drained_node_has_no_pod_of_a_service_and_a_new_traefik(
     assert [pod["metadata"]["name"] for pod in fake_cluster.pods] == ["api-2"]
     assert fake_cluster.asked[0] == (
         "PATCH",
-        "/api/v1/nodes/honeydue-1",
+        "/api/v1/nodes/honeydue-1?fieldManager=honeydue",
         {"spec": {"unschedulable": True}},
     )
     needed.add("api-2")

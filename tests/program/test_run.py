@@ -46,7 +46,12 @@ def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -
         steps.done.append(resource.name)
         return before.named(left_out).outputs if resource.name == left_out else vendor(resource)
 
-    changes = (EVERYTHING, MIGRATES, COMMIT, env("POSTGRES_DB", "restored"))
+    changes = (
+        EVERYTHING,
+        row("api", preDeploy=["migrate", "up"]),
+        COMMIT,
+        env("EMAIL_PORT", "2525"),
+    )
     return run_anew(monkeypatch, *changes, state=before, outputs=made, steps=steps)
 
 
@@ -63,7 +68,11 @@ def test_a_release_takes_its_steps_in_order_and_is_recorded(
         "revision 1 (237c6b8)",
         "revision 2 (bbbbbbb)",
     ]
-    assert history.revisions[1].changed == ("environment.POSTGRES_DB", "release")
+    assert history.revisions[1].changed == (
+        "environment.EMAIL_PORT",
+        "release",
+        "services.api.preDeploy",
+    )
     assert (history.revisions[1].backup, history.revisions[1].migrations) == ("1234abcd", ("api",))
     assert not history.unfinished
     assert "all pods at once" not in steps.done, "only a rollback may"

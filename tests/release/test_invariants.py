@@ -103,6 +103,9 @@ def run(world: World, plan: Plan, end: End) -> World:
         after = replace(after, outcomes=(*world.outcomes, succeeds))
     if reverts and end not in ("fails", "is killed"):
         after = replace(after, is_stopped=False)
+    if deploys and plan.rollback_to:
+        left = {old["release"] for old in (world.deployed, *world.attempts)} - {wanted["release"]}
+        after = replace(after, rolled_back=world.rolled_back | left)
     if deploys:
         after = succeeded(after, plan) if succeeds else failed(after, wanted, end)
     check_history(world, after)
@@ -115,14 +118,13 @@ def run(world: World, plan: Plan, end: End) -> World:
 
 def succeeded(world: World, plan: Plan) -> World:
     wanted = values(plan.settings.config)
-    left = {old["release"] for old in (world.deployed, *world.attempts) if plan.rollback_to}
     return replace(
         world,
         used=(*world.used, wanted),
         live=1,
         attempts=(),
         passed=world.passed | {len(world.outcomes): wanted},
-        rolled_back=(world.rolled_back | left) - {wanted["release"]},
+        rolled_back=world.rolled_back - {wanted["release"]},
     )
 
 
@@ -137,9 +139,9 @@ def check_history(before: World, after: World) -> None:
     listed = [(revision.number, revision.has_succeeded) for revision in history.revisions]
     assert listed == [*enumerate(after.outcomes, 1)], "1: every run is listed"
     for old, new in zip(before.production.history.revisions, history.revisions, strict=False):
-        assert old == new.model_copy(update={"status": old.status, "notes": old.notes}), (
-            "1: it grows"
-        )
+        assert old == new.model_copy(
+            update=old.model_dump(include={"status", "notes", "interrupted"})
+        ), "1: it grows"
     assert "pending" not in [revision.status for revision in history.revisions[:-1]]
     deployed = [one.number for one in history.targets if one.status == "deployed"]
     assert deployed == [max(after.passed)]

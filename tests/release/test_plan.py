@@ -17,6 +17,7 @@ from honeydue.release.history import KEPT
 from honeydue.release.plan import Plan
 from honeydue.release.rollback import recovery
 from honeydue.release.summary import summarize
+from honeydue.release.upgrade import old_history
 from tests.release.production import FIRST, PASSWORD, SIGNATURE, USERS, Production, edited, scaled
 
 INFRASTRUCTURE: Final = {
@@ -82,6 +83,7 @@ def test_what_a_failed_release_has_broken_is_no_excuse_for_its_second_try() -> N
 def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:
     history = after(*({"release": f"a{n:06}"} for n in range(KEPT + 2))).history
     assert len(history.revisions) == KEPT + 2
+    assert history.is_full
     assert [*history.releases] == [one.number for one in history.targets] == [*range(3, KEPT + 3)]
 
 
@@ -94,6 +96,7 @@ def test_failures_their_rollbacks_and_infrastructure_push_no_target_out() -> Non
         production = production.run(production.plan_rollback())
     assert production.plan_rollback().release.commit == "bbbbbbb"
     assert len(production.history.releases) == 2
+    assert not production.history.is_full
 
 
 def test_the_statuses_of_an_eventful_night() -> None:
@@ -197,7 +200,10 @@ def test_scaling_that_the_settings_adopt_is_not_dangerous() -> None:
     production = replace(after({}), drifts=(scaled("worker", 0),))
     (danger,) = dangers(production.plan(edited(FIRST, {"release": "bbbbbbb"})))
     assert danger.alternative.endswith("--path honeydue:services.worker.replicas 0")
-    assert not dangers(production.plan(edited(FIRST, {"services.worker.replicas": 0})))
+    adopted = production.plan(edited(FIRST, {"services.worker.replicas": 0}))
+    assert not dangers(adopted)
+    (text,) = texts(production.run(adopted, "fails halfway").plan_rollback())
+    assert "will be started again" in text
 
 
 @pytest.mark.parametrize(
@@ -217,10 +223,12 @@ def test_the_advice_after_a_failed_rollback_has_the_backup_before_the_first_migr
     assert "revision 2 (bbbbbbb) ran a migration" in dict(summarize(plan))["migration"]
     assert recovery(production.history) == "ops status"
     assert recovery(production.run(plan, "is killed").history) == "ops rollback"
+    killed = production.run(plan, "is killed").plan(FIRST)
+    assert recovery(killed.targeted(["hcloud:Firewall a"], **SIGNATURE)) == "ops rollback"
     advice = recovery(production.run(plan, "fails").history)
     assert re.findall("(?:ops|pulumi) .*", advice) == [
         "ops deploy",
-        "ops rollback 3",
+        "ops rollback 3 --allow-danger",
         "pulumi config set honeydue:release aaaaaaa",
         "ops database restore backup2 honeydue_before_2",
     ]
@@ -230,7 +238,8 @@ def test_only_a_new_release_after_a_deployed_one_has_a_canary() -> None:
     production = after({}, {"release": "bbbbbbb"})
     plan = production.plan(edited(FIRST, {"release": "ccccccc"}))
     assert (plan.canary, plan.verify_seconds) == ("api", 60)
-    for observed in (Production().plan(FIRST), production.plan_rollback()):
+    switch = production.plan(edited(FIRST, {"environment.POSTGRES_DB": "restored"}))
+    for observed in (Production().plan(FIRST), switch, production.plan_rollback()):
         assert (observed.canary, observed.verify_seconds) == (None, 60)
     turned_off = production.plan(edited(FIRST, {"verifySeconds": "0"}))
     for skipped in (replace(plan, no_verify=True), replace(plan, command="rebuild"), turned_off):
@@ -243,4 +252,40 @@ def test_a_retry_is_not_compared_with_the_errors_of_its_first_attempt() -> None:
     failed = after({}).run(after({}).plan(bad), "fails halfway")
     production = Production(failed.history.with_results(baseline=healthy))
     assert production.plan(bad).baseline(broken) == healthy
-    assert production.plan_rollback().baseline(broken) == broken
+    assert production.plan_rollback().baseline(broken) == healthy, "its migration is still applied"
+    assert production.plan_rollback().affects_the_schema
+    without_migration = Production(production.history.with_results(migrations=()))
+    assert without_migration.plan(bad).baseline(broken) == healthy
+    assert without_migration.plan_rollback().baseline(broken) == broken
+    assert not without_migration.plan_rollback().affects_the_schema
+
+
+def test_a_successful_rollback_does_not_hide_the_migration_before_it() -> None:
+    production = after({})
+    for end in ("passes", "fails"):
+        bad = production.plan(edited(FIRST, {"release": "badbad0"}))
+        production = production.run(bad, "fails")
+        production = production.run(production.plan_rollback(), end)
+    assert "ops database restore backup2 " in recovery(production.history)
+
+
+def test_a_routes_new_password_is_live_before_any_rollout() -> None:
+    guarded = {GUARD: PASSWORD, "secrets.USERS": USERS}
+    rotated = after(guarded).plan(edited(FIRST, {**guarded, "secrets.USERS": f"b{USERS}"}))
+    plan = after(guarded).run(rotated, "fails").plan_rollback()
+    assert texts(plan) == ["secrets.USERS will return to an earlier value"]
+
+
+def test_an_unfinished_attempt_of_the_previous_version_is_not_reverted_unannounced() -> None:
+    known = after({}).history
+    record = {"number": 7, "changed": [], "codeOnly": False}
+    record["release"] = known.releases[1].model_dump_json(by_alias=True)
+    attempt = {"number": 9, "changed": ["honeydue:secrets.KEY"], "codeOnly": False}
+    old = old_history(
+        {"releases": {"records": [record], "completedAttempt": 8}, "attempt": attempt}
+    )
+    plan = Production(
+        old.model_copy(update={"infrastructure": known.infrastructure})
+    ).plan_rollback()
+    assert str(plan.rollback_to) == "revision 7 (aaaaaaa)"
+    assert texts(plan) == ["revision 8 may have applied secrets.KEY, which will be reverted"]

@@ -150,7 +150,7 @@ def both(*changes: Change) -> Change:
 
 FOREIGN: Final = f"gotenberg/gotenberg:8@{DIGEST}"
 GROWN: Final = both(
-    row("api", preDeploy={"command": ["migrate"], "environment": {"DB_HOST": "direct.vendor.net"}}),
+    row("api", preDeploy={"command": ["migrate"], "environment": {"LOCK_TIMEOUT": "5s"}}),
     row(
         "web",
         build={"path": "../web", "commit": "9f3c2ab"},

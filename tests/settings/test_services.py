@@ -88,3 +88,10 @@ def test_only_routes_that_lead_to_a_health_check_are_asked() -> None:
     assert public_urls(settings(GROWN, config("cluster", {}), stack="staging").services)["web"] == [
         "https://app-staging.myhoneydue.com/"
     ]
+
+
+def test_a_migration_with_its_own_database_host_gets_a_warning() -> None:
+    migration = {"command": ["migrate"], "environment": {"DB_HOST": "direct.vendor.net"}}
+    ((place, cause, _),) = doubts(settings(row("api", preDeploy=migration)))
+    assert place == ("services", "api", "preDeploy", "environment", "DB_HOST")
+    assert "directHost" in cause
