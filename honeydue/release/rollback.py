@@ -27,7 +27,8 @@ def choose_target(history: History, wanted: str | None = None) -> Revision:
         return _find(history, wanted)
     if history.unfinished:  # Rerunning an unfinished rollback resumes it.
         return _find(history, str(history.unfinished[-1].rollback_to or deployed.number))
-    if not history.revisions[-1].has_succeeded:
+    last = history.revisions[-1]
+    if last.action == "infrastructure" and not last.has_succeeded:
         return deployed
     return _previous(history, deployed)
 

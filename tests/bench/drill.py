@@ -66,8 +66,9 @@ def drill(home: Home) -> int:
         phases = [(at, phase[1]) for at, line in output if (phase := PHASE.fullmatch(line))]
         phases.append((time.monotonic(), "the database, from last night's backup"))
         output = ops(clone, "database", "restore", "latest", "restored", "--yes")
-        subprocess.run(shlex.split(output[-2][1]), cwd=clone, check=True)
-        subprocess.run([*shlex.split(output[-1][1]), "--yes"], cwd=clone, check=True)
+        switch, up = (shlex.split(line) for _, line in output if line.strip().startswith("pulumi "))
+        subprocess.run(switch, cwd=clone, check=True)
+        subprocess.run([*up, "--yes"], cwd=clone, check=True)
         phases.append((time.monotonic(), "users have their data again"))
     put_back(server)
     if missing := before - objects():

@@ -289,3 +289,9 @@ def test_an_unfinished_attempt_of_the_previous_version_is_not_reverted_unannounc
     ).plan_rollback()
     assert str(plan.rollback_to) == "revision 7 (aaaaaaa)"
     assert texts(plan) == ["revision 8 may have applied secrets.KEY, which will be reverted"]
+
+
+def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:
+    production = after({"release": "bbbbbbb"}, {})
+    production = production.run(production.plan(FIRST, command="rebuild"), "fails")
+    assert production.plan_rollback().release.commit == "bbbbbbb"
