@@ -9,9 +9,7 @@ import base64
 import json
 import re
 import shlex
-import time
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -28,7 +26,7 @@ from tests.production.test_table import (
     said,
     templates,
 )
-from tests.production.user import User
+from tests.production.user import User, repeating
 from tests.release.production import PASSWORD, USERS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
@@ -147,13 +145,9 @@ def test_a_route_that_was_closed_manually_stays_closed_until_it_has_its_password
 ) -> None:
     def statuses_during(*command: str) -> set[int]:
         user.soon(lambda: user.statuses(host=host) == {404})
-        seen = set()
-        with ThreadPoolExecutor(1) as pool:
-            run = pool.submit(said, operator, *command)
-            while not run.done():
-                seen |= user.statuses(1, host)
-                time.sleep(0.2)
-            run.result()
+        seen: set[int] = set()
+        with repeating(lambda: seen.update(user.statuses(1, host)), pause=0.2):
+            said(operator, *command)
         return seen | user.statuses(1, host)
 
     user, host = User(operator), "admin.honeydue.test"

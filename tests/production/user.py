@@ -18,6 +18,24 @@ from tests.production.operator import Operator
 TIMEOUT_SECONDS: Final = 300.0  # seconds; only a machine that stands still needs more than a few
 
 
+@contextmanager
+def repeating(action: Callable[[], None], *, pause: float) -> Iterator[None]:
+    """Repeat the action in a thread while the block runs. `pause`: in seconds."""
+    over = threading.Event()
+
+    def repeat() -> None:
+        while not over.wait(pause):
+            action()
+
+    thread = threading.Thread(target=repeat)
+    thread.start()
+    try:
+        yield
+    finally:
+        over.set()
+        thread.join()
+
+
 class User:
     """Asks Cloudflare's stand-in directly: no DNS knows these hosts."""
 
@@ -61,44 +79,29 @@ class User:
     def asking_all_the_time(self, *paths: str, **headers: str) -> Iterator[list[tuple[str, int]]]:
         """What was answered meanwhile: when and by whom, and the status. `paths`: of the API."""
         answers: list[tuple[str, int]] = []
-        over = threading.Event()
 
         def ask() -> None:
-            while not over.wait(0.2):
-                delay = 60 * (len(self.reminders) % 2)
-                api = self.ask("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
-                self.reminders.append(api.text)
-                more = [self.ask("api.honeydue.test", "GET", path) for path in paths]
-                for answer in (api, *more, self.ask("admin.honeydue.test", **headers)):
-                    host = answer.request.headers["Host"]
-                    answers.append((f"{time.strftime('%H:%M:%S')} {host}", answer.status_code))
+            delay = 60 * (len(self.reminders) % 2)
+            api = self.ask("api.honeydue.test", "POST", f"/api/reminders?in={delay}s")
+            self.reminders.append(api.text)
+            more = [self.ask("api.honeydue.test", "GET", path) for path in paths]
+            for answer in (api, *more, self.ask("admin.honeydue.test", **headers)):
+                host = answer.request.headers["Host"]
+                answers.append((f"{time.strftime('%H:%M:%S')} {host}", answer.status_code))
 
-        thread = threading.Thread(target=ask)
-        thread.start()
-        try:
+        with repeating(ask, pause=0.2):
             yield answers
-        finally:
-            over.set()
-            thread.join()
 
     @contextmanager
     def requesting(self, paths: list[str], *, per_second: float) -> Iterator[list[int]]:
         """Request these paths of the API in turn. Yield the list that collects the statuses."""
         statuses: list[int] = []
-        over = threading.Event()
 
         def request() -> None:
-            with self.browser("api.honeydue.test") as browser:
-                while not over.wait(1 / per_second):
-                    statuses.append(browser.get(paths[len(statuses) % len(paths)]).status_code)
+            statuses.append(browser.get(paths[len(statuses) % len(paths)]).status_code)
 
-        thread = threading.Thread(target=request)
-        thread.start()
-        try:
+        with self.browser("api.honeydue.test") as browser, repeating(request, pause=1 / per_second):
             yield statuses
-        finally:
-            over.set()
-            thread.join()
 
     def statuses(self, times: int = 3, host: str = "api.honeydue.test") -> set[int]:
         """Of several requests, since the edge takes another node each time."""
