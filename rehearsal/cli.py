@@ -158,3 +158,5 @@ def behave(
     images.commit(home, f"{service}: {kind}")
     print(f"{service} of the commit {images.release(home)}: {KINDS[kind]}")
     print("To release it: ops deploy")
+    if kind == "answers-500":
+        print("A deploy detects this only with traffic: docs/architecture.md#the-rehearsal")

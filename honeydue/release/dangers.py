@@ -61,10 +61,9 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
     if plan.command == "repair":  # Reverting them is its purpose.
         return
     for drift in plan.reverted_changes:
-        alternative = ""
-        if drift.replicas is not None and drift.name in plan.settings.services:
-            command = f"pulumi config set --path {SERVICES}.{drift.name}.replicas {drift.replicas}"
-            alternative = f"to keep {drift.name} as it is, first run: {command}"
+        alternative = (
+            drift.adoption and f"to keep {drift.name} as it is, first run: {drift.adoption}"
+        )
         yield Danger(f"a manual change to {drift.name} will be reverted: {drift}", alternative)
 
 

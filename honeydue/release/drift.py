@@ -34,6 +34,7 @@ from honeydue.clients.kubernetes import (
     path,
 )
 from honeydue.clients.log_lines import sanitize
+from honeydue.config.changes import SERVICES
 
 WORKLOADS: Final = ("Deployment", "CronJob")
 _ACTIVE: Final = {
@@ -82,6 +83,13 @@ class Drift:
         return self.live["spec"]["replicas"] if [*self.fields] == ["spec.replicas"] else None
 
     @property
+    def adoption(self) -> str:
+        """The command that puts a service's manual scaling into the settings. Otherwise empty."""
+        if self.replicas is None or ":Workloads$" not in self.urn:
+            return ""
+        return f"pulumi config set --path {SERVICES}.{self.name}.replicas {self.replicas}"
+
+    @property
     def missing_route(self) -> str:
         """The host and path of a deleted Ingress of a service. Otherwise empty."""
         if self.live or self.kind != "Ingress" or ":Ingress$" not in self.urn:
@@ -110,6 +118,9 @@ class Drift:
             return "it is missing in the cluster"
         if not self.manifest:
             return "an unfinished run has left it over"
+        if self.replicas is not None:
+            declared = self.manifest["spec"].get("replicas")
+            return f"it differs in replicas ({self.replicas} instead of {declared})"
         fields = [field for field in self.fields if not field.startswith("object.")] or self.fields
         names = [re.sub(r"^(spec|object)\.|template\.spec\.", "", field) for field in fields]
         more = " …" if len(names) > 3 else ""

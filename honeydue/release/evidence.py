@@ -37,11 +37,13 @@ def explain(
     return OpsError("\n  ".join(lines))
 
 
-def save(cluster: Cluster, stack: str, names: Collection[str]) -> Path | None:
+def save(cluster: Cluster, stack: str, names: Collection[str], reason: str) -> Path | None:
     """Write the events and logs of these workloads to a file that only this user can read.
 
     Secrets are masked. Return None if there is no pod. Raises OpsError and OSError.
     """
+    if not names:
+        return None
     # A request for a log on an unreachable node would time out.
     lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
     pods = [pod for pod in cluster.all(Pod) if node_of(pod) not in lost]
@@ -51,7 +53,8 @@ def save(cluster: Cluster, stack: str, names: Collection[str]) -> Path | None:
     events = cluster.all(Event)
     with ThreadPoolExecutor(8) as pool:
         text = "\n".join(pool.map(lambda pod: "\n".join(_describe(cluster, pod, events)), pods))
-    return save_file(f"{stack}-pods.log", "\n".join(map(masking(cluster), text.split("\n"))))
+    lines = f"{reason}\n\nThe newest pod of each service comes first.\n\n{text}".split("\n")
+    return save_file(f"{stack}-pods.log", "\n".join(map(masking(cluster), lines)))
 
 
 def _newest(pods: Sequence[Pod], name: str) -> list[Pod]:

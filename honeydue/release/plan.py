@@ -73,7 +73,8 @@ class Plan:
     @property
     def restarts(self) -> list[str]:
         """The existing Deployments that will get new pods."""
-        names = [one.name for one in self.settings.services.values() if not one.schedule]
+        declared = self.settings.services.values()
+        names = [one.name for one in declared if one.replicas and not one.schedule]
         return [
             name
             for name in (*names, services.REDIS)

@@ -26,6 +26,7 @@ from honeydue.application.rollout import After, Done
 from honeydue.clients import jobs, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
+from honeydue.clients.objects import filled
 from honeydue.clients.outputs import value_of
 from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, mode, sides
@@ -250,7 +251,7 @@ class ReleaseRun:
             if self._plan.rollback_to:  # Users are waiting for these pods.
                 rollout.start_all_pods(self._cluster, live)
             live = self._verification.roll_out(name, report)
-            report(f"{name} is rolled out")
+            report(f"{name} is rolled out" if filled(live.spec).replicas else f"{name} is stopped")
             self._rollouts[name] = rollout.identity(live)
             self._recorder.note_live(rollout.live_revisions([live]))
 
@@ -316,7 +317,7 @@ class ReleaseRun:
             await self._recorder.stop(error.what.partition("\n")[0])
         what = error.what
         if self._has_cluster and (
-            file := await asyncio.to_thread(self._verification.save_evidence)
+            file := await asyncio.to_thread(self._verification.save_evidence, what)
         ):
             what += f"\n  logs and events: {file}"
         return OpsError(what, error.fix or rollback.recovery(self._recorder.history))

@@ -40,7 +40,7 @@ def summarize(plan: Plan) -> list[Line]:
     if plan.rollback_to:
         lines += _rollback(plan, plan.rollback_to)
     if plan.reverts_drift:
-        lines += [("drift", f"{one.name} will be reset: {one}") for one in plan.drifts]
+        lines += _drift(plan)
     for revision in plan.history.unfinished[-3:]:
         state = "is partly live" if revision.went_live else "did not finish"
         lines.append(("replaces", f"{revision}, which {state}"))
@@ -119,6 +119,16 @@ def _verification(plan: Plan) -> Iterator[Line]:
         yield "verify", f"errors will be observed for {plan.verify_seconds} s"
     elif plan.restarts:
         yield "verify", "skipped"
+
+
+def _drift(plan: Plan) -> Iterator[Line]:
+    for drift in plan.drifts:
+        if drift in plan.reverted_changes:
+            yield "drift", f"{drift.name} will be reset: {drift}"
+        elif drift.is_manual and drift.replicas is not None:
+            yield "drift", f"{drift.name} will stay at {drift.replicas} replicas, as now configured"
+        else:
+            yield "cleanup", f"{drift.name} was left out of sync by an unfinished run"
 
 
 def _redis(plan: Plan) -> Iterator[Line]:

@@ -72,7 +72,8 @@ class Verification:
         # A run that recorded its own failure has saved its evidence already.
         is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
         is_suspect = plan.rollback_to or plan.history.unfinished
-        if is_suspect and not is_saved and (file := self._save({*plan.restarts})):
+        reason = f"Saved before revision {plan.history.next_number} replaced these pods."
+        if is_suspect and not is_saved and (file := self._save({*plan.restarts}, reason)):
             pulumi.log.warn(f"The logs and events of the replaced pods are saved in {file}")
         for deployment in self._cluster.all(Deployment) if plan.history.unfinished else ():
             if is_in_canary(deployment):
@@ -106,7 +107,7 @@ class Verification:
         try:
             canary.run(self._cluster, name, self._period, report, self._check_regularly)
         except OpsError as error:
-            self.save_evidence()
+            self.save_evidence(error.what)
             outcome = "The old pods could not be restored."
             with suppress(OpsError):
                 if self._template(name) != self._observations[name].template:
@@ -215,12 +216,12 @@ class Verification:
 
     # After a failure
 
-    def save_evidence(self) -> Path | None:
+    def save_evidence(self, reason: str) -> Path | None:
         """Save the logs and events of the changed workloads, once. Return the file."""
-        self._evidence = self._evidence or self._save({*self._changed})
+        self._evidence = self._evidence or self._save({*self._changed}, reason)
         return self._evidence
 
-    def _save(self, names: set[str]) -> Path | None:
+    def _save(self, names: set[str], reason: str) -> Path | None:
         with suppress(OpsError, OSError):  # A full disk must not prevent a rollback.
-            return evidence.save(self._cluster, self._plan.settings.stack, names) if names else None
+            return evidence.save(self._cluster, self._plan.settings.stack, names, reason)
         return None

@@ -129,7 +129,7 @@ def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
         raise OpsError(what, both_options(stack, live, target))
     clock.say_once(f"rolling back to {target}")
     for label, text in summarize(plan):
-        if label in ("migration", "drift"):
+        if label == "migration":
             clock.say_once(text)
     clock.forget()
     try:

@@ -109,7 +109,7 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
         seconds = (datetime.now(UTC) - clock.began).total_seconds()
         counts = Counts.of(traffic.read(stack.connect(), seconds).requests)
         if counts.errors:
-            line += f" During this command, users got {counts}."
+            line += f" Since the first change, users got {counts}."
     if failing := _failing_urls(stack, before, history):
         line += stack.addressed(f" {failing[0]} does not work. Next: ops status")
         outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED

@@ -92,6 +92,8 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
     if deployed := history.deployed:
         age = ago(datetime.fromisoformat(deployed.time))
         yield Fact("release", f"{deployed}, deployed {age} by {deployed.user}")
+        if deployed.rollback_to:
+            yield Fact("", f"a rollback to revision {deployed.rollback_to}; see `ops releases`")
     if snapshot.running_command:
         yield Fact("under way", str(snapshot.running_command))
     elif _needs_recovery(history):
@@ -302,7 +304,8 @@ def _drifted(drift: Drift) -> Finding:
     if symptom == "changed by hand" and drift.kind == "Deployment":
         cause += ". If you have undone a bad release, run `rollback` instead"
     elif drift.is_manual:
-        cause += ". If this is your emergency fix, keep it: the command below reverts it"
+        cause += ". The fix below reverts this change"
+        cause += drift.adoption and f"; to keep it instead, deploy after `{drift.adoption}`"
     return Finding(drift.name, symptom, "", cause, "", critical)
 
 

@@ -144,7 +144,7 @@ def _ready_and_wanted(service: Deployment | DaemonSet) -> tuple[int, int]:
 def _pods(service: Deployment | DaemonSet) -> str:
     """`3 of 3 ready, commit 237c6b8`"""
     ready, wanted = _ready_and_wanted(service)
-    pods = f"{ready} of {wanted} ready"
+    pods = f"{ready} of {wanted} ready" if wanted else paint("stopped (0 replicas)", "yellow")
     commit = annotation(service, TAG_ANNOTATION)
     label = "not yet all of commit" if _has_old_pods(service) else "commit"
     text = f"{pods}, {label} {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods

@@ -56,7 +56,7 @@ def _parsed(text: str) -> Settings:
 def scaled(name: str, replicas: int) -> Drift:
     """Return the drift that `kubectl scale` causes."""
     live = {"metadata": {"name": name}, "spec": {"replicas": replicas}}
-    return Drift("Deployment", "", {**live, "spec": {}}, live, ["spec.replicas"])
+    return Drift("Deployment", "", {**live, "spec": {}}, live, ["spec.replicas"], urn=":Workloads$")
 
 
 @dataclass(frozen=True)

@@ -121,8 +121,9 @@ def test_a_fault_fails_the_release_and_no_secret_is_shown_or_saved(
     verification.roll_out("api", no_report)
     with pytest.raises(OpsError, match=error) as failure:
         verification.finish(no_report)
-    file = verification.save_evidence()
+    file = verification.save_evidence(failure.value.what)
     assert file
+    assert error in file.read_text()
     assert "cannot log in with [secret]" in file.read_text()
     assert "planted" not in file.read_text() + str(failure.value)
 
