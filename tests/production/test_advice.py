@@ -122,7 +122,7 @@ def test_pulumi_up_takes_back_the_settings_of_a_killed_deploy(operator: Operator
     before = file.read_text()
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "578")
     operator.kill_at(
-        "api: new pods: 1 of", *OPS, "deploy", operator.settings()["honeydue:release"], "--yes"
+        "api: canary:", *OPS, "deploy", operator.settings()["honeydue:release"], "--yes"
     )
     file.write_text(before)
     operator.run("pulumi", "cancel", "--yes")
@@ -135,7 +135,7 @@ def test_a_killed_deploy_is_named_and_goes_on_or_back(operator: Operator, then: 
     old = operator.settings()["honeydue:release"]
     output = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out
     (new,) = re.findall("commit (\\w+)", output)
-    operator.kill_at("api: new pods: 1 of", *OPS, "deploy", "--yes")
+    operator.kill_at("api: canary:", *OPS, "deploy", "--yes")
     status = operator.run(*OPS, "status").text
     assert f"the release of {new}: unfinished" in status
     assert "pulumi up" not in status

@@ -106,7 +106,7 @@ def test_a_release_passes_with_the_same_ten_percent_of_errors_as_before(operator
 def test_a_worker_that_is_stopped_during_the_canary_stays_stopped(operator: Operator) -> None:
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2525")
     with operator.terminal(*UP) as terminal:
-        terminal.wait_for("api: new pods")
+        terminal.wait_for("api: canary:")
         operator.must(*KUBECTL, "scale", "deploy/worker", "--replicas=0")
         terminal.wait_for("worker was changed manually during this run")
     assert objects(operator, "deployments")["worker"]["spec"]["replicas"] == 0
