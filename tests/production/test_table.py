@@ -111,7 +111,7 @@ def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
 
 def test_production_with_all_changes_is_rebuilt_from_nothing(operator: Operator) -> None:
     change(operator, CHANGES["web"])
-    said(operator, *DEPLOY)
+    said(operator, *DEPLOY, "--allow-danger")  # Its commit was rolled back above.
     for name in CHANGES.keys() - {"web"}:
         change(operator, CHANGES[name])
     operator.rehearsal("lose", "everything")

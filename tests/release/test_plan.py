@@ -13,6 +13,7 @@ from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health import Counts
 from honeydue.release.dangers import dangers
+from honeydue.release.drift import Drift
 from honeydue.release.history import KEPT
 from honeydue.release.plan import Plan
 from honeydue.release.rollback import recovery
@@ -295,3 +296,72 @@ def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:
     production = after({"release": "bbbbbbb"}, {})
     production = production.run(production.plan(FIRST, command="rebuild"), "fails")
     assert production.plan_rollback().release.commit == "bbbbbbb"
+
+
+@pytest.mark.parametrize(
+    ("setting", "command"),
+    [
+        ("release", "ops deploy aaaaaaa"),
+        ("services.web.build.commit", "ops deploy 1111111 --service web"),
+    ],
+)
+def test_a_rolled_back_commit_offers_to_deploy_the_settings_alone(
+    setting: str, command: str
+) -> None:
+    good = {"services.web": {"build": {"path": "../web", "commit": "1111111"}}}
+    bad = {**good, setting: "badbad0"}
+    production = after(good, bad)
+    (danger,) = dangers(production.run(production.plan_rollback()).plan(edited(FIRST, bad)))
+    assert danger.alternative == f"to deploy only the settings: {command}"
+    unfinished = production.run(production.plan_rollback(), "fails halfway")
+    (danger,) = dangers(unfinished.plan(edited(FIRST, bad)))
+    assert not danger.alternative, "the deployed commit is the bad one"
+
+
+@pytest.mark.parametrize(
+    "edit", [{"primary": False}, {"replicas": 0}, {"replicas": 1, "singleton": True}]
+)
+def test_only_a_primary_with_a_rolling_update_has_a_canary(edit: dict[str, Any]) -> None:
+    edits = {f"services.api.{field}": value for field, value in edit.items()}
+    assert after({}).plan(edited(FIRST, edits)).canary is None
+
+
+def test_a_deleted_route_is_a_manual_change_unless_a_failed_deploy_removed_it() -> None:
+    rule = {"host": "myhoneydue.com", "http": {"paths": [{"path": "/"}]}}
+    route = Drift("Ingress", "", {"spec": {"rules": [rule]}}, {}, urn=":Ingress$")
+    policy = Drift("NetworkPolicy", "", {"spec": {}}, {})
+    production = replace(after({}), drifts=(route, policy))
+    plan = production.plan(edited(FIRST, {"services.api.hosts": ["api"]}))
+    assert plan.reverted_changes == [route, policy]
+    assert production.run(plan, "fails").plan_rollback().reverted_changes == [policy]
+
+
+def test_a_retry_is_compared_with_the_deployed_release_too() -> None:
+    edits = {"environment.POSTGRES_DB": "restored"}
+    failed = after({}).run(after({}).plan(edited(FIRST, edits)), "fails halfway")
+    retry = failed.plan(edited(FIRST, edits))
+    (text,) = texts(retry)
+    assert text.endswith("/honeydue to db.vendor.net:5432/restored")
+    assert retry.restarts == ["api", "worker"]
+    assert "sample-" not in repr(retry.history)
+
+
+def test_a_rerun_resumes_a_first_deploy_and_an_infrastructure_change() -> None:
+    assert Production().run(Production().plan(FIRST), "fails").history.unfinished
+    config = edited(FIRST, {"dns.clientLimit": 5})
+    assert after({}).run(after({}).plan(config), "is killed").plan(config).has_revision
+    assert len(after({}).plan(config).targeted([], **SIGNATURE).revisions) == 2
+
+
+def test_the_advice_restores_a_public_image_and_works_without_a_backup() -> None:
+    old, new = (
+        {"services.news": {"image": f"news@sha256:{n * 64}", "secrets": "all"}} for n in "12"
+    )
+    production = after(old, new)
+    advice = recovery(production.run(production.plan_rollback(), "fails").history)
+    assert f"set --type string --path honeydue:services.news.image news@sha256:{'1' * 64}" in advice
+    assert "since 2026-12-27 03:00 UTC" in advice
+    production = after({}, {"release": "bbbbbbb", "database.backups": None})
+    assert recovery(production.run(production.plan_rollback(), "fails").history).endswith(
+        "database"
+    )
