@@ -56,7 +56,7 @@ def _stored(resources: Entries) -> dict[str, Any]:
     for entry in resources:
         if entry["type"] == STASH:
             stored[entry["urn"].rpartition("::")[2]] = entry["outputs"]["input"]
-        elif entry["type"] == ARCHIVE and entry.get("outputs"):
+        elif entry["type"] == ARCHIVE and "sequence" in (entry.get("outputs") or ()):
             stored["history"] = entry["outputs"]
     return stored
 

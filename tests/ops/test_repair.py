@@ -10,6 +10,7 @@ from unittest import mock
 import pytest
 
 from honeydue.errors import OpsError
+from honeydue.release import store
 from ops.commands import rebuild
 from ops.commands.repair import repair
 from ops.pulumi.backend import Exported
@@ -50,3 +51,9 @@ def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
     begun(production, machine=socket.gethostname(), process=os.getppid())
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna"):
         rebuild.rebuild(production.stack, yes=True)
+
+
+def test_a_history_that_was_added_to_a_lost_state_is_empty() -> None:
+    state = Exported('{"deployment": {}}')
+    put(state, {"urn": f"{store.ARCHIVE}::history", "type": store.ARCHIVE, "inputs": {}})
+    assert store.read_history(state["resources"]).revisions == []
