@@ -365,3 +365,21 @@ def test_the_advice_restores_a_public_image_and_works_without_a_backup() -> None
     assert recovery(production.run(production.plan_rollback(), "fails").history).endswith(
         "database"
     )
+
+
+def test_a_rollback_of_the_code_restores_public_images_and_keeps_the_settings() -> None:
+    old, new = (f"news@sha256:{digit * 64}" for digit in "12")
+    newer = {"services.news": {"image": new, "replicas": 2}}
+    production = after({"services.news": {"image": old}}, newer)
+    news = production.plan_rollback(code_only=True).settings.services["news"]
+    assert (news.image, news.replicas) == (old, 2)
+
+
+def test_the_advice_follows_the_last_rollback_and_repeats_none_that_failed() -> None:
+    production = after({}, {"release": "bbbbbbb", "environment.EMAIL_HOST": "smtp.other.net"})
+    for target in ("2", "1"):
+        bad = production.plan(edited(FIRST, {"release": "badbad0"}))
+        production = production.run(bad, "fails")
+        production = production.run(production.plan_rollback(target), "fails")
+    assert production.plan_rollback().release.commit == "aaaaaaa"
+    assert not re.search("ops rollback|EMAIL_HOST", recovery(production.history))
