@@ -142,7 +142,8 @@ def _redis(plan: Plan) -> Iterator[Line]:
 def _rollback(plan: Plan, target: Revision) -> Iterator[Line]:
     for name in sorted(plan.release.commits.keys() - target.images.keys()):
         yield "image", f"{name} will keep its newer image, because {target} has none"
-    for revision in later_schema_changes(plan.history, target.number, plan.release.database)[:1]:
-        verb = "ran a migration" if revision.migrations else "may have migrated on startup"
-        backup = f"Backup {revision.backup}" if revision.backup else "No backup"
-        yield "migration", f"{revision} {verb}, which will not be reverted. {backup} preceded it"
+    for revision in later_schema_changes(plan.history, target.number, plan.release.database):
+        if revision.migrations:
+            backup = f"Backup {revision.backup}" if revision.backup else "No backup"
+            text = f"{revision} ran a migration, which will not be reverted. {backup} preceded it"
+            yield "migration", text

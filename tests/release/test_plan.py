@@ -221,7 +221,10 @@ def test_a_rollback_announces_that_it_reverts_a_targeted_change(resource: str, c
 def test_the_advice_after_a_failed_rollback_has_the_backup_before_the_first_migration() -> None:
     production = after({}, {"release": "bbbbbbb"}, {"release": "ccccccc"})
     plan = production.plan_rollback("1")
-    assert "revision 2 (bbbbbbb) ran a migration" in dict(summarize(plan))["migration"]
+    assert re.findall(r"ran a migration.*?Backup (\w+)", str(summarize(plan))) == [
+        "backup2",
+        "backup3",
+    ]
     assert recovery(production.history) == "ops status"
     assert recovery(production.run(plan, "is killed").history) == "ops rollback"
     killed = production.run(plan, "is killed").plan(FIRST)
