@@ -98,9 +98,20 @@ def recovery(history: History) -> str:
     deployed = history.deployed
     if target.release != deployed.release and not failed_rollback(history, deployed):
         options.append(f"or return to {deployed}: ops rollback {deployed.number} --allow-danger")
-    for revision in later_schema_changes(history, target.number, failed.database)[:1]:
-        options += _restore_advice(history, target, revision)
+    if migrations := later_schema_changes(history, target.number, failed.database):
+        options += _restore_options(history, target, migrations)
     return "\n       ".join(options)
+
+
+def _restore_options(
+    history: History, target: Revision, migrations: Sequence[Revision]
+) -> Iterator[str]:
+    """If the target was itself a rollback across a migration, either backup may be right."""
+    oldest = migrations[0]
+    nearest = next((one for one in migrations if one.number > target.number), oldest)
+    yield from _restore_advice(history, target, nearest)
+    if nearest != oldest and oldest.backup:
+        yield f"if the earlier migration of {oldest} is the cause: {_restore_command(oldest)}"
 
 
 def _restore_advice(history: History, target: Revision, migrated: Revision) -> Iterator[str]:
@@ -118,8 +129,12 @@ def _restore_advice(history: History, target: Revision, migrated: Revision) -> I
         if image and re.fullmatch(rf"{RELEASE}|{SERVICES}\.[^.]+\.(image|build\.commit)", path):
             option = "" if path == RELEASE else "--type string --path "
             yield f"  pulumi config set {option}{path} {image}"
+    yield f"  {_restore_command(migrated)}"
+
+
+def _restore_command(migrated: Revision) -> str:
     name = f"{migrated.database.partition('/')[2]}_before_{migrated.number}"
-    yield f"  ops database restore {migrated.backup} {shlex.quote(name)}"
+    return f"ops database restore {migrated.backup} {shlex.quote(name)}"
 
 
 def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:

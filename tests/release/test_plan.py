@@ -270,7 +270,8 @@ def test_a_successful_rollback_does_not_hide_the_migration_before_it() -> None:
         bad = production.plan(edited(FIRST, {"release": "badbad0"}))
         production = production.run(bad, "fails")
         production = production.run(production.plan_rollback(), end)
-    assert "ops database restore backup2 " in recovery(production.history)
+    backups = re.findall(r"ops database restore (\w+)", recovery(production.history))
+    assert backups == ["backup4", "backup2"], "the one that loses less comes first"
 
 
 def test_a_routes_new_password_is_live_before_any_rollout() -> None:
