@@ -15,8 +15,11 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
 
-SIGNIFICANCE: Final = 0.001
-"""A difference counts if chance would produce it less often than this."""
+SIGNIFICANCE: Final = 0.0005
+"""A difference counts if chance would produce it less often than this.
+
+A canary is tested every second, and 0.001 rejected about 1 % of good releases in the simulation.
+"""
 ENOUGH_REQUESTS: Final = 20
 """With fewer requests, the absence of errors proves nothing."""
 QUIET_SECONDS: Final = 10
