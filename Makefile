@@ -73,7 +73,7 @@ bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (half an hour)
 	@$(BIN)/python -m rehearsal.tools images
 	@$(BIN)/python -m tests.bench
 
-drill: rehearse ## lose everything in the rehearsal, rebuild it, and write docs/drill.md (five minutes)
+drill: rehearse ## lose everything in the rehearsal, rebuild it, and write docs/drill.md (ten minutes)
 	@$(BIN)/python -m tests.bench.drill
 
 picture: rehearse ## deploy a commit that crashes, and draw that for the README

@@ -19,6 +19,7 @@ from honeydue.cloudflare.provider import cloudflare_provider
 from honeydue.errors import hide_abandoned_program
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
+from honeydue.hetzner.outage import nodes_out_of_dns, require_usable_cluster
 from honeydue.hetzner.provider import hetzner_provider
 from honeydue.images.images import Images
 from honeydue.k3s.pki import Pki
@@ -35,6 +36,7 @@ hide_abandoned_program()
 warn_of_a_newer_cli()
 plan = read_plan()
 settings = plan.settings
+require_usable_cluster(settings.cluster)
 on_standby = standby.read(settings)
 release = ReleaseRun(plan, on_standby.hosts, on_standby.expected)
 cluster = settings.cluster
@@ -115,7 +117,7 @@ application_args = ApplicationArgs(
 application = Application("honeydue", application_args, in_cluster)
 
 # Users come last, when the nodes answer.
-edge.send_users(addresses, nodes.servers, after=application.answers)
+edge.send_users(addresses, nodes.servers, after=application.answers, down=nodes_out_of_dns(cluster))
 
 # The smoke test, the record of the release, and the pruning of old ones.
 release.finish()

@@ -27,6 +27,7 @@ COMMANDS: Final = {
     "nodes": "Upgrade, replace or restart the servers, one by one.",
     "repair": "Complete a command that was killed or has failed.",
     "rebuild": "Bring production back after servers, keys or the state are lost.",
+    "allow-ip": "Let this machine's IP address through the firewall.",
     "watch": "For cron: report to Healthchecks whether production is well.",
     "init": "Set production up, from nothing or from the cluster of today.",
 }
@@ -50,7 +51,7 @@ def command(name: str) -> Any:
     """Imports the command with this name."""
     if name in _KNOW_THE_MOVE:
         import_module(_MOVE).install()
-    module = import_module(_MOVE if name == "move" else f"ops.commands.{name}")
+    module = import_module(_MOVE if name == "move" else f"ops.commands.{name.replace('-', '_')}")
     loaded = typer.main.get_command(module.app)
     loaded.help = loaded.help or COMMANDS[name]
     return loaded

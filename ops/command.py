@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 import socket
+import sys
 import traceback
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -19,7 +20,8 @@ from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
-from ops.terminal import report
+from ops.terminal import confirmed, report
+from ops.vendors import firewall
 
 
 def prepare_this_process() -> None:
@@ -57,6 +59,17 @@ def check_this_machine(stack: Stack) -> None:
         check(stack)
 
 
+def _require_firewall_access(stack: Stack) -> None:
+    """Offer to add a blocked address. `--yes` does not accept, because it may be a CI runner."""
+    if not stack.outputs() or stack.is_reachable():
+        return
+    if address := firewall.blocked_address(stack):
+        what = f"the firewall does not allow this machine ({address}) to reach the API server"
+        if not (sys.stdin.isatty() and confirmed(f"Note: {what}. Allow it?", yes=False)):
+            raise OpsError(what, firewall.ALLOW_IP)
+        firewall.allow(stack, address)
+
+
 # How the function of a command is registered
 
 
@@ -91,13 +104,16 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 class Commands(typer.Typer):
     """The Typer application of one module. `first` runs before each of its commands."""
 
-    def __init__(self, first: Callable[[Stack], None] | None = check) -> None:
+    def __init__(
+        self, first: Callable[[Stack], None] | None = check, *, needs_cluster: bool = True
+    ) -> None:
         super().__init__(
             pretty_exceptions_enable=False,  # it would show local variables, and secrets in them
             rich_markup_mode=None,
             add_completion=False,
         )
         self._first = first
+        self._needs_cluster = needs_cluster
 
     def add(self, function: Function) -> Function:
         """A command returns its exit code, or False when the operator has said no. From its first
@@ -109,6 +125,8 @@ class Commands(typer.Typer):
                 _refuse_a_stopped_rehearsal()
                 if self._first:
                     self._first(stack)
+                if self._needs_cluster:
+                    _require_firewall_access(stack)
                 result = function(stack, **options)
             except OpsError as error:
                 report(OpsError(error.what, stack.addressed(error.fix)))
@@ -124,5 +142,5 @@ class Commands(typer.Typer):
             code = int(not result) if isinstance(result, bool) else int(result or 0)
             raise typer.Exit(4 if code == 1 and stack.changes else code)
 
-        self.command(function.__name__.rstrip("_"))(run)
+        self.command(function.__name__.rstrip("_").replace("_", "-"))(run)
         return function

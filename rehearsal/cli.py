@@ -117,13 +117,25 @@ def reset() -> None:
 
 @app.command("lose")
 def lose_command(
-    what: Literal["server", "servers", "state", "everything", "old"],
-    name: Annotated[str | None, typer.Argument(help="The server's name.")] = None,
+    what: Literal["server", "servers", "location", "state", "everything", "old"],
+    name: Annotated[str | None, typer.Argument(help="The server or the location.")] = None,
 ) -> None:
     """Lose something without Pulumi's knowledge."""
     if what == "server" and not name:
         raise RehearsalError("which server? python -m rehearsal lose server honeydue-2")
     print(lose(Home.current(), what, name))
+
+
+@app.command()
+def sell_out(
+    server_type: Annotated[str, typer.Argument(help="Such as cx33.")] = "all",
+    location: Annotated[str, typer.Argument(help="Such as nbg1.")] = "all",
+    restock: Annotated[bool, typer.Option("--restock", help="Make everything available.")] = False,
+) -> None:
+    """Make servers unavailable at the fake Hetzner."""
+    request = ("DELETE", "/sold-out") if restock else ("PUT", f"/sold-out/{server_type}/{location}")
+    sold_out = serve.ask(serve.place(Home.current()).hcloud, *request)["sold_out"]
+    print("sold out:", ", ".join(sorted({*sold_out})) or "nothing")
 
 
 @app.command()

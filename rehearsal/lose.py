@@ -16,12 +16,24 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
             raise RehearsalError("there is no old production\n  fix: python -m rehearsal old")
         ask(place(home).hcloud, "DELETE", "/old")
         return "the old production is switched off. `python -m rehearsal old` switches it on"
-    lost = [] if what == "state" else lose_servers(home, name)
+    if what == "location":
+        lost = lose_location(home, name or "nbg1")
+    else:
+        lost = [] if what == "state" else lose_servers(home, name)
     if what in ("state", "everything"):
         shutil.rmtree(home.state / ".pulumi", ignore_errors=True)
         lost.append(str(home.state))
     names = ", ".join(lost) or "nothing"
     return f"lost, without Pulumi's knowledge: {names}. Next: ops rebuild"
+
+
+def lose_location(home: Home, location: str) -> list[str]:
+    """Delete the location's servers, and make new ones unavailable there."""
+    hetzner = place(home).hcloud
+    ask(hetzner, "PUT", f"/sold-out/all/{location}")
+    servers = ask(hetzner, "GET", "/state")["servers"].values()
+    names = [server["name"] for server in servers if server["location"]["name"] == location]
+    return [lost for name in names for lost in lose_servers(home, name)]
 
 
 def lose_servers(home: Home, name: str | None) -> list[str]:

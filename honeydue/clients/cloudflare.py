@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from itertools import count
 from typing import Any, Final, NotRequired, TypedDict
 
@@ -41,6 +41,25 @@ class Record(TypedDict):
 def is_ours(record: Record) -> bool:
     """True for a record that a stack of this program has made."""
     return MADE_BY in (record.get("comment") or "")
+
+
+def node_of_record(record: Mapping[str, Any]) -> str:
+    """Return the node that one of our records points to."""
+    return str(record.get("comment")).partition(MADE_BY)[0]
+
+
+def public_name(record: Mapping[str, Any]) -> str:
+    """Return the record's name while its node serves users."""
+    return str(record["name"]).removeprefix(f"{node_of_record(record)}.")
+
+
+def parked_name(record: Mapping[str, Any]) -> str:
+    """Return the record's name while its node is out of DNS: `honeydue-2.api.example.com`."""
+    return f"{node_of_record(record)}.{public_name(record)}"
+
+
+def is_parked(record: Mapping[str, Any]) -> bool:
+    return bool(record["name"] != public_name(record))
 
 
 class Cloudflare:

@@ -71,12 +71,19 @@ class Hetzner:
     def act(self, kind: str, resource: Resource, action: str, **fields: Any) -> None:
         """Orders an action (`servers`, server, `reboot`), and waits until it is done."""
         path = f"/{kind}/{resource['id']}/actions/{action}"
-        self._wait(self.call("POST", path, fields)["action"], f"{action} {resource['name']}")
+        response = self.call("POST", path, fields)
+        for started in response["actions"] if "actions" in response else [response["action"]]:
+            self._wait(started, f"{action} {resource['name']}")
+
+    def reinstall(self, server: Resource, image: str, user_data: str) -> None:
+        """Erase an unprotected server, and boot it from the image. This needs no stock."""
+        self.act("servers", server, "rebuild", image=image, user_data=user_data)
+        if self.call("GET", f"/servers/{server['id']}")["server"]["status"] == "off":
+            self.act("servers", server, "poweron")
 
     def delete(self, kind: str, resource: Resource) -> None:
         self.protect(kind, resource, on=False)
-        done = self.call("DELETE", f"/{kind}/{resource['id']}")
-        self._wait(done["action"], f"delete {resource['name']}")
+        self.call("DELETE", f"/{kind}/{resource['id']}")
 
     @waiting_for("Hetzner")
     def _wait(self, done: Resource, what: str) -> None:

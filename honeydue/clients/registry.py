@@ -72,6 +72,11 @@ class Credentials:
         name, _, digest = image.removeprefix(f"{self.server}/").partition("@")
         return self.answers("HEAD", f"/v2/{name.partition(':')[0]}/manifests/{digest}")
 
+    def digest_of(self, repository: str, tag: str) -> str:
+        """Return the digest that a tag points to, or "" if there is no such tag."""
+        path = f"/v2/{repository.removeprefix(f'{self.server}/')}/manifests/{tag}"
+        return str(self.request("HEAD", path).headers.get("Docker-Content-Digest", ""))
+
     def answers(self, method: str, path: str) -> bool:
         """Returns False when the registry does not have this path."""
         return self.request(method, path).is_success

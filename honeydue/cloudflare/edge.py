@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 import pulumi
@@ -68,6 +68,7 @@ class Edge(pulumi.ComponentResource):
         servers: Mapping[str, pulumi.Resource],
         *,
         after: pulumi.Resource,
+        down: Collection[str] = (),
     ) -> None:
         """Makes the DNS records, once the nodes answer for these hosts (`after`).
 
@@ -84,6 +85,7 @@ class Edge(pulumi.ComponentResource):
                 hosts=hosts,
                 addresses=addresses,
                 servers=servers,
+                down=down,
                 stack=self._args.stack,
                 after=(after, ssl),
             ),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 import pulumi
@@ -22,6 +22,8 @@ class DnsArgs:
     addresses: Sequence[NodeAddress]
     servers: Mapping[str, pulumi.Resource]
     """Node name → its server."""
+    down: Collection[str]
+    """The nodes that must get no users. Their records are parked under another name."""
     stack: str
     after: Sequence[pulumi.Input[pulumi.Resource]]
     """The resources that must exist before users come."""
@@ -46,13 +48,15 @@ class Dns(pulumi.ComponentResource):
                 # No input comes from the server, or a new server would replace the record.
                 # A rollback creates no server, and a dependency on a missing one breaks the state.
                 after = [*args.after]
-                if node.name in existing or not is_rollback():
+                if node.name in (existing if is_rollback() else args.servers):
                     after.append(args.servers[node.name])
                 for kind, content in (("A", node.ipv4), ("AAAA", node.ipv6)):
                     record = cloudflare.DnsRecord(
                         f"{host}-{node.name}-{kind.lower()}",
                         zone_id=args.zone_id,
-                        name=record_name,
+                        name=f"{node.name}.{record_name}"
+                        if node.name in args.down
+                        else record_name,
                         type=kind,
                         content=content,
                         proxied=True,  # the nodes' firewall lets only Cloudflare in

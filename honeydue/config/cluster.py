@@ -29,6 +29,7 @@ ZONES: Final = {
     "hil": "us-west",
     "sin": "ap-southeast",
 }
+API_PORT: Final = 6443
 # For the shell: the address of this machine, as Cloudflare sees it.
 _OWN_ADDRESS: Final = "\"$(curl -4s https://cloudflare.com/cdn-cgi/trace | sed -n 's/^ip=//p')/32\""
 
@@ -42,9 +43,8 @@ ClusterName = Annotated[
 # Its private address follows from the number.
 NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-([1-9][0-9]?|1[0-9]{2}|200)", "<name>-<1 to 200>")]
 # Images are built for amd64 (CAX is Arm), and a manager with workloads needs 4 GB.
-ServerType = Annotated[
-    str, text(r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}", "x86 with 4 GB or more, such as cx33")
-]
+SERVER_TYPES: Final = r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}"
+ServerType = Annotated[str, text(SERVER_TYPES, "x86 with 4 GB or more, such as cx33")]
 K3sRelease = Annotated[
     str, text(versions.K3S_PATTERN + "@sha256:[0-9a-f]{64}", "<version>@sha256:<checksum>")
 ]

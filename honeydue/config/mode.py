@@ -25,3 +25,7 @@ def is_set(option: str) -> bool:
 
 def is_rollback() -> bool:
     return is_set(ROLLBACK)
+
+
+def is_rebuild() -> bool:
+    return os.environ.get(COMMAND) == "rebuild"

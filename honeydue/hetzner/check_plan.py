@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
-from typing import Any, Final
 
 import pulumi
 from pydantic import SecretStr
@@ -16,13 +14,11 @@ from pydantic import SecretStr
 from honeydue.clients import state
 from honeydue.clients.hetzner import Hetzner, Resource
 from honeydue.config.cluster import ClusterSettings
-from honeydue.config.mode import is_rollback
+from honeydue.config.mode import is_rebuild, is_rollback
 from honeydue.errors import NodeError, OpsError
+from honeydue.hetzner import outage, stock
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import end_of_life_warning
-
-CORES: Final = 4  # vCPU (x86) of a manager
-MEMORY: Final = 8  # GB of a manager
 
 
 @dataclass(frozen=True)
@@ -67,7 +63,7 @@ async def read_project(
 def new_servers(cluster: ClusterSettings) -> set[str]:
     """The names of the servers that this run creates."""
     known = {server["name"] for server in state.of_type("server:Server")}
-    return {node.name for node in cluster.nodes} - known
+    return {node.name for node in cluster.nodes} - known - outage.skipped_servers(cluster).keys()
 
 
 async def check(
@@ -82,8 +78,7 @@ async def check(
 
 def refuse_new_keys(project: Project, stack: str) -> None:
     """Refuses a plan that makes the cluster's keys, while the cluster has servers."""
-    # `ops rebuild` only looks for what exists. It deletes the servers before it makes keys.
-    if project.ours and "HONEYDUE_NEW_KEYS" not in os.environ:
+    if project.ours and not is_rebuild():  # A rebuild reinstalls them with the new keys.
         raise NodeError(
             f"this plan makes new keys for the cluster on {', '.join(sorted(project.ours))}, and "
             "would lose the way into it: this is another backend, or the state is lost",
@@ -110,7 +105,8 @@ def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
             ]:
                 wrong.append(
                     f"{'; '.join(changes)}\n  fix: call it {cluster.name}-{next(numbers)} in the "
-                    f"settings. This new server joins, and then {node.name} leaves"
+                    f"settings. This new server joins, and then {node.name} leaves. To keep the "
+                    "server instead, write its current values into honeydue:cluster.nodes"
                 )
     if wrong:
         raise NodeError("\n\n".join(wrong))
@@ -143,43 +139,21 @@ async def describe_new(
 def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Resource]) -> Iterator[str]:
     """Names the server types that are sold out, and the alternatives. `wanted`: node → its server
     type and location."""
-    for name, (server_type, location) in wanted.items():
-        available = _available(types, location)
-        if server_type not in available:
-            fit = [
-                f"{type_name} ({kind['cores']} vCPU, {kind['memory']:g} GB)"
-                for type_name, kind in available.items()
-                if kind["architecture"] == "x86"
-                and kind["cores"] >= CORES
-                and kind["memory"] >= MEMORY
-                and not _offer(kind, location)["deprecation"]
-            ]
+    for name, placement in wanted.items():
+        if not stock.is_available(stock.Placement(*placement), types):
+            offers = stock.alternatives(stock.Placement(*placement), types)
+            listed = ", ".join(f"{one.placement} ({one.price:.2f} a month)" for one in offers)
             yield (
-                f"Hetzner has no {server_type} left in {location} for {name}\n"
-                f"  fix: take another serverType: {', '.join(fit[:5]) or 'there is none today'}"
+                f"{stock.Placement(*placement)} is unavailable for {name}\n"
+                f"  fix: set another serverType or location: {listed or 'there is none today'}"
             )
 
 
 def cost(wanted: Mapping[str, tuple[str, str]], pricing: Resource) -> float:
     """The price of a month for these servers and their IPv4 addresses."""
     return sum(
-        _price(product, location)
+        stock.monthly_price(product, location)
         for server_type, location in wanted.values()
         for product in (*pricing["server_types"], *pricing["primary_ips"])
         if product.get("name") == server_type or product.get("type") == "ipv4"
     )
-
-
-def _offer(kind: Resource, location: str) -> Any:
-    return next((place for place in kind["locations"] if place["name"] == location), {})
-
-
-def _price(kind: Resource, location: str) -> float:
-    prices = [price for price in kind["prices"] if price["location"] == location]
-    return float(prices[0]["price_monthly"]["net"]) if prices else float("inf")
-
-
-def _available(types: Sequence[Resource], location: str) -> dict[str, Any]:
-    """The names of the available types, the cheapest first."""
-    by_price = sorted(types, key=lambda kind: _price(kind, location))
-    return {kind["name"]: kind for kind in by_price if _offer(kind, location).get("available")}

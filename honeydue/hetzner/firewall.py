@@ -11,7 +11,7 @@ from dataclasses import dataclass
 import pulumi
 import pulumi_hcloud as hcloud
 
-from honeydue.config.cluster import Operator
+from honeydue.config.cluster import API_PORT, Operator
 
 ANYWHERE = ("0.0.0.0/0", "::/0")
 
@@ -25,7 +25,7 @@ def rules(operator: Operator, cloudflare: Sequence[str]) -> list[hcloud.Firewall
         ("ping", "icmp", None, ANYWHERE),
         ("http from Cloudflare", "tcp", "80", cloudflare),
         ("https from Cloudflare", "tcp", "443", cloudflare),
-        ("Kubernetes API from the operator", "tcp", "6443", operator.api_cidrs),
+        ("Kubernetes API from the operator", "tcp", str(API_PORT), operator.api_cidrs),
         ("ssh from the operator", "tcp", "22", operator.ssh_cidrs),
     )
     return [

@@ -13,10 +13,12 @@ import pulumi
 from honeydue.clients import state
 from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import Hetzner, Resource
-from honeydue.clients.waiting import wait_until
+from honeydue.clients.waiting import Report, wait_until
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rollback
+from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import NodeError
+from honeydue.hetzner import outage
 from honeydue.hetzner.check_plan import Project, new_servers
 from honeydue.k3s.releases import K3s, check_step
 
@@ -31,6 +33,8 @@ TRAEFIK_SECONDS: Final = 120
 def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
     """True when a new first manager has a cluster to join. True also when Hetzner is silent:
     such a run creates no server."""
+    if outage.is_discarded(state.resources()):
+        return False
     if project is None:
         return True
     return bool(project.managers.keys() - {cluster.founder.name})
@@ -58,7 +62,7 @@ async def check_cluster_and_remove_lost_nodes(
     """Make the running cluster ready for new servers. Raises NodeError."""
     nodes = await running.future() or {}  # unknown in the first preview
     _warn_of_unready_nodes(nodes)
-    if is_rollback():
+    if is_rollback() or outage.is_discarded(state.resources()):
         return
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
     project = await at_hetzner.future()
@@ -66,7 +70,7 @@ async def check_cluster_and_remove_lost_nodes(
     if project and project.ours and api:
         refuse_undrained_deletion(cluster, project.ours, nodes)
         for name in _nodes_to_remove(cluster, nodes.keys() - project.names):
-            await asyncio.to_thread(remove_lost_node, api, name)
+            await asyncio.to_thread(remove_lost_node, api, name, _say)
 
 
 def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
@@ -85,17 +89,17 @@ def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
     return sorted(lost)
 
 
-def remove_lost_node(api: Cluster, name: str) -> None:
+def remove_lost_node(api: Cluster, name: str, report: Report) -> None:
     """K3s refuses a new node as long as etcd has a member with its name."""
 
     def still_ready() -> list[str]:
         node = api.nodes().get(name)
         return [f"{name} has no server, and is Ready"] if node and node.ready else []
 
-    if wait_until(still_ready, NODE_MONITOR_SECONDS, _say):
+    if wait_until(still_ready, NODE_MONITOR_SECONDS, report):
         return  # its server lives, and has another name at Hetzner
-    pulumi.log.info(f"{name} has no server any more, and is removed from the cluster")
-    api.remove(name, _say)
+    report(f"{name} has no server any more, and is removed from the cluster")
+    api.remove(name, report)
 
 
 def _say(line: str) -> None:
@@ -133,7 +137,7 @@ async def wait(
     """
     if project is None or all(_is_old(project, name) for name in ids):
         return ids
-    joined = _joined_servers()
+    joined = outage.joined_servers(state.resources()).values()
     if not (names := [name for name in ids if ids[name] not in joined]):
         return ids
     servers = await asyncio.to_thread(hetzner.all, "servers")
@@ -144,16 +148,30 @@ async def wait(
     return ids
 
 
+async def reinstall(
+    hetzner: Hetzner,
+    user_data: Mapping[str, str],
+    ids: Mapping[str, str],
+    api: Cluster,
+    agent_key: str,
+) -> Mapping[str, str]:
+    """Reinstall the servers that `ops rebuild` has powered off, and wait for every node."""
+
+    def reinstall_one(name: str) -> None:
+        _say(f"reinstalling {name}")
+        server = hetzner.call("GET", f"/servers/{ids[name]}")["server"]
+        hetzner.protect("servers", server, on=False)
+        hetzner.reinstall(server, NODE_IMAGE, user_data[name])
+        hetzner.act("servers", server, "change_protection", **server["protection"])
+
+    old = ids.keys() & {server["name"] for server in state.of_type("server:Server")}
+    await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
+    await asyncio.to_thread(_wait, api, [*ids], BOOT_SECONDS, agent_key)
+    return ids
+
+
 def _is_old(project: Project, name: str) -> bool:
     return name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS
-
-
-def _joined_servers() -> set[str]:
-    """Return the ids of the servers that an earlier run has seen as nodes."""
-    components = state.of_type("honeydue:hetzner:Nodes")
-    # After `--continue-on-error`, the state can have a text for "unknown" there.
-    known = [one["joined"] for one in components if isinstance(one.get("joined"), dict)]
-    return {id_ for servers in known for id_ in servers.values()}
 
 
 def _age(server: Resource) -> float:
@@ -171,8 +189,8 @@ def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> N
 
     if left := wait_until(problems, seconds, _say):
         raise NodeError(
-            f"the cluster is not up. {'; '.join(left)}\n  fix: {WHERE_TO_LOOK}. `up` again goes on "
-            "from here. If this cluster has never been up, delete all its servers at Hetzner, "
-            "then: ops rebuild"
+            f"the cluster is not up. {'; '.join(left)}\n  fix: {WHERE_TO_LOOK}. Rerun the command "
+            "to resume. If this cluster has never been up, reinstall its servers: "
+            "ops rebuild --new-keys"
         )
     wait_until(pods, TRAEFIK_SECONDS, _say)

@@ -10,12 +10,13 @@ import pulumi
 import pulumi_hcloud as hcloud
 from pydantic import SecretStr
 
+from honeydue.clients import state
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.registry import Credentials
 from honeydue.config.cluster import ClusterSettings, Operator
 from honeydue.config.mode import is_rollback
-from honeydue.hetzner import check_plan, join_cluster
+from honeydue.hetzner import check_plan, join_cluster, outage
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.hetzner.firewall import Firewall, FirewallArgs
 from honeydue.hetzner.leave_cluster import NodeRemoval
@@ -53,13 +54,14 @@ class Nodes(pulumi.ComponentResource):
     def __init__(
         self, name: str, args: NodesArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        super().__init__("honeydue:hetzner:Nodes", name, None, opts)
+        super().__init__(outage.NODES, name, None, opts)
         cluster = args.cluster
         child = pulumi.ResourceOptions(parent=self)
         hetzner = Hetzner(args.token.get_secret_value())
         project: pulumi.Output[Any] = pulumi.Output.from_input(
             check_plan.read_project(args.token, cluster, args.labels)
         )
+        skipped = outage.skipped_servers(cluster)
         network_args = NetworkArgs(cluster=cluster, labels=args.labels, protect=args.protect)
         network = Network(name, network_args, child)
         firewall_args = FirewallArgs(
@@ -83,6 +85,7 @@ class Nodes(pulumi.ComponentResource):
             registry=args.registry,
             ssh_public_key=args.operator.ssh_public_key,
             protect=args.protect,
+            skipped=skipped,
             after=_when_done(
                 join_cluster.check_cluster_and_remove_lost_nodes(
                     cluster, args.k3s, args.running, args.api, project
@@ -91,13 +94,14 @@ class Nodes(pulumi.ComponentResource):
             # `pulumi destroy` refuses a resource that has hooks.
             hooks=leaving.hooks() if args.protect else None,
         )
-        self.servers = Servers(name, servers_args, child).by_name
+        declared = Servers(name, servers_args, child)
+        self.servers = declared.by_name
         servers = [*self.servers.values()]
         if is_rollback():
             self.ready = []  # A server that is lost must not stop it.
             return  # Without new outputs, the state keeps `joined`.
         ids: pulumi.Output[Any] = pulumi.Output.all(
-            **{name: server.id for name, server in self.servers.items()}
+            **skipped, **{name: server.id for name, server in self.servers.items()}
         )
         if pulumi.runtime.is_dry_run():
             self.ready = servers
@@ -108,8 +112,15 @@ class Nodes(pulumi.ComponentResource):
                 )
             )
         else:
-            created = pulumi.Output.all(project, ids, args.api, args.pki.agent_key)
-            joined = created.apply(lambda known: join_cluster.wait(hetzner, *known))
+            created = pulumi.Output.all(ids, args.api, args.pki.agent_key)
+            if outage.is_discarded(state.resources()):
+                joined = pulumi.Output.all(created, declared.user_data).apply(
+                    lambda known: join_cluster.reinstall(hetzner, known[1], *known[0])
+                )
+            else:
+                joined = pulumi.Output.all(created, project).apply(
+                    lambda known: join_cluster.wait(hetzner, known[1], *known[0])
+                )
             self.ready = joined.apply(lambda _: servers)
         self.register_outputs({"joined": joined})
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address
 
@@ -37,6 +37,8 @@ class ServersArgs:
     protect: bool
     after: pulumi.Output[list[pulumi.Resource]]
     """No server is made before this is known."""
+    skipped: Collection[str]
+    """The lost nodes whose servers this run does not order."""
     hooks: pulumi.ResourceHookBinding | None
 
 
@@ -76,9 +78,11 @@ class Servers(pulumi.ComponentResource):
             ),
         )
         self.by_name = {}
-        user_data: dict[str, pulumi.Output[str]] = {}
+        self.user_data: dict[str, pulumi.Output[str]] = {}
         for node, address in zip(cluster.nodes, args.addresses, strict=True):
-            user_data[node.name] = _user_data(node, address, args)
+            self.user_data[node.name] = _user_data(node, address, args)
+            if node.name in args.skipped:
+                continue
             self.by_name[node.name] = hcloud.Server(
                 node.name,
                 name=node.name,
@@ -90,7 +94,7 @@ class Servers(pulumi.ComponentResource):
                 # the key would otherwise replace all servers, because Pulumi ignores
                 # `ignore_changes` there (step_generator.go, calculateDependentReplacements).
                 ssh_keys=[key_name],
-                user_data=user_data[node.name],
+                user_data=self.user_data[node.name],
                 firewall_ids=[args.firewall_id],
                 placement_group_id=groups[_group(node)].id.apply(int),
                 public_nets=[
@@ -123,7 +127,7 @@ class Servers(pulumi.ComponentResource):
                 ),
             )
         # A server keeps its first user_data in the state. `ops nodes` rebuilds it with this one.
-        self.register_outputs({"userData": user_data})
+        self.register_outputs({"userData": self.user_data})
 
 
 def _group(node: NodeSettings) -> str:
@@ -185,4 +189,5 @@ def _boot(
         token=token,
         node_password=password,
         registry=args.registry,
+        ssh_public_key=args.ssh_public_key,
     )

@@ -35,7 +35,7 @@ from honeydue.clients import processes
 from honeydue.clients.registry import Credentials, CredentialsError, RegistryError
 from honeydue.clients.tools import install
 from honeydue.config.base import INHERITED
-from honeydue.config.mode import is_rollback
+from honeydue.config.mode import is_rebuild, is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError
 
@@ -172,15 +172,13 @@ class BuildError(Exception):
         return "".join(f"\n{self.output}".rpartition("\nERROR: ")[1:]).strip()
 
 
-def main(request: BuildRequest, *, must_answer: bool = False) -> dict[str, Any]:
+def main(request: BuildRequest) -> dict[str, Any]:
     """Returns `images`: row → `<prefix>-<row>@sha256:…`, all of them ready to run. `pushed`: the
     rows whose images were built now. `built`: when, in Unix time, or 0. Raises BuildError.
-
-    `must_answer`: raises RegistryError when the registry does not answer.
     """
     names = {image.row: f"{request.name(image)}@{image.digest}" for image in request.images}
     known = [names[image.row] for image in request.images if image.digest]
-    available = in_registry(known, must_answer=must_answer)
+    available = in_registry(known)
     missing = [image for image in request.images if names[image.row] not in available]
     if not missing:
         return {"images": names, "pushed": [], "built": 0}
@@ -259,15 +257,19 @@ def build_and_scan(request: BuildRequest, images: Sequence[Image]) -> dict[str, 
     }
     for name in pushed.values():  # one after the other: trivy locks its cache
         print(f"scanning {name}", file=sys.stderr, flush=True)
-        scan(name)
+        try:
+            scan(name)
+        except BuildError as failed:
+            if not is_rebuild():
+                raise
+            warning = f"warning: {name} did not pass the scan. The rebuild will use it anyway."
+            print(failed.output, warning, sep="\n", file=sys.stderr)
     return pushed
 
 
-def in_registry(images: Sequence[str], *, must_answer: bool) -> Sequence[str]:
+def in_registry(images: Sequence[str]) -> Sequence[str]:
     """Those that it has. Without an answer all count as there, because nodes may have them."""
-    registry = Credentials.read(os.environ[READER])
-    if not must_answer:
-        registry = replace(registry, timeout=OPTIONAL_SECONDS)
+    registry = replace(Credentials.read(os.environ[READER]), timeout=OPTIONAL_SECONDS)
     try:
         return [image for image in images if registry.has(image)]
     except RegistryError as error:
@@ -276,8 +278,6 @@ def in_registry(images: Sequence[str], *, must_answer: bool) -> Sequence[str]:
                 f"{registry.server} refuses the token that pulls",
                 "pulumi config set --secret --path 'docker:registryAuth[0].password'",
             ) from None
-        if must_answer:
-            raise
         print(f"warning: {registry.server} does not answer: {error}", file=sys.stderr)
         return images
 

@@ -60,6 +60,7 @@ class NodeBoot:
     token: str = field(repr=False)
     node_password: str = field(repr=False)
     registry: Credentials | None
+    ssh_public_key: str
 
 
 class UserDataTooLargeError(ValueError):
@@ -72,6 +73,9 @@ def render(node: NodeBoot) -> str:
         # Ubuntu's default would replace root's key by a note to log in as `ubuntu`.
         "disable_root": False,
         "ssh_pwauth": False,
+        # A reinstalled server gets its original key from Hetzner again, which may have been stolen.
+        "allow_public_ssh_keys": False,
+        "ssh_authorized_keys": [node.ssh_public_key],
         # node.sh needs them. Today's image has all but the last.
         "packages": ["curl", "iptables", "openssl", "unattended-upgrades"],
         "write_files": [_entry(file) for file in files(node)],

@@ -156,7 +156,10 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
         down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
         return Inspection(drift.compare(cluster, state.objects(), expected), down, generations)
     except NoAnswerError as error:
-        pulumi.log.warn(f"could not compare the cluster with the state: {error.what}")
+        pulumi.log.warn(
+            f"could not compare the cluster with the state: {error.what}\n"
+            "  fix: if this machine has a new IP address: ops allow-ip; otherwise: ops status"
+        )
         return Inspection(is_complete=False)
 
 

@@ -39,7 +39,10 @@ class Plan:
     def release(self) -> Release:
         if self.rollback_to:
             return Release.of(self.settings, self.settings.images)
-        return Release.of(self.settings, self.history.known_digests(self.settings) | self.built)
+        known = self.history.known_digests(self.settings)
+        if self.command == "rebuild":  # It has checked these, and may have rebuilt a lost one.
+            known |= self.settings.images
+        return Release.of(self.settings, known | self.built)
 
     @cached_property
     def changes_the_release(self) -> bool:

@@ -36,7 +36,7 @@ def summarize(plan: Plan) -> list[Line]:
         lines.append(("release", f"{plan.release.commit or 'this'} will be the first release"))
     elif not plan.deploys:
         lines.append(("release", "unchanged"))
-    lines += [*_settings(plan), *_steps(plan), *_verification(plan), *_redis(plan)]
+    lines += [*describe_changes(plan.changes), *_steps(plan), *_verification(plan), *_redis(plan)]
     if plan.rollback_to:
         lines += _rollback(plan, plan.rollback_to)
     if plan.reverts_drift:
@@ -51,10 +51,11 @@ def render(lines: list[Line]) -> str:
     return "\n".join(f"{label:<11}{text}" for label, text in lines)
 
 
-def _settings(plan: Plan) -> Iterator[Line]:
-    if commits := plan.changes.get(RELEASE):
+def describe_changes(changed: dict[str, tuple[Any, Any]]) -> Iterator[Line]:
+    """Describe each setting, given its old and its new value."""
+    if commits := changed.get(RELEASE):
         yield "commit", " → ".join(str(commit or "none")[:12] for commit in commits)
-    for path, (old, new) in plan.changes.items():
+    for path, (old, new) in changed.items():
         name = changes.short_name(path)
         if name.startswith(_SECRET_SETTINGS):
             yield "secret", f"{name} {_verb(old, new)}"

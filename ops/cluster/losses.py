@@ -8,7 +8,9 @@ from typing import Final
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.hetzner import Resource
+from honeydue.clients.state import Entry
 from honeydue.errors import OpsError
+from honeydue.hetzner import outage
 from ops.pulumi.stack import Stack
 
 KEYS: Final = ("tls:", "random:")
@@ -27,6 +29,8 @@ class Losses:
     """etcd cannot go on with the managers that are left."""
     keys_missing: bool = False
     """Pulumi's state has no keys of a cluster: it is new, lost, or another one."""
+    discarded: bool = False
+    """A full rebuild has begun, and its nodes have not all joined."""
 
     @staticmethod
     def of(stack: Stack) -> Losses:
@@ -34,9 +38,9 @@ class Losses:
         hetzner = stack.settings.hetzner(optional=True)
         project = {server["name"]: server for server in hetzner.all("servers")}
         servers = _own_servers(stack, project)
-        if not stack.outputs():
-            keys = any(e["type"].startswith(KEYS) for e in stack.backend.export()["resources"])
-            return Losses(servers, keys_missing=not keys)
+        resources = stack.backend.state()["resources"]
+        if not stack.outputs() or outage.is_discarded(resources):
+            return _of_unfinished_cluster(resources, servers)
         cluster = stack.connect()
         managers = cluster.servers.keys()
         nodes = stack.outputs()["nodes"]
@@ -47,19 +51,33 @@ class Losses:
 
     @property
     def cluster_lost(self) -> bool:
-        return self.majority_lost or bool(self.keys_missing and self.servers)
+        return self.discarded or self.majority_lost or bool(self.keys_missing and self.servers)
 
     def __str__(self) -> str:
         if self.keys_missing:
             return (
                 f"Hetzner has {', '.join(self.servers) or 'no server'}, and this state has no keys"
             )
+        if self.discarded:
+            return "a rebuild of the cluster is unfinished"
         parts = [f"{name} is switched off" for name in self.off]
         if self.lost:
             parts.append(f"Hetzner has no server {', '.join(self.lost)} any more")
         if self.majority_lost and self.servers:
             parts.append("the cluster cannot go on without a majority of its managers")
         return "; ".join(parts) or "no server is lost"
+
+
+def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -> Losses:
+    """Without outputs nothing can connect to the cluster, so any lost server loses all of it."""
+    lost = sorted(outage.joined_servers(resources).keys() - {*servers})
+    return Losses(
+        servers,
+        lost,
+        majority_lost=bool(lost),
+        keys_missing=not any(entry["type"].startswith(KEYS) for entry in resources),
+        discarded=outage.is_discarded(resources),
+    )
 
 
 def _own_servers(stack: Stack, project: Mapping[str, Resource]) -> list[str]:

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet
@@ -24,6 +24,7 @@ from ops.cluster.maintenance import delete_plan
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
 from ops.terminal import phase
+from ops.vendors import dns
 
 ACTIONS: Final = {"rebuild": {"rebuild_server"}, "reboot": {"reboot_server", "reset_server"}}
 """Hetzner's names of these actions."""
@@ -70,7 +71,7 @@ class Maintenance:
                 server = self._server(name)
                 self._hetzner.protect("servers", server, on=False)
                 self.cluster.remove(name)
-                self._hetzner.act("servers", server, "rebuild", image=NODE_IMAGE, user_data=new)
+                self._hetzner.reinstall(server, NODE_IMAGE, new)
         self._come_back(name, boot_id)
 
     def renew(self, name: str, _boot_id: str) -> None:
@@ -121,17 +122,7 @@ class Maintenance:
             self._send_users(name, serves=True)
 
     def _send_users(self, name: str, *, serves: bool) -> None:
-        """Renames the node's DNS records, `api.…` to `honeydue-2.api.…` and back. They keep their
-        ids, so the state stays right, and `pulumi refresh` and `up` repair what is left half done.
-        """
-        cloudflare = self._settings.cloudflare()
-        prefix = "" if serves else f"{name}."
-        own = {entry["id"] for entry in records(self._stack.backend.export(), name)}
-        cloudflare.rename(
-            (record, prefix + record["name"].removeprefix(f"{name}."))
-            for record in cloudflare.records()
-            if record["id"] in own
-        )
+        dns.set_parked(self._stack, [name], parked=not serves)
 
     # Hetzner
 
@@ -202,11 +193,3 @@ def newest_kernel(log: str) -> str:
     """The newest kernel in a dpkg.log. Empty when the log names none."""
     installed = re.findall(r" status installed linux-image-(\d\S*?)(?::\w+)? ", log)
     return str((installed or [""])[-1])
-
-
-def records(state: Mapping[str, Any], node: str) -> Iterator[dict[str, Any]]:
-    """The node's DNS records, as Pulumi's state has them."""
-    for entry in state["resources"]:
-        mine = str((entry.get("inputs") or {}).get("comment")).startswith(f"{node}, ")
-        if mine and entry["type"] == "cloudflare:index/dnsRecord:DnsRecord":
-            yield entry

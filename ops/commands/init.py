@@ -33,7 +33,7 @@ The servers will stand in {}. They belong near the database: across an ocean, ea
 100 ms longer. A server keeps its location. honeydue:cluster.location may be
 {}."""
 
-app = Commands(first=None)  # it makes the stack and the passphrase
+app = Commands(first=None, needs_cluster=False)  # it makes the stack and the passphrase
 
 
 @app.add

@@ -21,7 +21,7 @@ import typer
 from honeydue.clients.cluster import Node
 from honeydue.clients.durations import ago
 from honeydue.config.versions import K3S_PATTERN
-from honeydue.errors import OpsError
+from honeydue.errors import NoAnswerError, OpsError
 from honeydue.k3s.releases import K3s, check_step, minor, numbers
 from ops.cluster.lock import acquire_lock, break_cluster_lock
 from ops.cluster.losses import Losses
@@ -34,10 +34,11 @@ from ops.cluster.maintenance import (
     unfinished,
 )
 from ops.cluster.node_steps import AGAIN, Maintenance
-from ops.cluster.rebuild import Rebuild, before_a_deletion
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
+from ops.rebuild.plan import Options
+from ops.rebuild.steps import rebuild
 from ops.terminal import confirmed, paint, table
 from ops.vendors import images, k3s
 from ops.vendors.state import note_applied
@@ -196,11 +197,7 @@ def _choose_steps(maintenance: Maintenance, choose: Choice) -> Mapping[str, str]
 
 def _make_the_cluster_anew(stack: Stack, *, yes: bool, break_lock: bool) -> bool:
     print("The only manager has all of the cluster's data, so the cluster is made anew.")
-    rebuild = Rebuild.of(stack, anew=True)
-    if not rebuild.confirm(yes=yes):
-        return False
-    rebuild.carry_out(break_lock=break_lock)
-    return True
+    return rebuild(stack, Options(yes=yes, break_lock=break_lock), reinstall_all=True)
 
 
 def _check_rebuilt_nodes(
@@ -209,10 +206,13 @@ def _check_rebuilt_nodes(
     """Return the nodes that lose their K3s and images. Refuse if they could get no new ones."""
     rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
     if rebuilt:
-        with before_a_deletion():
+        try:
             k3s.verify(maintenance.k3s)
             if gone := images.missing(stack, maintenance.cluster):
                 raise OpsError(f"a new node could not pull {gone[0]}", "ops status")
+        except NoAnswerError as error:
+            what = f"no server was reinstalled, because it might not start: {error.what}"
+            raise OpsError(what, "rerun the command later") from None
     return rebuilt
 
 

@@ -33,8 +33,7 @@ def repair(
 ) -> bool:
     """Revert manual changes, and finish what a killed or failed command has left."""
     refuse_during_maintenance(stack)
-    answers = stack.outputs() and stack.connect().try_request("GET", "/version").ok
-    if not answers and (losses := Losses.of(stack)).cluster_lost:
+    if not stack.is_reachable() and (losses := Losses.of(stack)).cluster_lost:
         raise OpsError(f"this is more than a killed command: {losses}", "ops status")
     break_locks(stack, force=break_lock)
     stack.forget()

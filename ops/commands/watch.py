@@ -37,7 +37,7 @@ SIGNALS: Final = {
 }
 
 
-app = Commands(first=None)  # whatever is wrong, Healthchecks has to hear it
+app = Commands(first=None, needs_cluster=False)  # whatever is wrong, Healthchecks has to hear it
 
 
 @app.add

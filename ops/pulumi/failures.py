@@ -45,6 +45,7 @@ class UpdateError(OpsError):
     def __init__(self, errors: list[tuple[str, str]]) -> None:
         what, _, fix = errors[0][1].partition("\n  fix: ")
         super().__init__(what, fix)
+        self.urn = errors[0][0]
 
 
 @contextmanager

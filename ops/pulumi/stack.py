@@ -64,11 +64,12 @@ class Stack:
     def addressed(self, fix: str) -> str:
         """Return the fix so that its commands work on this stack and folder when pasted."""
         if self.named:
-            commands = r"(?<![`/\w-])(?=ops |pulumi (up|config|refresh)\b)"
+            commands = r"(?<![`/\w-])(?=ops |pulumi (up|config|refresh)\b)(?!.*--stack)"
             fix = re.sub(commands, f"PULUMI_STACK={self.name} ", fix)
         if Path.cwd() == self.folder:
             return fix
-        commands = r"(?<![`/\w-])(pulumi|make)(?= (?:up|config|refresh|stack|update|rehearse)\b)"
+        words = "up|config|refresh|stack|kubeconfig|update|rehearse"
+        commands = rf"(?<![`/\w-])(pulumi|make)(?= (?:{words})\b)"
         return re.sub(commands, lambda match: f"{match[1]} -C {shlex.quote(str(self.folder))}", fix)
 
     def outputs(self) -> dict[str, Any]:
@@ -88,6 +89,11 @@ class Stack:
         if "adminKubeconfig" not in self.outputs():
             raise OpsError(f"the state of {self.name} has no cluster", "ops status")
         return _connect(self.outputs()["adminKubeconfig"])
+
+    def is_reachable(self) -> bool:
+        """Return True if one of the cluster's API servers responds."""
+        has_cluster = "adminKubeconfig" in self.outputs()
+        return has_cluster and self.connect().try_request("GET", "/version").ok
 
     @contextmanager
     def draft(self, *, empty: bool = False) -> Iterator[Stack]:

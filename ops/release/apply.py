@@ -70,7 +70,7 @@ def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) 
     shown = {*stack.engine.warnings}
 
     def show(event: EngineEvent) -> None:
-        if line := _progress_in(event):
+        if line := progress_in(event):
             clock.say_once(line)
             describe(line)
         elif (warning := _warning_in(event)) and warning not in shown:
@@ -80,7 +80,7 @@ def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) 
         stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
 
 
-def _progress_in(event: EngineEvent) -> str:
+def progress_in(event: EngineEvent) -> str:
     """Return the line with which this event says what the program is doing, or ""."""
     step = event.resource_pre_event.metadata if event.resource_pre_event else None
     if step and "Command::release" in step.urn and step.op.value.startswith("create"):

@@ -8,32 +8,22 @@ import secrets
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final, Literal
+from typing import Any, Literal
 
-import httpx
 from pydantic import TypeAdapter, ValidationError
 
 from honeydue.clients import processes, registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
-from honeydue.clients.waiting import waiting_for
 from honeydue.config import services, validators
 from honeydue.config.cluster import HcloudToken
 from honeydue.config.dns import CloudflareToken
 from honeydue.config.preset import Variable
 from honeydue.config.validators import Check
-from honeydue.errors import RefusedError
+from honeydue.errors import NoAnswerError, RefusedError
 from ops.pulumi.stack import Stack
 from ops.terminal import ask, choose
-
-# Each permission that Cloudflare's token needs, and a request that needs it. The writing requests
-# send an empty body, which Cloudflare refuses: nothing changes.
-PERMISSIONS: Final = {
-    "DNS Edit": ("POST", "zones/{zone}/dns_records"),
-    "Zone Settings Edit": ("PATCH", "zones/{zone}/settings/ssl"),
-    "SSL and Certificates Edit": ("GET", "certificates?zone_id={zone}"),
-    "Zone WAF Edit": ("POST", "zones/{zone}/rulesets"),
-}
+from ops.vendors import firewall, tokens
 
 
 def rule(kind: Any) -> Check:
@@ -57,15 +47,13 @@ def hetzner_token() -> str:
     def check(token: str) -> str:
         rule(HcloudToken)(token)
         try:
-            # Without a name and a key it makes none.
-            Hetzner(token).call("POST", "/ssh_keys", {"name": "", "public_key": ""})
+            tokens.require_hetzner_write_access(Hetzner(token))
         except RefusedError as error:
             if error.code == "unauthorized":
                 raise ValueError("is no token that Hetzner knows") from None
             if error.code == "token_readonly":
                 raise ValueError("may only read: create one with Read & Write") from None
-            if error.code != "invalid_input":
-                raise
+            raise
         return token
 
     question = (
@@ -87,19 +75,12 @@ def cloudflare_token() -> str:
         if not zones:
             raise ValueError("opens no zone: it needs Zone Read, and your zone")
         cloudflare = Cloudflare(token, next(iter(zones.values())))
-        lacking = []
-        for permission, (method, path) in PERMISSIONS.items():
-            try:
-                cloudflare.call(method, path, None if method == "GET" else {})
-            except RefusedError as error:
-                if error.code == "forbidden":
-                    lacking.append(permission)
-        if lacking:
+        if lacking := tokens.missing_permissions(cloudflare):
             raise ValueError(f"lacks the permission {', '.join(lacking)}")
         return token
 
     question = (
-        f"Cloudflare's API token for your zone, with Zone Read, {', '.join(PERMISSIONS)}\n"
+        f"Cloudflare's API token for your zone, with Zone Read, {', '.join(tokens.PERMISSIONS)}\n"
         f"{TOKENS}: Create Token, Custom token"
     )
     return ask(question, check, hidden=True)
@@ -182,15 +163,10 @@ def own_address() -> str:
     def check(address: str) -> str:
         return str(validators.operator_network(address if "/" in address else f"{address}/32"))
 
-    with httpx.Client(transport=httpx.HTTPTransport(local_address="0.0.0.0")) as client:
-        try:
-            url = httpx.URL(os.environ.get("CLOUDFLARE_BASE_URL") or "https://cloudflare.com")
-            url = url.copy_with(path="/cdn-cgi/trace")
-            with waiting_for("Cloudflare"):
-                echoed = re.search(r"^ip=(.*)$", client.get(url).text, re.MULTILINE)
-            return check(echoed[1] if echoed else "")
-        except (httpx.HTTPError, ValueError):
-            return ask("Your public IPv4 address, as https://ifconfig.me/ip shows it", check)
+    try:
+        return check(firewall.own_address())
+    except (NoAnswerError, ValueError):
+        return ask("Your public IPv4 address, as https://ifconfig.me/ip shows it", check)
 
 
 def ssh_key(stack: Stack) -> str:

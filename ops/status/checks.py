@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 
 from honeydue import health
 from honeydue.clients import traffic
+from honeydue.clients.cloudflare import node_of_record, public_name
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import (
     BUILD_AGAIN,
@@ -35,7 +36,7 @@ from honeydue.release.rollback import recovery
 from ops.cluster import old_cluster
 from ops.status import certificates, schedules, usage
 from ops.status.snapshot import Snapshot
-from ops.vendors import backups, images
+from ops.vendors import backups, firewall, images
 from ops.vendors.state import pending_types
 
 REBUILD: Final = "ops rebuild"
@@ -72,19 +73,28 @@ def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
     losses = snapshot.losses
     silence = snapshot.silent.get("the cluster")
-    if losses and losses.keys_missing and losses.servers:
+    if losses and losses.discarded:
+        yield Finding("the cluster", "down", "", str(losses), REBUILD)
+    elif losses and losses.keys_missing and losses.servers:
         cause = f"{losses}. It is in {snapshot.stack.backend.url()}"
         fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"
         yield Finding("Pulumi's state", "empty", "", cause, fix)
     elif losses and (gone := [*losses.lost, *losses.off]):
         yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), REBUILD)
-    elif silence and not snapshot.stack.outputs():
-        cause = "no `pulumi up` has completed it. A stack that is not set up needs `ops init` first"
-        yield Finding("the cluster", "missing", "", cause, REBUILD)
     elif silence:
-        cause = "its servers run; this machine may have a new address" if losses else ""
-        fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
-        yield Finding("the cluster", "no answer", silence.what, cause, fix, unknown=True)
+        yield _unreachable_cluster(snapshot, silence)
+
+
+def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
+    if not snapshot.stack.outputs():
+        cause = "no `pulumi up` has completed it. A stack that is not set up needs `ops init` first"
+        return Finding("the cluster", "missing", "", cause, REBUILD)
+    cause = "its servers are running" if snapshot.losses else ""
+    fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
+    if address := firewall.blocked_address(snapshot.stack):
+        cause = f"the firewall does not allow this machine ({address})"
+        fix = firewall.ALLOW_IP
+    return Finding("the cluster", "no answer", error.what, cause, fix, unknown=True)
 
 
 def _release(snapshot: Snapshot) -> Iterator[Line]:
@@ -322,7 +332,7 @@ def _symptom(drift: Drift) -> str:
 
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     """`nodes` and `move` rename records. An error may have left some with their waiting names."""
-    planned = [entry for entry in snapshot.resources if entry["type"].endswith("DnsRecord")]
+    planned = _records_of_ready_nodes(snapshot)
     if not planned or snapshot.maintenance or old_cluster.current.unfinished_move(snapshot.stack):
         return
     zone = snapshot.stack.settings.cloudflare(optional=True)
@@ -331,9 +341,19 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     except OpsError as error:
         yield no_answer("Cloudflare's API", error, critical=False)
         return
-    if wrong := [entry for entry in planned if names.get(entry["id"]) != entry["inputs"]["name"]]:
+    if wrong := planned.items() - names.items():
         cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
         yield Finding("DNS", "changed", "", cause, REPAIR)
+
+
+def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
+    """Return the expected name of each record, by its id."""
+    down = {node.name for node in snapshot.nodes if node.problem}
+    return {
+        entry["id"]: public_name(entry["inputs"])
+        for entry in snapshot.resources
+        if entry["type"].endswith("DnsRecord") and node_of_record(entry["inputs"]) not in down
+    }
 
 
 def _usage(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:

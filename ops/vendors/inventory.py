@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any, Final
 
 from cryptography import x509
 
+from honeydue.clients.cloudflare import Record, public_name
 from honeydue.errors import OpsError, RefusedError
 from ops.pulumi.stack import Stack
 
@@ -97,15 +99,19 @@ class Vendors:
         return next((Existing(id=f"{id_}-{cidr}") for s in subnets if s["ip_range"] == cidr), None)
 
     def _record(self, inputs: Inputs) -> Existing | None:
-        """Found by name and address: several records may have the same name."""
-        query = {"name.exact": inputs["name"], "type": inputs["type"]}
-        for record in self._cloudflare.all("zones/{zone}/dns_records", **query):
+        """Find it by its comment, because it may be parked or point to a former address."""
+        for record in self._records:
+            if (public_name(record), record["type"]) != (public_name(inputs), inputs["type"]):
+                continue
+            if record.get("comment") == inputs["comment"]:
+                return Existing(id=record["id"])
             if record["content"] == inputs["content"]:
-                ours = record.get("comment") == inputs["comment"]
-                return Existing(
-                    id=record["id"], lacks="" if ours else f"comment {inputs['comment']}"
-                )
+                return Existing(id=record["id"], lacks=f"comment {inputs['comment']}")
         return None
+
+    @cached_property
+    def _records(self) -> list[Record]:
+        return self._cloudflare.records()
 
     def _panel(self, inputs: Inputs) -> Existing | None:
         """The login in front of the admin panel. Each host has at most one."""

@@ -27,6 +27,8 @@ Resource = dict[str, Any]
 Resources = dict[str, Resource]
 """Entries by their URNs."""
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
+_NOT_IDENTIFYING: Final = {"userData", "content"}
+"""A server is found without its new keys, and a DNS record without its new address."""
 TOKENS: Final = {
     "pulumi:providers:hcloud": ("token", "honeydue:hcloudToken"),
     "pulumi:providers:cloudflare": ("apiToken", "honeydue:cloudflareToken"),
@@ -83,7 +85,11 @@ def _lost(
 ) -> Iterator[Resource]:
     """Resources that the vendor has and the state lacks, each with the vendor's id."""
     known = {(entry["type"], entry.get("id")) for entry in state["resources"]}
-    complete = {urn: entry for urn, entry in planned.items() if _has_all_inputs(entry, planned)}
+    complete = {
+        urn: {**entry, "inputs": entry["inputs"] | dict.fromkeys(unknown, "unknown")}
+        for urn, entry in planned.items()
+        if (unknown := _unknown_inputs(entry, planned)) <= _NOT_IDENTIFYING
+    }
     for resource in (complete | interrupted).values():
         existing = vendors.find(resource)
         if existing and (resource["type"], existing.id) not in known:
@@ -92,10 +98,10 @@ def _lost(
             yield {**resource, "id": existing.id}
 
 
-def _has_all_inputs(resource: Resource, planned: Collection[str]) -> bool:
-    """Returns False while an input comes from a resource that does not exist yet."""
+def _unknown_inputs(resource: Resource, planned: Collection[str]) -> set[str]:
+    """Return the inputs that come from a resource that does not exist yet."""
     sources = resource.get("propertyDependencies") or {}
-    return not any(urn in planned for urns in sources.values() for urn in urns)
+    return {name for name, urns in sources.items() if any(urn in planned for urn in urns)}
 
 
 def _parents(planned: Resources) -> Iterator[Resource]:
@@ -105,7 +111,7 @@ def _parents(planned: Resources) -> Iterator[Resource]:
         is_provider = resource["type"].startswith("pulumi:providers:")
         if not resource["custom"]:
             yield resource
-        elif is_provider and _has_all_inputs(resource, planned):
+        elif is_provider and not _unknown_inputs(resource, planned):
             yield {**resource, "id": str(uuid.uuid4())}
 
 
@@ -173,6 +179,17 @@ def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
     sequence = store.next_sequence(stack.backend.state()["resources"])
     encoded = store.encode(history.appended(revision).succeeded(), sequence)
     return {**encoded, "releases": _secret(encoded["releases"])}
+
+
+def forget(state: Exported, *types: str, names: Collection[str] = ()) -> None:
+    """Remove resources by type prefix or name, and those that are deleted with them."""
+    removed = set()
+    for entry in state["resources"]:
+        is_named = any(entry["urn"].endswith(f":{name}") for name in names)
+        if is_named or entry["type"].startswith(types) or entry.get("deletedWith") in removed:
+            removed.add(entry["urn"])
+    state["resources"] = [entry for entry in state["resources"] if entry["urn"] not in removed]
+    drop_dead_links(state)
 
 
 def drop_dead_links(state: Exported) -> None:

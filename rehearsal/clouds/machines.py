@@ -45,3 +45,6 @@ class Datacenter(Protocol):
 
     def rebuild(self, machine: Machine) -> None:
         """New disk from the image with (new) user_data, then power on."""
+
+    def erase(self, machine: Machine) -> None:
+        """Replace the disk of a machine that is off, and leave it off."""

@@ -55,6 +55,8 @@ class CloudConfig(BaseModel):
 
     disable_root: bool = True
     ssh_pwauth: bool = False
+    allow_public_ssh_keys: bool = True
+    ssh_authorized_keys: list[str] = []
     packages: list[str] = []
     write_files: list[WriteFile] = []
     runcmd: list[str | list[str]] = []  # `- echo a: b` without quotes is neither

@@ -2,6 +2,7 @@
 
 import shutil
 import threading
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
@@ -64,6 +65,11 @@ class LocalDatacenter:
             self.start(machine)
 
         self._power_off(machine.id, again)
+
+    def erase(self, machine: Machine) -> None:
+        while not self.all_gone():  # Its processes may still be writing to the disk.
+            time.sleep(0.05)
+        self._wipe(machine.id)
 
     def _power_off(self, server_id: int, then: Callable[[], None]) -> None:
         """Tells the node to end. `then` runs when all of it has ended."""

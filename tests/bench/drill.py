@@ -21,6 +21,7 @@ from rehearsal.environment import STACK, variables
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.images import release
 from rehearsal.lose import lose
+from rehearsal.serve import ask, place
 
 PAGE: Final = REPOSITORY / "docs" / "drill.md"
 TEXT: Final = """\
@@ -35,6 +36,13 @@ passphrase. Then `ops rebuild` ran, and `ops database restore`:
 {phases}
 
 {objects} objects of the cluster are back, the public URLs answer, and users have their data.
+
+**A sold-out day.** One server was then deleted while its type was unavailable in every location.
+`ops rebuild` listed the alternatives, and its first suggestion was run:
+
+| minutes | |
+|---|---|
+{sold_out}
 
 Hetzner, Cloudflare, how nodes start, and the containers were
 [stand-ins](architecture.md#what-is-real).
@@ -78,11 +86,33 @@ def drill(home: Home) -> int:
         date=f"{datetime.now(UTC):%Y-%m-%d}",
         cores=os.cpu_count(),
         phases="\n".join(f"| {clock(at - began)} | {phase} |" for at, phase in phases),
+        sold_out=sold_out_day(home),
         objects=len(before),
     )
     PAGE.write_text(text)
     print(f"{len(before)} objects are back; docs/drill.md is written")
     return 0
+
+
+def sold_out_day(home: Home) -> str:
+    """Return the table rows. Afterwards, the rehearsal has its original server type again."""
+    file = REPOSITORY / f"Pulumi.{STACK}.yaml"
+    original, hetzner = file.read_text(), place(home).hcloud
+    ask(hetzner, "PUT", "/sold-out/cx33/all")
+    lose(home, "server", "honeydue-2")
+    began = time.monotonic()
+    blocked = ops(REPOSITORY, "rebuild", "--yes", code=4)
+    out_of_dns = next(at for at, line in blocked if "no longer sends users" in line)
+    fix = next(line for _, line in blocked if "--server-type" in line)
+    replaced, _ = ops(REPOSITORY, *fix.split()[1:])[-1]
+    ask(hetzner, "DELETE", "/sold-out")
+    lose(home, "server", "honeydue-2")
+    file.write_text(original)
+    ops(REPOSITORY, "rebuild", "--yes")
+    return (
+        f"| {clock(out_of_dns - began)} | the dead node is out of DNS |\n"
+        f"| {clock(replaced - began)} | its replacement serves users |"
+    )
 
 
 def lose_everything(home: Home, server: Postgres) -> None:
@@ -105,7 +135,7 @@ def clock(seconds: float) -> str:
     return f"{minutes}:{seconds:02}"
 
 
-def ops(checkout: Path, *words: str) -> list[tuple[float, str]]:
+def ops(checkout: Path, *words: str, code: int = 0) -> list[tuple[float, str]]:
     """Runs a command, and returns the lines that it prints, each with its time."""
     command = [str(checkout / ".venv" / "bin" / "ops"), *words]
     lines = []
@@ -114,7 +144,7 @@ def ops(checkout: Path, *words: str) -> list[tuple[float, str]]:
         for line in process.stdout:
             print(line, end="", flush=True)
             lines.append((time.monotonic(), line.rstrip("\n")))
-    if process.returncode:
+    if process.returncode != code:
         raise subprocess.CalledProcessError(process.returncode, command)
     return lines
 

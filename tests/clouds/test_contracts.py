@@ -8,8 +8,7 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
-from ops.cluster.rebuild import forget
-from ops.vendors.state import complete_state
+from ops.vendors.state import complete_state, forget
 from rehearsal.standins import ZONES
 from tests.clouds.contract import Contract
 from tests.faults.lab import Lab

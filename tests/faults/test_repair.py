@@ -9,9 +9,8 @@ import httpx
 import pytest
 
 from honeydue.errors import OpsError
-from ops.cluster.rebuild import forget
 from ops.pulumi.engine import Engine
-from ops.vendors.state import complete_state
+from ops.vendors.state import complete_state, forget
 from rehearsal.environment import STACK
 from tests.faults.lab import FAILURES, Lab
 

@@ -15,7 +15,9 @@ from typing import Any
 
 from werkzeug.wrappers import Response
 
+from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
+from ops.rebuild.plan import Rebuild
 from rehearsal.clouds.http import Listener
 from tests.program.fake_cluster import FakeCluster
 
@@ -114,3 +116,9 @@ def environment(folder: Path, programs: Path) -> dict[str, str]:
         "PULUMI_SKIP_UPDATE_CHECK": "true",
         "XDG_STATE_HOME": str(folder / "machine"),
     }
+
+
+def skip_preflight(plan: Rebuild) -> list[str]:
+    """Replaces the preflight of a rebuild, because this production has no vendors."""
+    plan.losses = Losses.of(plan.stack)
+    return []

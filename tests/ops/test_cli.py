@@ -27,7 +27,7 @@ def test_wrong_usage_and_refusals_have_their_codes(capsys: pytest.CaptureFixture
 def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchanged(
     production: Production, error: Exception
 ) -> None:
-    app = command.Commands(first=None)
+    app = command.Commands(first=None, needs_cluster=False)
 
     @app.add
     def fail(stack: command.StackOption) -> None:

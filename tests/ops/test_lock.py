@@ -19,7 +19,7 @@ from ops.cluster.lock import acquire_lock
 from ops.commands.deploy import deploy
 from ops.pulumi.failures import LockedError
 from ops.pulumi.settings import StackSettings
-from tests.ops.production import Production
+from tests.ops.production import Production, skip_preflight
 
 
 def begun(production: Production, **by: Any) -> None:
@@ -111,7 +111,7 @@ def test_yes_breaks_no_lock_of_another_machine(
     command: str,
 ) -> None:
     monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
-    monkeypatch.setattr("ops.cluster.rebuild._show", mock.Mock())
+    monkeypatch.setattr("ops.rebuild.steps._check_and_show", skip_preflight)
     begun(production)
     assert cli.main([*command.split(), "--yes"]) == 1
     assert "by anna on laptop" in capsys.readouterr().err

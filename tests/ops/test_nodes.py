@@ -244,7 +244,7 @@ def test_rebuild_of_a_node_refuses_while_its_downloads_are_unavailable(
         "image": f"gitea/a/honeydue-api@sha256:{'0' * 64}"
     }
     monkeypatch.setenv(away, "http://127.0.0.1:1")
-    with pytest.raises(OpsError, match="no server is deleted"):
+    with pytest.raises(OpsError, match="no server was reinstalled"):
         replace(lab.stack, "honeydue-1", yes=True)
     assert lab.events == []
 

@@ -16,7 +16,7 @@ from ops.commands.repair import repair
 from ops.pulumi.backend import Exported
 from ops.pulumi.settings import StackSettings
 from ops.vendors.state import put
-from tests.ops.production import Production
+from tests.ops.production import Production, skip_preflight
 from tests.ops.test_lock import begun
 
 SERVER = {"urn": "urn:pulumi:prod::honeydue::hcloud:index/server:Server::honeydue-1", "inputs": {}}
@@ -47,7 +47,7 @@ def test_a_rebuild_that_keeps_the_cluster_does_not_run_beside_a_release(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(StackSettings, "checked", lambda _: mock.Mock())
-    monkeypatch.setattr("ops.cluster.rebuild._show", mock.Mock())
+    monkeypatch.setattr("ops.rebuild.steps._check_and_show", skip_preflight)
     begun(production, machine=socket.gethostname(), process=os.getppid())
     with pytest.raises(OpsError, match="deploy 237c6b8, by anna"):
         rebuild.rebuild(production.stack, yes=True)

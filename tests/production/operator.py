@@ -110,10 +110,10 @@ class Operator:
         a second, and there are a hundred commands. `typed`: what it reads."""
         return self._run(command, self.led() | environment, typed)
 
-    def kill_at(self, line: str, *command: str, after: float = 0) -> None:
+    def kill_at(self, line: str, *command: str, after: float = 0, **shell: str) -> None:
         """Kills the command and its children, `after` seconds after it has printed `line`."""
         process = subprocess.Popen(
-            command, cwd=self.checkout, env=self.led(),
+            command, cwd=self.checkout, env=self.led() | shell,
             stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True, start_new_session=True,
         )  # fmt: skip
         with process:
@@ -142,6 +142,7 @@ class Operator:
             finally:
                 if process.poll() is None:
                     os.killpg(process.pid, signal.SIGKILL)
+                subprocess.run(["pkill", "-KILL", "--session", str(process.pid)], check=False)
                 os.close(ours)
 
     def led(self) -> dict[str, str]:

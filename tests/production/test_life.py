@@ -10,7 +10,7 @@ from datetime import datetime
 import pytest
 
 from rehearsal.database import NAME, Postgres
-from tests.production.operator import NODES, OPS, Operator
+from tests.production.operator import OPS, Operator
 from tests.production.user import User
 
 pytestmark = pytest.mark.cluster
@@ -86,18 +86,4 @@ def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) 
     assert operator.settings()["honeydue:environment"]["POSTGRES_DB"] == "honeydue_2"
     operator.must(*change[:-1], NAME)
     operator.up()
-    assert operator.changes() == {}
-
-
-@pytest.mark.gate
-def test_a_lost_founder_comes_back_as_itself_while_users_are_served(
-    operator: Operator, user: User
-) -> None:
-    before = operator.servers()
-    operator.rehearsal("lose", "server", "honeydue-1")
-    user.soon(lambda: user.statuses(12) == {200})
-    operator.must(*OPS, "rebuild", "--yes")
-    assert operator.new_since(before) == {"honeydue-1"}
-    assert operator.ready_nodes("honeydue-2") == NODES
-    operator.up()  # That one went through another node. This one goes through the first again.
     assert operator.changes() == {}

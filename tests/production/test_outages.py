@@ -59,7 +59,8 @@ def refuses(operator: Operator, shell: dict[str, str], *command: str) -> None:
     answer = operator.run(*OPS, *command, **shell)
     print(answer.text)
     assert answer.code == 1
-    assert re.fullmatch(r"error: .*\n  fix: .*\n", answer.err)
+    assert re.fullmatch(r"error: .*\n(  fix: .*\n)?", answer.err)
+    assert "fix: " in answer.text
     assert everything(operator) == before
 
 
@@ -133,7 +134,7 @@ def test_a_host_comes_back_with_its_records_or_the_rollback_is_refused(
 
 
 @pytest.mark.parametrize("party", ["Hetzner", "Cloudflare", "the registry", "K3s's servers"])
-def test_no_server_is_deleted_while_a_dependency_of_a_new_one_is_down(
+def test_no_server_is_reinstalled_while_a_dependency_of_a_new_one_is_down(
     operator: Operator, party: str
 ) -> None:
     with away(operator, party) as shell:
@@ -144,10 +145,10 @@ def test_new_keys_need_neither_the_bucket_nor_docker(operator: Operator) -> None
     before = operator.servers()
     with away(operator, "the bucket", "Docker") as shell:
         operator.must(*OPS, *NEW_KEYS, **shell)
-    assert operator.new_since(before) == {*NODES}
+    assert operator.new_since(before) == set()
 
 
-def test_a_lost_server_needs_only_hetzner_and_stops_no_rollback(operator: Operator) -> None:
+def test_a_lost_server_needs_only_the_two_vendors_and_stops_no_rollback(operator: Operator) -> None:
     before = operator.servers()
     operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
     operator.up()
@@ -158,16 +159,7 @@ def test_a_lost_server_needs_only_hetzner_and_stops_no_rollback(operator: Operat
         operator.must(*OPS, "rollback", "--yes", **shell)
         assert variable(operator) == ""
         assert operator.run(*OPS, "rebuild", "--yes", **shell).code == 1
-    with away(operator, *PARTIES[1:]) as shell:
+    with away(operator, *PARTIES[2:]) as shell:
         operator.must(*OPS, "rebuild", "--yes", **shell)
     assert operator.new_since(before) == {NODES[2]}
-    assert operator.changes() == {}
-
-
-def test_a_rebuild_that_fails_after_its_deletions_says_so(operator: Operator) -> None:
-    operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
-    answer = operator.run(*OPS, *NEW_KEYS)
-    operator.rehearsal("refuse", "hcloud", "resource_unavailable", "--times=0")
-    assert (answer.code, operator.servers()) == (4, {}), answer.text
-    operator.must(*OPS, *NEW_KEYS)
     assert operator.changes() == {}

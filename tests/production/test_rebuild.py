@@ -13,14 +13,12 @@ REBUILD = (*OPS, "rebuild", "--yes", "--stack", "rehearsal")
 STEPS = (
     "Comparing Pulumi's state",
     "Added to the state",
-    "honeydue-1 is deleted",
-    "new servers",
-    "the cluster's objects",
-    "the services",
-    "the public URLs",
+    "honeydue-1 is powered off",
+    "reinstalling servers",
+    "creating the cluster's objects",
+    "starting the services",
+    "checking the public URLs",
 )
-"""The steps that `rebuild` prints, without "the cluster answers": after a kill, Pulumi may still
-reach that, and then the next run does not print it."""
 
 
 def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Operator) -> None:
@@ -40,7 +38,7 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
         operator.kill_at(step, *REBUILD)
     operator.must(*REBUILD)
 
-    assert operator.new_since(before) == {*NODES}
+    assert operator.new_since(before) == set()
     assert operator.ready_nodes() == NODES
     assert operator.refusal(old_keys)
     assert operator.changes() == {}
@@ -49,11 +47,11 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
 def test_a_killed_rebuild_goes_on_in_a_cluster_that_is_still_empty(
     operator: Operator, user: User
 ) -> None:
-    """The state still has its outputs, but the namespace for the lock is not there yet."""
+    """The namespace for the lock is not there yet."""
     for name in NODES:
         assert operator.rehearsal("lose", "server", name).code == 0
     keys = operator.output("adminKubeconfig")
-    operator.kill_at("new servers", *REBUILD, after=6)
+    operator.kill_at("ordering servers", *REBUILD, after=6)
     user.soon(lambda: "NotFound" in operator.kubectl(keys, "get", "namespace", "honeydue").err)
     operator.must(*REBUILD)
     assert operator.ready_nodes() == NODES

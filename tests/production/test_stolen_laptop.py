@@ -8,7 +8,6 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Final
 
-import httpx
 import pytest
 import yaml
 
@@ -94,19 +93,11 @@ def test_rebuild_with_new_keys_revokes_old_keys_although_it_is_killed_twice(
     (thief,) = yaml.safe_load(operator.output("adminKubeconfig"))["users"]
     before = operator.servers()
     new_keys = (*OPS, "rebuild", "--new-keys", "--yes", "--stack=rehearsal")
-    # No server is deleted when Hetzner has no other.
-    address = f"http://127.0.0.1:{serve.place(Home(operator.home)).hcloud}/_rehearsal/sold-out"
-    about = {"server_type": "cx33", "location": "nbg1"}
-    httpx.put(address, json={**about, "sold_out": True}).raise_for_status()
-    assert "has no cx33 left in nbg1" in operator.run(*new_keys).err
-    httpx.put(address, json={**about, "sold_out": False}).raise_for_status()
-    assert operator.servers() == before
-
-    for line in ("honeydue-2 is deleted", "the cluster answers"):
+    for line in ("honeydue-2 is powered off", "creating the cluster's objects"):
         operator.kill_at(line, *new_keys)
     for line in LINES[NEW_KEYS:]:
         follow(operator, line, tmp_path)
-    assert operator.new_since(before) == {*NODES}
+    assert operator.new_since(before) == set()
     config = yaml.safe_load(operator.output("kubeconfig-operator"))
     config["users"][0]["user"] = thief["user"]
     assert "Unauthorized" in operator.refusal(yaml.safe_dump(config))

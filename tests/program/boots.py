@@ -19,6 +19,7 @@ def boot(number: int) -> NodeBoot:
     private = {i: IPv4Address(f"10.10.1.{10 + i}") for i in (1, 2, 3)}
     names = [f"{a}.{kind}" for a in AUTHORITIES for kind in ("crt", "key")] + ["service.key"]
     return NodeBoot(
+        ssh_public_key="ssh-ed25519 AAAA operator",
         name=f"honeydue-{number}",
         k3s=K3s("v1.2.3+k3s1", "ab" * 32),
         founder=number == 1,

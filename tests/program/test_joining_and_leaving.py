@@ -92,16 +92,15 @@ def test_each_server_that_cannot_change_is_given_a_number_of_its_own(
 
 
 def test_sold_out_server_type_is_named_with_alternatives(hetzner: Running) -> None:
-    gone = {"server_type": "cx33", "location": "nbg1", "sold_out": True}
-    hetzner.operate("PUT", "/sold-out", gone)
+    hetzner.operate("PUT", "/sold-out/cx33/nbg1")
     types = client().all("server_types")
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
     (lack,) = check_plan.sold_out(wanted, types)
-    assert "Hetzner has no cx33 left in nbg1 for honeydue-4\n  fix: take another" in lack
-    assert "cx43 (8 vCPU, 16 GB)" in lack
+    assert "cx33 in nbg1 is unavailable for honeydue-4" in lack
+    assert "cx43 in nbg1 (15.99 a month)" in lack
     assert "cx32" not in lack, "it ends soon"
     pricing = client().call("GET", "/pricing")["pricing"]
-    assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (5.49 + 0.5))
+    assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
 
 
 def check(*, keys_known: bool) -> None:

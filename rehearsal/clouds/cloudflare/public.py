@@ -40,5 +40,10 @@ def declare(app: RestApi) -> None:
         return success({"ipv4_cidrs": IPV4_CIDRS, "ipv6_cidrs": IPV6_CIDRS})
 
     @app.route("GET", "/cdn-cgi/trace", root="")  # every host of Cloudflare answers it
-    def trace(_call: Call) -> Reply:
-        return Reply("h=api.cloudflare.com\nip=203.0.113.7\n")
+    def trace(call: Call) -> Reply:
+        return Reply(f"h=api.cloudflare.com\nip={call.state.get('caller', '203.0.113.7')}\n")
+
+    @app.operator("PUT", "/caller/<address>")
+    def change_network(call: Call) -> Reply:
+        call.state["caller"] = call.matched["address"]
+        return Reply({})

@@ -17,8 +17,8 @@ The operator's side, beside that of rehearsal.clouds.http:
 
     DELETE /_rehearsal/servers/<id or name>  a server is lost, protected or not
     PUT    /_rehearsal/servers/<id>/rebuild-fails    the next one, after Hetzner has taken the order
-    PUT    /_rehearsal/sold-out              {"server_type": "cx33", "location": "nbg1",
-                                              "sold_out": true}
+    PUT    /_rehearsal/sold-out/<type>/<location>    either may be `all`
+    DELETE /_rehearsal/sold-out                      everything is in stock again
 """
 
 from pathlib import Path

@@ -1,7 +1,7 @@
 """What the rehearsal's Hetzner sells: what production uses, and what does as well when that is sold
 out. To rehearse another server type or location, add its line.
 
-Sizes and ids are the vendor's. Prices are those of the end of 2025, in EUR a month without VAT:
+Sizes and ids are the vendor's. Prices are approximate, in EUR a month without VAT:
 nothing in a rehearsal may depend on them.
 """
 
@@ -37,10 +37,10 @@ IMAGES: Final[list[Record]] = [
 
 # Id, name, cores, GB of memory, GB of disk, price. Sold in every location.
 _SERVER_TYPES: Final = (
-    (115, "cx33", 4, 8.0, 80, 5.49),
-    (116, "cx43", 8, 16.0, 160, 9.49),
-    (110, "cpx32", 4, 8.0, 160, 10.99),
-    (97, "ccx23", 4, 16.0, 160, 24.49),
+    (115, "cx33", 4, 8.0, 80, 8.49),
+    (116, "cx43", 8, 16.0, 160, 15.99),
+    (110, "cpx32", 4, 8.0, 160, 35.49),
+    (97, "ccx23", 4, 16.0, 160, 85.99),
     (105, "cx32", 4, 8.0, 80, 6.80),
 )
 _ENDS: Final = {"announced": "2025-10-16T00:00:00Z", "unavailable_after": "2099-01-01T00:00:00Z"}

@@ -2,6 +2,7 @@
 of: ssh keys, placement groups, server types, locations and images."""
 
 from collections.abc import Callable, Sequence
+from itertools import product
 from typing import Annotated, Final, Literal
 
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -196,8 +197,9 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
             server["image"] = pick(IMAGES, image, "image")
             if user_data is not None:
                 server["user_data"] = user_data
-            server["power"] = "on"
-            cloud.after(call, server, cloud.datacenter.rebuild)
+            # The contract does not promise that a server that is off will be powered on.
+            is_on = server["power"] == "on"
+            cloud.after(call, server, cloud.datacenter.rebuild if is_on else cloud.datacenter.erase)
         action = cloud.act(call, "rebuild_server", {"server": server}, fails)
         return Reply({"action": action, "root_password": None}, 201)
 
@@ -216,12 +218,21 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
         server["rebuild_fails"] = True
         return Reply({"fails_next": server["name"]})
 
-    @app.operator("PUT", "/sold-out")
-    def sell_out(call: Call, server_type: str, location: str, sold_out: bool) -> Reply:
-        pick(pick(server_types(()), server_type, "server_type")["locations"], location, "location")
-        others = [pair for pair in call.state["sold_out"] if pair != f"{server_type}@{location}"]
-        call.state["sold_out"] = [*others, *([f"{server_type}@{location}"] if sold_out else [])]
+    @app.operator("PUT", "/sold-out/<server_type>/<location>")
+    def sell_out(call: Call) -> Reply:
+        types = _selected(server_types(()), call.matched["server_type"], "server_type")
+        places = _selected(LOCATIONS, call.matched["location"], "location")
+        call.state["sold_out"] += map("@".join, product(types, places))
         return Reply({"sold_out": call.state["sold_out"]})
+
+    @app.operator("DELETE", "/sold-out")
+    def restock(call: Call) -> Reply:
+        call.state["sold_out"] = []
+        return Reply({"sold_out": []})
+
+
+def _selected(offers: Sequence[Record], name: str, field: str) -> list[str]:
+    return [one["name"] for one in (offers if name == "all" else [pick(offers, name, field)])]
 
 
 def _declare_what_they_are_made_of(cloud: Cloud) -> None:

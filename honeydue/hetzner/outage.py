@@ -1,0 +1,86 @@
+"""What the state records about lost nodes and unfinished rebuilds.
+
+Only `ops rebuild` replaces a lost server. Every other run works around it, so that the operator can
+deploy a fix while servers are sold out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any, Final
+
+import pulumi
+
+from honeydue.clients import state
+from honeydue.clients.cloudflare import is_parked, node_of_record
+from honeydue.clients.cluster import Cluster
+from honeydue.config.cluster import ClusterSettings
+from honeydue.config.mode import is_rebuild
+from honeydue.errors import NoAnswerError, NodeError
+
+NODES: Final = "honeydue:hetzner:Nodes"
+DISCARDED: Final = "discarded"
+"""An output of NODES. `ops rebuild` sets it before it powers the old cluster off, and the program
+removes it when every node has joined the new one."""
+
+
+def is_discarded(resources: Iterable[state.Entry]) -> bool:
+    """Return True if every existing server must be reinstalled before it runs again."""
+    return bool(_outputs(resources).get(DISCARDED))
+
+
+def joined_servers(resources: Iterable[state.Entry]) -> dict[str, str]:
+    """Return the server id of each node that has joined the cluster in an earlier run."""
+    joined = _outputs(resources).get("joined")
+    # After `--continue-on-error`, the state can hold a placeholder for "unknown" here.
+    return joined if isinstance(joined, dict) else {}
+
+
+def _outputs(resources: Iterable[state.Entry]) -> dict[str, Any]:
+    return next((one.get("outputs") or {} for one in resources if one["type"] == NODES), {})
+
+
+def skipped_servers(cluster: ClusterSettings) -> dict[str, str]:
+    """Return the former server id of each lost node that this run will not replace."""
+    if is_rebuild():
+        return {}
+    joined = joined_servers(state.resources())
+    return {name: joined[name] for name in sorted(_without_server(cluster) & joined.keys())}
+
+
+def _without_server(cluster: ClusterSettings) -> set[str]:
+    existing = {server["name"] for server in state.of_type("server:Server")}
+    return {node.name for node in cluster.nodes} - existing
+
+
+def require_usable_cluster(cluster: ClusterSettings) -> None:
+    """Warn about lost nodes. Raise NodeError if only a rebuild can proceed."""
+    if is_discarded(state.resources()) and not is_rebuild():
+        raise NodeError("a rebuild of the cluster is unfinished", "ops rebuild")
+    lost = skipped_servers(cluster)
+    if 2 * sum(node.name in lost for node in cluster.managers) > len(cluster.managers):
+        raise NodeError(f"the cluster has lost its quorum without {', '.join(lost)}", "ops rebuild")
+    for name in lost:
+        pulumi.log.warn(f"{name} has no server, and this run will skip it\n  fix: ops rebuild")
+
+
+def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:
+    """Return the lost nodes, and those that were taken out of DNS and are still not Ready."""
+    if is_discarded(state.resources()):
+        return set()
+    records = filter(is_parked, state.of_type(":DnsRecord"))
+    parked = {*map(node_of_record, records)} - _without_server(cluster)
+    if parked and (kubeconfig := state.outputs().get("adminKubeconfig")):
+        with suppress(NoAnswerError):
+            parked -= {name for name, node in Cluster(kubeconfig).nodes().items() if node.ready}
+    if is_rebuild():  # It waits for new servers before it updates DNS.
+        parked -= _not_joined()
+    down = parked | skipped_servers(cluster).keys()
+    return down if any(node.name not in down for node in cluster.nodes) else set()
+
+
+def _not_joined() -> set[str]:
+    joined = joined_servers(state.resources()).values()
+    servers = (one for one in state.resources() if one["type"].endswith("server:Server"))
+    return {one["outputs"]["name"] for one in servers if one["id"] not in joined}

@@ -1,0 +1,32 @@
+"""`ops allow-ip`: lets this machine through the firewall, and changes nothing else."""
+
+from __future__ import annotations
+
+from ipaddress import IPv4Address
+from typing import Annotated
+
+import typer
+
+from honeydue.errors import OpsError
+from ops.command import Commands, StackOption, Yes
+from ops.terminal import confirmed
+from ops.vendors import firewall
+
+Address = Annotated[
+    str, typer.Argument(help="A public IPv4 address.", show_default="this machine's address")
+]
+
+app = Commands(first=None, needs_cluster=False)
+
+
+@app.add
+def allow_ip(stack: StackOption, address: Address = "", *, yes: Yes = False) -> bool:
+    """Allow an IP address to reach the Kubernetes API server, and add it to the config file."""
+    try:
+        address = str(IPv4Address(address or firewall.own_address()))
+    except ValueError:
+        raise OpsError(f"{address} is not an IPv4 address", firewall.ALLOW_IP) from None
+    if not confirmed(f"Allow {address} to reach the API server of {stack.name}?", yes=yes):
+        return False
+    firewall.allow(stack, address)
+    return True

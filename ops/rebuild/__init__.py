@@ -1,0 +1,1 @@
+"""`ops rebuild`: the plan, the preflight checks, and the steps."""

@@ -1,0 +1,100 @@
+"""The images of a rebuild: which ones the registry still has, and how the others are built."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import chdir
+from dataclasses import replace
+
+from honeydue.clients import processes, registry
+from honeydue.clients.tools import install
+from honeydue.config.images import Digests
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.images import build
+from honeydue.images.images import by_command, credentials, request
+from ops.pulumi.engine import variables
+from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
+from ops.rebuild.plan import Rebuild, release_to_restore
+
+
+def check(rebuild: Rebuild) -> Iterator[OpsError]:
+    """Find each image in the registry, and check that the missing ones can be built."""
+    settings = rebuild.settings
+    history = rebuild.stack.releases()
+    restored = release_to_restore(history)
+    known = history.known_digests(settings) | (restored.digests if restored else {})
+    keys = {source.key(name) for name, source in settings.builds.items()}
+    rebuild.digests = {key: known[key] for key in keys & known.keys()}
+    if not (reader := registry.read_only_credentials(settings)):
+        return
+    try:
+        _look_up(rebuild, reader)
+    except registry.CredentialsError:
+        fix = f"pulumi config set --secret --path '{READING_TOKEN}'"
+        yield OpsError(f"{reader.server} rejects the pull token", fix)
+    except registry.RegistryError as error:
+        fix = "wait, or switch registries: docs/book/08-registry-and-images.md#the-registry-is-lost"
+        yield NoAnswerError(f"{reader.server} is unreachable: {error}", fix)
+    if rebuild.to_build:
+        yield from _check_checkouts(rebuild)
+        yield from _check_builder(rebuild, reader)
+
+
+def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
+    """Anyone with the push token can move a tag, so use tags only if the digests are lost."""
+    options = rebuild.options
+    uses_tags = not (rebuild.stack.releases().current or options.build or options.new_keys)
+    for name, source in rebuild.settings.builds.items():
+        key, repository = source.key(name), f"{rebuild.settings.image_prefix}-{name}"
+        if key in rebuild.digests and not reader.has(f"{repository}@{rebuild.digests[key]}"):
+            del rebuild.digests[key]
+        is_needed = uses_tags and key not in rebuild.digests
+        if is_needed and (digest := reader.digest_of(repository, str(source.commit))):
+            rebuild.digests[key] = digest
+            rebuild.tagged = [*rebuild.tagged, name]
+
+
+def _check_checkouts(rebuild: Rebuild) -> Iterator[OpsError]:
+    for builds in by_command(rebuild.settings).values():
+        wanted = request(rebuild.settings, builds, rebuild.digests)
+        git = ("git", "-C", str(rebuild.stack.folder / wanted.checkout))
+        if builds.keys() & rebuild.to_build and _fails(*git, "cat-file", "-e", wanted.commit):
+            yield OpsError(
+                f"commit {wanted.commit} must be built, but is not in {wanted.checkout}",
+                f"fetch or clone it there, or: pulumi config set --path {wanted.setting} FOLDER",
+            )
+
+
+def _check_builder(rebuild: Rebuild, reader: registry.Credentials) -> Iterator[OpsError]:
+    need = f"{', '.join(rebuild.to_build)} must be built"
+    if not shutil.which("docker"):
+        yield OpsError(f"{need}, but Docker is not installed", install("docker"))
+    elif "BUILDX_BUILDER" not in os.environ and _fails("docker", "info"):
+        yield OpsError(f"{need}, but Docker is not running", "start Docker")
+    settings = rebuild.settings
+    assert settings.registry
+    writer = replace(reader, token=settings.registry.token.get_secret_value())
+    repository = f"{settings.image_prefix}-{rebuild.to_build[0]}".partition("/")[2]
+    if registry.may(writer, repository, "write") is False:
+        fix = f"pulumi config set --secret --path {WRITING_TOKEN}"
+        yield OpsError(f"{need}, but {reader.server} rejects the push token", fix)
+
+
+def _fails(*command: str) -> bool:
+    return bool(processes.run(*command).returncode)
+
+
+def build_missing(rebuild: Rebuild) -> Digests:
+    """Build and push the missing images, and return the digests of all. Raises OpsError."""
+    settings = rebuild.settings
+    digests = dict(rebuild.digests)
+    for builds in by_command(settings).values() if rebuild.to_build else ():
+        try:
+            with variables(**credentials(settings, builds)), chdir(rebuild.stack.folder):
+                images = build.main(request(settings, builds, digests))["images"]
+        except build.BuildError as error:
+            raise OpsError(f"no server was changed, because a build failed:\n{error}") from None
+        digests |= {builds[name].key(name): images[name].partition("@")[2] for name in builds}
+    return digests

@@ -1,0 +1,192 @@
+"""What a rebuild will do. Nothing here changes production or the operator's config file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import asdict, dataclass, field, replace
+from typing import Final
+
+from honeydue.config import changes, sides
+from honeydue.config.images import Digests
+from honeydue.config.settings import Settings
+from honeydue.errors import OpsError
+from honeydue.hetzner.stock import Placement
+from honeydue.release.history import History
+from honeydue.release.plan import Plan
+from honeydue.release.release import Release
+from honeydue.release.rollback import with_people
+from honeydue.release.summary import Line, describe_changes, summarize
+from ops.cluster.consent import Live
+from ops.cluster.losses import Losses
+from ops.pulumi.stack import Stack
+from ops.terminal import paint
+
+_NODES: Final = "honeydue:cluster.nodes"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    """The command line of `ops rebuild`."""
+
+    new_keys: bool = False
+    from_file: bool = False
+    build: bool = False
+    server_type: str = ""
+    location: str = ""
+    dry_run: bool = False
+    yes: bool = False
+    allow_danger: bool = False
+    break_lock: bool = False
+
+
+@dataclass
+class Rebuild:
+    """`draft`: the stack with the settings to apply. The preflight fills in the later fields."""
+
+    stack: Stack
+    draft: Stack
+    options: Options
+    reinstall_all: bool = False
+    """Recreate the cluster even if it is healthy."""
+    losses: Losses = field(default_factory=Losses)
+    to_order: dict[str, Placement] = field(default_factory=dict)
+    relocated: Sequence[str] = ()
+    """The nodes whose addresses are bound to a location that they leave."""
+    unready: Sequence[str] = ()
+    """The nodes that are not Ready although their servers are running."""
+    new_address: str = ""
+    """This machine's address, if the firewall or the config file does not allow it yet."""
+    digests: Digests = field(default_factory=dict)
+    """The images that need no build."""
+    tagged: Sequence[str] = ()
+    """The services whose images were found by their tags."""
+    reaches_cloudflare: bool = False
+
+    @property
+    def settings(self) -> Settings:
+        return self.draft.settings.checked()
+
+    @property
+    def replaces_keys(self) -> bool:
+        return self.options.new_keys or self.losses.keys_missing
+
+    @property
+    def is_full(self) -> bool:
+        """True if the cluster will be recreated, on all servers."""
+        return self.reinstall_all or self.replaces_keys or self.losses.cluster_lost
+
+    @property
+    def to_reinstall(self) -> Sequence[str]:
+        return self.losses.servers if self.is_full else ()
+
+    @property
+    def to_build(self) -> list[str]:
+        builds = self.settings.builds
+        return [name for name in builds if builds[name].key(name) not in self.digests]
+
+    @property
+    def dead_nodes(self) -> list[str]:
+        """The nodes to take out of DNS. Empty if no live node would remain."""
+        dead = {*self.to_order, *self.losses.lost, *self.losses.off, *self.unready}
+        return sorted(dead) if {*self.losses.servers} - dead and self.reaches_cloudflare else []
+
+    @property
+    def uses_the_file(self) -> bool:
+        return self.options.from_file or not self.stack.releases().current
+
+    def command(self, **other: str | bool) -> str:
+        """Return the operator's command line, with some options changed."""
+        words = ["ops rebuild"]
+        for name, given in (asdict(self.options) | other).items():
+            if given:
+                words.append(f"--{name.replace('_', '-')}" + ("" if given is True else f" {given}"))
+        if self.stack.named:
+            words.append(f"--stack {self.stack.name}")
+        return " ".join(words)
+
+    def release_plan(self, live: Live) -> Plan:
+        """Return the program's plan. An image that must be built counts as a new one."""
+        unbuilt = [self.settings.builds[name].key(name) for name in self.to_build]
+        plan = (Live(live.history) if self.is_full else live).plan(self.draft, "rebuild")
+        return replace(
+            plan,
+            built=self.digests | {key: key for key in unbuilt},
+            no_backup=not self.uses_the_file,
+            no_migration=not self.uses_the_file,
+        )
+
+
+def release_to_restore(history: History) -> Release | None:
+    """Return the deployed release, unless the operator had begun to roll it back."""
+    rollbacks = [one for one in history.unfinished[-1:] if one.rollback_to]
+    return next(iter(history.releases_of(rollbacks)), history.current)
+
+
+def use_deployed_release(rebuild: Rebuild) -> None:
+    """Replace the release in the draft. Infrastructure settings stay as in the file."""
+    release = release_to_restore(rebuild.stack.releases())
+    if release and not rebuild.uses_the_file:
+        written = rebuild.draft.settings.decrypted()
+        wanted = with_people(sides.with_release(written, release.settings), release.admin_emails)
+        rebuild.draft.settings.write(changes.difference(written, wanted))
+
+
+def write_placements(rebuild: Rebuild, stack: Stack) -> None:
+    """Write the chosen type and location of each missing server into this stack's file."""
+    chosen = {"serverType": rebuild.options.server_type, "location": rebuild.options.location}
+    names = [node.name for node in rebuild.settings.cluster.nodes]
+    for name in rebuild.to_order:
+        for setting in filter(chosen.get, chosen):
+            if not stack.settings.get(_NODES):
+                stack.settings.set(_NODES, [{"name": one} for one in names])
+            stack.settings.set(f"{_NODES}[{names.index(name)}].{setting}", chosen[setting])
+
+
+def describe(rebuild: Rebuild, live: Live) -> Iterator[Line]:
+    """Yield the plan, for the operator to confirm."""
+    yield "backend", rebuild.stack.backend.url()
+    yield "servers", str(rebuild.losses)
+    if rebuild.dead_nodes:
+        yield "DNS", f"{', '.join(rebuild.dead_nodes)} will be taken out first"
+    if rebuild.new_address:
+        yield "firewall", f"this machine's address {rebuild.new_address} will be allowed"
+    yield from _servers(rebuild)
+    yield from _release(rebuild, live)
+    for drift in live.drifts if rebuild.is_full else ():
+        yield "drift", paint(f"the manual change to {drift.name} will be lost", "yellow")
+    if rebuild.tagged:
+        yield "images", f"{', '.join(rebuild.tagged)} will use the registry's tag for the commit"
+        yield "", f"If someone else may have pushed it: {rebuild.command(build=True)}"
+    if rebuild.to_build:
+        yield "images", f"{', '.join(rebuild.to_build)} will be built"
+
+
+def _servers(rebuild: Rebuild) -> Iterator[Line]:
+    configured = [node.name for node in rebuild.settings.cluster.nodes]
+    for name in rebuild.to_reinstall:
+        if name in configured:
+            yield "reinstall", paint(f"{name}, which erases its disk", "red")
+        else:
+            yield "power off", paint(f"{name}, which is not in {_NODES}", "red")
+    for name, placement in rebuild.to_order.items():
+        addresses = ", with new addresses" if name in rebuild.relocated else ""
+        yield "order", f"{name}: {placement}{addresses}"
+    if rebuild.replaces_keys:
+        yield "keys", "will be replaced"
+
+
+def _release(rebuild: Rebuild, live: Live) -> Iterator[Line]:
+    plan = rebuild.release_plan(live)
+    file = rebuild.stack.settings.file.name
+    source = f"from {file}" if rebuild.uses_the_file else "as deployed"
+    reason = "" if live.history.current else ", because the state has no deployed release"
+    yield "release", f"{plan.release.commit} {source}{reason}".strip()
+    yield from (line for line in summarize(plan) if line[0] not in ("release", "egress", "verify"))
+    with suppress(OpsError):
+        written = sides.release_of(rebuild.stack.settings.decrypted())
+        restored = sides.release_of(rebuild.draft.settings.decrypted())
+        if edits := changes.difference(restored, written):
+            yield "ignored", f"{file} differs. With `{rebuild.command(from_file=True)}`:"
+            pairs = {path: (changes.value(restored, path), edits[path]) for path in edits}
+            yield from (("", f"  {label} {text}") for label, text in describe_changes(pairs))

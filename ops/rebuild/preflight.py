@@ -1,0 +1,225 @@
+"""Checks everything that a rebuild depends on, and reports all obstacles together."""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from honeydue.clients.hetzner import CONSOLE
+from honeydue.config.cluster import SERVER_TYPES, ZONES
+from honeydue.config.validators import one_of
+from honeydue.errors import NoAnswerError, OpsError
+from honeydue.hetzner import stock
+from honeydue.hetzner.check_plan import Project, refuse_changed
+from honeydue.hetzner.stock import Offer, Placement
+from honeydue.k3s.releases import K3s
+from ops.cluster.losses import Losses
+from ops.cluster.maintenance import refuse_during_maintenance
+from ops.rebuild import images
+from ops.rebuild.plan import Rebuild
+from ops.terminal import aligned, ask, paint
+from ops.vendors import firewall, k3s, tokens
+
+
+@dataclass(frozen=True)
+class Result:
+    """The outcome of one check. A problem that does not block the rebuild is a warning."""
+
+    check: str
+    problem: OpsError | None = None
+    blocks: bool = False
+
+
+class _Advisory(OpsError):  # noqa: N818 - it is a warning
+    """A problem that never blocks the rebuild."""
+
+
+def run(rebuild: Rebuild) -> list[Result]:
+    """Run every check, and complete the plan with what they find."""
+    results = []
+    for name, check in _CHECKS.items():
+        problems: list[OpsError] = []
+        try:
+            problems += check(rebuild) or ()
+        except OpsError as error:
+            problems.append(error)
+        results += [Result(name, one, _blocks(rebuild, name, one)) for one in problems]
+        results += [] if problems else [Result(name)]
+    return results
+
+
+def _blocks(rebuild: Rebuild, check: str, problem: OpsError) -> bool:
+    """Replacing one node risks nothing, so an unreachable dependency does not prevent trying."""
+    if isinstance(problem, NoAnswerError) and check in ("Cloudflare", "downloads", "images"):
+        is_a_drill = rebuild.options.dry_run and not rebuild.to_order
+        return bool(rebuild.to_reinstall) or is_a_drill
+    return not isinstance(problem, _Advisory)
+
+
+def render(rebuild: Rebuild, results: Sequence[Result]) -> Iterator[str]:
+    for result in results:
+        if not result.problem:
+            yield f"{result.check:<11}ok"
+            continue
+        text = result.problem.what if result.blocks else f"warning: {result.problem.what}"
+        yield f"{result.check:<11}{paint(text, 'red' if result.blocks else 'yellow')}"
+        if result.problem.fix:
+            yield f"  fix: {rebuild.stack.addressed(result.problem.fix)}"
+
+
+def _hetzner(rebuild: Rebuild) -> None:
+    cluster = rebuild.settings.cluster
+    hetzner = rebuild.stack.settings.hetzner(optional=True)
+    rebuild.losses = Losses.of(rebuild.stack)
+    project = Project.read(hetzner, rebuild.settings.labels)
+    rebuild.to_order = {
+        node.name: Placement(node.server_type, cluster.location_of(node))
+        for node in cluster.nodes
+        if node.name not in project.names
+    }
+    tokens.require_hetzner_write_access(hetzner)
+    refuse_changed(cluster, project)
+
+
+def _cloudflare(rebuild: Rebuild) -> None:
+    cloudflare = rebuild.stack.settings.cloudflare(optional=True)
+    cloudflare.records()
+    rebuild.reaches_cloudflare = True
+    tokens.require_cloudflare_permissions(cloudflare)
+
+
+def _address(rebuild: Rebuild) -> Iterator[OpsError]:
+    try:
+        address = firewall.own_address()
+        is_blocked = firewall.blocks(rebuild.stack, address)
+    except OpsError as error:
+        yield _Advisory(f"not checked: {error.what}")
+        return
+    if is_blocked and rebuild.stack.is_reachable():  # A VPN may use a different address for it.
+        return
+    if is_blocked or not firewall.contains(rebuild.settings.operator.api_cidrs, address):
+        rebuild.new_address = address
+        yield _Advisory(f"{address} is not allowed to reach the API server yet")
+
+
+def check_cluster(rebuild: Rebuild) -> None:
+    """Find the unready nodes of a cluster that will be kept. Raises OpsError."""
+    losses = rebuild.losses
+    if rebuild.is_full or rebuild.new_address or not rebuild.stack.outputs():
+        return
+    try:
+        nodes = rebuild.stack.connect().nodes()
+    except NoAnswerError as error:
+        if losses.off:
+            return
+        raise OpsError(
+            error.what,
+            f"to reinstall every server: {rebuild.command(new_keys=True)}\n"
+            f"       If their location is down, first delete them at {CONSOLE}",
+        ) from None
+    running = sorted((nodes.keys() & losses.servers) - {*losses.off})
+    rebuild.unready = [name for name in running if not nodes[name].ready]
+    if not (losses.lost or losses.off):
+        refuse_during_maintenance(rebuild.stack)
+
+
+def _downloads(rebuild: Rebuild) -> None:
+    k3s.verify(K3s.read(rebuild.settings.k3s))
+
+
+# Stock
+
+
+def _stock(rebuild: Rebuild) -> Iterator[OpsError]:
+    types = rebuild.stack.settings.hetzner(optional=True).all("server_types")
+    _apply_choice(rebuild)
+    for placement in rebuild.to_order.values():
+        if not stock.is_available(placement, types):
+            _choose_another(rebuild, placement, stock.alternatives(placement, types))
+            return
+    cluster = rebuild.settings.cluster
+    in_use = {Placement(node.server_type, cluster.location_of(node)) for node in cluster.nodes}
+    for placement in sorted(in_use) if rebuild.options.dry_run else ():
+        if not stock.is_available(placement, types):
+            offers = aligned(_offer_rows(rebuild, placement, stock.alternatives(placement, types)))
+            what = f"{placement} is unavailable. If a server were lost, you could order:"
+            yield _Advisory("\n           ".join([what, *(offers or ["nothing"])]))
+
+
+def _apply_choice(rebuild: Rebuild) -> None:
+    """Apply `--server-type` and `--location` to the missing servers."""
+    options = rebuild.options
+    rebuild.to_order = {
+        name: Placement(options.server_type or old.server_type, options.location or old.location)
+        for name, old in rebuild.to_order.items()
+    }
+    addresses = rebuild.stack.settings.hetzner(optional=True).all("primary_ips")
+    bound = {(one["name"].rpartition("-")[0], one["location"]["name"]) for one in addresses}
+    rebuild.relocated = [
+        name
+        for name, new in rebuild.to_order.items()
+        if any(node == name and location != new.location for node, location in bound)
+    ]
+
+
+def _choose_another(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> None:
+    """Only the operator chooses: at a prompt, or with an option. Raises OpsError otherwise."""
+    options = rebuild.options
+    what = f"{wanted} is unavailable"
+    if offers and sys.stdin.isatty() and not (options.yes or options.dry_run):
+        numbered = dict(enumerate(_offer_rows(rebuild, wanted, offers), start=1))
+        table = aligned([(f"  {number}", *row) for number, row in numbered.items()])
+        question = "\n".join([f"{what}. Order which server instead?", *table, "  0  none for now"])
+        if number := int(ask(question, one_of("0", *map(str, numbered)))):
+            rebuild.options = replace(options, **offers[number - 1].placement._asdict())
+            _apply_choice(rebuild)
+            return
+    raise OpsError(what, other_servers(rebuild, wanted, offers))
+
+
+def other_servers(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> str:
+    """Return one command for each offer, below a line with its price."""
+    lines = []
+    for offer, row in zip(offers, aligned(_offer_rows(rebuild, wanted, offers)), strict=True):
+        lines += [row, f"  {rebuild.command(**offer.placement._asdict())}"]
+    return "\n       ".join(lines) or "Hetzner has no alternative now. Rerun the command later"
+
+
+def _offer_rows(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> list[list[str]]:
+    currency = rebuild.stack.settings.hetzner().call("GET", "/pricing")["pricing"]["currency"]
+    return [
+        [
+            str(offer.placement),
+            offer.size,
+            f"{currency} {offer.price:.2f} a month",
+            "" if offer.placement.location == wanted.location else "new addresses",
+        ]
+        for offer in offers
+    ]
+
+
+def validate_options(rebuild: Rebuild) -> None:
+    """Raise OpsError if the config file would reject the chosen server type or location."""
+    options = rebuild.options
+    cluster = rebuild.settings.cluster
+    nearby = [name for name in ZONES if ZONES[name] == cluster.network_zone]
+    fix = f"to list the alternatives: {rebuild.command(server_type='', location='')}"
+    if options.location not in ("", *nearby):
+        raise OpsError(f"--location must be one of {', '.join(nearby)}", fix)
+    if options.server_type and not re.fullmatch(SERVER_TYPES, options.server_type):
+        raise OpsError("--server-type must be an x86 type with at least 4 GB of memory", fix)
+
+
+_CHECKS: Final[Mapping[str, Callable[[Rebuild], Iterable[OpsError] | None]]] = {
+    "Hetzner": _hetzner,
+    "Cloudflare": _cloudflare,
+    "address": _address,
+    "cluster": check_cluster,
+    "downloads": _downloads,
+    "images": images.check,
+    "stock": _stock,
+}
+"""Later checks use what earlier ones have added to the plan."""

@@ -1,0 +1,310 @@
+"""The steps of a rebuild. After an interruption at any step, the same command completes it.
+
+    preflight → confirmation → dead nodes out of DNS → firewall → images → state → `pulumi up`
+
+A cluster that has lost its keys or its quorum is recreated: its servers are powered off, and the
+program reinstalls them. No server is deleted, because Hetzner may not have another one.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import nullcontext, suppress
+from itertools import chain
+from textwrap import indent
+from typing import Final
+
+from pulumi.automation.events import EngineEvent
+
+from honeydue.clients.hetzner import CONSOLE
+from honeydue.clients.state import ROOT
+from honeydue.clients.waiting import wait_until
+from honeydue.config import mode
+from honeydue.config.changes import IMAGES
+from honeydue.errors import OpsError
+from honeydue.hetzner import outage, stock
+from honeydue.hetzner.join_cluster import remove_lost_node
+from honeydue.images.images import by_command
+from honeydue.release import smoke_test
+from honeydue.release.dangers import dangers
+from honeydue.release.summary import render
+from ops.cluster.consent import Live
+from ops.cluster.lock import acquire_lock_if_possible, break_cluster_lock, break_pulumi_lock
+from ops.cluster.losses import KEYS, Losses
+from ops.pulumi.engine import variables
+from ops.pulumi.failures import UpdateError
+from ops.pulumi.stack import Stack
+from ops.rebuild import images, preflight
+from ops.rebuild.plan import Options, Rebuild, describe, use_deployed_release, write_placements
+from ops.rebuild.preflight import Result
+from ops.release.apply import progress_in
+from ops.terminal import Clock, confirmed, say, url_table, waiting
+from ops.vendors import dns, firewall
+from ops.vendors.inventory import KINDS
+from ops.vendors.state import DEPLOYMENT, complete_state, forget
+
+_TIMEOUT_SECONDS: Final = 300.0
+_PHASES: Final = {
+    KINDS["servers"]: "ordering servers",
+    "kubernetes:": "creating the cluster's objects",
+    f"{DEPLOYMENT} workloads-": "starting the services",
+}
+"""The type and name prefix of a resource → the phase that begins when it changes."""
+
+
+def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> bool:
+    """Return False if the operator declines. Raises OpsError."""
+    say(f"rebuild, on the stack {stack.name}", "bold")
+    with stack.draft() as draft, variables(**{mode.COMMAND: "rebuild"}):
+        plan = Rebuild(stack, draft, options, reinstall_all)
+        use_deployed_release(plan)
+        preflight.validate_options(plan)
+        if obstacles := _check_and_show(plan):
+            _protect_users_meanwhile(plan)
+            raise OpsError(f"the rebuild cannot start. See the fixes above: {', '.join(obstacles)}")
+        if options.dry_run:
+            say("\nNo obstacle was found. Nothing was changed.", "green")
+            return True
+        if not _confirm(plan):
+            return False
+        _take_dead_nodes_out(plan)
+        _allow_this_machine(plan)
+        # The lock is stored in the cluster, so it cannot outlast a full rebuild.
+        with nullcontext() if plan.is_full else acquire_lock_if_possible(stack, "rebuild"):
+            _prepare(plan)
+            _apply(plan)
+    return True
+
+
+def _check_and_show(plan: Rebuild) -> list[str]:
+    """Print the plan and the preflight. Return the names of the checks that block it."""
+    results = preflight.run(plan)
+    live = Live(plan.stack.releases()) if plan.new_address else Live.of(plan.stack)
+    results += _dangers(plan, live)
+    if not results[0].blocks:  # Without Hetzner, it is unknown what is lost.
+        say(indent(render([*describe(plan, live)]), "  "))
+    say("\npreflight", "bold")
+    say(indent("\n".join(preflight.render(plan, results)), "  "))
+    return [*dict.fromkeys(result.check for result in results if result.blocks)]
+
+
+def _dangers(plan: Rebuild, live: Live) -> list[Result]:
+    found = dangers(plan.release_plan(live))
+    if plan.options.allow_danger or not found:
+        return [Result("DANGER", OpsError(danger.text)) for danger in found]
+    fix = f"to proceed anyway: {plan.command(allow_danger=True)}"
+    if live.history.unfinished and not plan.uses_the_file:
+        fix = f"to apply the config file instead: {plan.command(from_file=True)}\n       {fix}"
+    fixes = [""] * (len(found) - 1) + [fix]
+    return [
+        Result("DANGER", OpsError(danger.text, fix), blocks=True)
+        for danger, fix in zip(found, fixes, strict=True)
+    ]
+
+
+def _confirm(plan: Rebuild) -> bool:
+    stack, yes = plan.stack, plan.options.yes
+    if not plan.to_reinstall:
+        return confirmed("Rebuild?", yes=yes)
+    if plan.losses.keys_missing:
+        say("\nIs this the right backend? If not, stop here, and run `pulumi login`.", "yellow")
+    say("\nUsers will get errors for about five minutes, and Redis will start empty.")
+    if yes and stack.named:
+        return True
+    if not sys.stdin.isatty():
+        named = "" if stack.named else f" --stack {stack.name}"
+        what = "servers are reinstalled only when you type the stack's name"
+        raise OpsError(what, plan.command(yes=True) + named)
+    return input("To continue, type the stack's name: ").strip() == stack.name
+
+
+# Users come first
+
+
+def _protect_users_meanwhile(plan: Rebuild) -> None:
+    """Do what helps users even though the rebuild is blocked."""
+    options = plan.options
+    if options.dry_run or not plan.dead_nodes or not (options.yes or sys.stdin.isatty()):
+        return
+    if not confirmed(f"Take {', '.join(plan.dead_nodes)} out of DNS now?", yes=options.yes):
+        return
+    _take_dead_nodes_out(plan)
+    if not plan.is_full and plan.stack.is_reachable():
+        for name in plan.losses.lost:  # A singleton cannot move while its node is in the cluster.
+            with waiting(f"Removing {name} from the cluster") as report:
+                remove_lost_node(plan.stack.connect(), name, report)
+
+
+def _take_dead_nodes_out(plan: Rebuild) -> None:
+    """Update DNS, which needs no lock. Then make sure that no other command is running."""
+    stack, force = plan.stack, plan.options.break_lock
+    if Losses.of(stack) != plan.losses:
+        raise OpsError("the servers have changed since the plan was shown", "rerun the command")
+    if dead := plan.dead_nodes:
+        dns.set_parked(stack, dead, parked=True)
+        stack.changes.append("DNS")
+        say(f"\nCloudflare no longer sends users to {', '.join(dead)}.")
+    if not (plan.is_full and force):  # An attacker could hold the lock, and retake it at once.
+        break_cluster_lock(stack, force=force)
+    history = stack.releases()
+    break_pulumi_lock(stack, force=force)
+    stack.backend.forget()
+    if stack.releases().deployed != history.deployed:
+        raise OpsError("a release was deployed since the plan was shown", "rerun the command")
+    if dead:
+        dns.note_parked(stack, dead)
+
+
+def _allow_this_machine(plan: Rebuild) -> None:
+    """Open the firewall, and repeat the checks that could not reach the cluster."""
+    if not plan.new_address:
+        return
+    firewall.allow(plan.stack, plan.new_address)
+    plan.draft.settings.set(firewall.API_CIDRS, plan.stack.settings.get(firewall.API_CIDRS))
+    plan.new_address = ""
+    preflight.check_cluster(plan)
+    _take_dead_nodes_out(plan)
+    for result in reversed(_dangers(plan, Live.of(plan.stack))):
+        if result.blocks and result.problem:
+            raise result.problem
+
+
+# Before `pulumi up`
+
+
+def _prepare(plan: Rebuild) -> None:
+    stack, draft = plan.stack, plan.draft
+    for target in (stack, draft):
+        write_placements(plan, target)
+    digests = images.build_missing(plan)  # Surviving nodes keep serving during the build.
+    for target in (stack, draft) if plan.uses_the_file else (draft,):
+        target.settings.write({IMAGES: digests or None})
+    if not plan.is_full:
+        _power_on(stack, plan.losses.off)
+    complete_state(draft)
+    if plan.is_full or plan.relocated or plan.to_build:
+        _forget_what_is_replaced(plan)
+    _release_addresses(plan)
+    hetzner = stack.settings.hetzner()
+    for server in hetzner.all("servers"):  # No old node may meet the new cluster.
+        if server["name"] in plan.to_reinstall and server["status"] != "off":
+            hetzner.act("servers", server, "poweroff")
+            say(f"{server['name']} is powered off.")
+
+
+def _power_on(stack: Stack, names: Sequence[str]) -> None:
+    hetzner = stack.settings.hetzner()
+    for server in hetzner.all("servers"):
+        if server["name"] in names:
+            stack.changes.append(server["name"])
+            hetzner.act("servers", server, "poweron")
+
+    def problems() -> list[str]:
+        cluster = stack.connect()
+        return cluster.join_problems(names) or [*chain(*map(cluster.unready_pods, names))]
+
+    if names:
+        with waiting(f"Waiting for {', '.join(names)} to start"):
+            wait_until(problems, _TIMEOUT_SECONDS)
+
+
+def _forget_what_is_replaced(plan: Rebuild) -> None:
+    """Edit the state first. After an interruption, nothing then uses the old cluster again."""
+    state = plan.stack.backend.export()
+    forget(state, names=_old_addresses(plan))
+    if plan.to_build:  # Their outputs hold the lost digests.
+        forget(state, names=[f"Command::release{end}" for end in by_command(plan.settings)])
+    if plan.is_full:
+        forget(state, "kubernetes:", *(KEYS if plan.replaces_keys else ()))
+        outputs = {ROOT: {}, outage.NODES: {outage.DISCARDED: True}}
+        for entry in state["resources"]:
+            if entry["type"] in outputs:
+                entry["outputs"] = outputs[entry["type"]]
+    plan.stack.backend.replace_state(state)
+    plan.stack.changes.append("the state")
+
+
+def _old_addresses(plan: Rebuild) -> list[str]:
+    return [f"{node}-{family}" for node in plan.relocated for family in ("ipv4", "ipv6")]
+
+
+def _release_addresses(plan: Rebuild) -> None:
+    """A primary IP cannot change its location, and its successor needs its name."""
+    hetzner = plan.stack.settings.hetzner()
+    for name in _old_addresses(plan):
+        if not (address := hetzner.named("primary_ips", name)):
+            continue
+        try:
+            hetzner.delete("primary_ips", address)
+        except OpsError as error:  # Its location may be down.
+            retired = f"retired-{address['id']}"
+            hetzner.call("PUT", f"/primary_ips/{address['id']}", {"name": retired})
+            say(f"{error.what}. Delete the primary IP {retired} later, at {CONSOLE}", "yellow")
+
+
+# `pulumi up`
+
+
+def _apply(plan: Rebuild) -> None:
+    """Run `pulumi up`, and wait until users are served."""
+    clock = Clock()
+
+    def show(event: EngineEvent) -> None:
+        for phase in _phases_in(event):
+            clock.say_once(phase)
+        if line := progress_in(event):
+            report(line)
+
+    # The deployed release has already migrated its database.
+    skipped = () if plan.uses_the_file else (mode.NO_MIGRATION, mode.NO_BACKUP)
+    say(f"Pulumi's log: {plan.draft.engine.log}")
+    if plan.to_reinstall:
+        clock.say_once("reinstalling servers")
+    try:
+        with waiting("Running `pulumi up`") as report, variables(**dict.fromkeys(skipped, "1")):
+            plan.draft.engine.up(message="rebuild", on_event=show, quiet=True)
+    except UpdateError as error:
+        raise OpsError(error.what, _after_a_failure(plan, error)) from None
+    clock.say_once("checking the public URLs")
+    _require_healthy(plan)
+    clock.say_once("production is serving again", "green")
+    if plan.replaces_keys or plan.relocated:
+        say(plan.stack.addressed("Your kubeconfig has changed. To get it: make kubeconfig"))
+    if plan.to_order and (plan.options.server_type or plan.options.location):
+        say(f"Your choice of servers was written to {plan.stack.settings.file.name}. Commit it.")
+
+
+def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
+    """Return the fix. An order can fail although Hetzner lists the server as available."""
+    hetzner = plan.stack.settings.hetzner()
+    for name, placement in plan.to_order.items():
+        with suppress(OpsError):
+            if error.urn.endswith(f"Server::{name}") and not hetzner.named("servers", name):
+                offers = stock.alternatives(placement, hetzner.all("server_types"))
+                return preflight.other_servers(plan, placement, offers)
+    if error.fix in ("", "ops status") and not plan.stack.outputs():
+        # The keys are already replaced, and `ops status` would only advise another rebuild.
+        return (
+            f"to retry: {plan.command(new_keys=False)}\n"
+            f"       If a setting is the cause, correct it, then: "
+            + plan.command(new_keys=False, from_file=True)
+        )
+    return error.fix or "ops status"
+
+
+def _require_healthy(plan: Rebuild) -> None:
+    responses = smoke_test.check_urls(plan.settings.services, timeout=_TIMEOUT_SECONDS)
+    say(url_table(responses))
+    problems = plan.stack.connect().join_problems(plan.stack.outputs()["nodes"])
+    fix = f"ops nodes replace {plan.unready[0]}" if problems and plan.unready else "ops status"
+    problems += [f"{one.url}: {one.wrong}" for one in responses if one.wrong]
+    if problems:
+        raise OpsError("; ".join(problems), fix)
+
+
+def _phases_in(event: EngineEvent) -> Iterator[str]:
+    step = event.resource_pre_event.metadata if event.resource_pre_event else None
+    if step and step.op.value == "create":
+        resource = f"{step.type} {step.urn.rpartition('::')[2]}"
+        yield from (phase for prefix, phase in _PHASES.items() if resource.startswith(prefix))

@@ -1,0 +1,36 @@
+"""Takes nodes out of DNS and puts them back.
+
+A record is parked by renaming it from `api.example.com` to `honeydue-2.api.example.com`. It keeps
+its id, so Pulumi's state stays valid, and the program can restore the name.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from honeydue.clients.cloudflare import MADE_BY, node_of_record, parked_name, public_name
+from ops.pulumi.stack import Stack
+from ops.vendors.state import pending_types
+
+
+def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
+    """Rename the records of these nodes at Cloudflare, in one transaction. Raises OpsError."""
+    cloudflare = stack.settings.cloudflare()
+    comments = {f"{node}{MADE_BY}{stack.name}" for node in nodes}
+    name_of = parked_name if parked else public_name
+    records = [one for one in cloudflare.records() if one.get("comment") in comments]
+    cloudflare.rename((one, name_of(one)) for one in records if one["name"] != name_of(one))
+
+
+def note_parked(stack: Stack, nodes: Collection[str]) -> None:
+    """Write the parked names into the state, so that later runs keep these nodes out of DNS."""
+    state = stack.backend.export()
+    records = [
+        entry
+        for entry in state["resources"]
+        if entry["type"].endswith(":DnsRecord") and node_of_record(entry["inputs"]) in nodes
+    ]
+    for entry in records:
+        entry["inputs"]["name"] = entry["outputs"]["name"] = parked_name(entry["inputs"])
+    if records and not pending_types(state):  # An import would drop pending operations.
+        stack.backend.replace_state(state)

@@ -1,0 +1,90 @@
+"""Detects that Hetzner's firewall blocks this machine, and adds its address."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
+from typing import Final
+
+import httpx
+
+from honeydue.clients.hetzner import Hetzner, Resource
+from honeydue.clients.waiting import waiting_for
+from honeydue.config.changes import value
+from honeydue.config.cluster import API_PORT
+from honeydue.errors import NoAnswerError, OpsError
+from ops.pulumi.stack import Stack
+from ops.terminal import say
+
+API_CIDRS: Final = "honeydue:operator.apiCidrs"
+ALLOW_IP: Final = "ops allow-ip"
+
+
+@waiting_for("Cloudflare")
+def own_address() -> str:
+    """Return this machine's public IPv4 address, as Cloudflare sees it. Raises NoAnswerError."""
+    url = httpx.URL(os.environ.get("CLOUDFLARE_BASE_URL") or "https://cloudflare.com")
+    ipv4_only = httpx.HTTPTransport(local_address="0.0.0.0")
+    with suppress(httpx.HTTPError, ValueError), httpx.Client(transport=ipv4_only) as client:
+        trace = client.get(url.copy_with(path="/cdn-cgi/trace")).text
+        (address,) = re.findall(r"(?m)^ip=([\d.]+)$", trace)
+        return str(ip_address(address))
+    what = "Cloudflare did not report this machine's public address"
+    raise NoAnswerError(what, f"look it up at https://ifconfig.me/ip, then: {ALLOW_IP} ADDRESS")
+
+
+def contains(cidrs: Iterable[object], address: str) -> bool:
+    return any(ip_address(address) in ip_network(str(cidr)) for cidr in cidrs)
+
+
+def blocks(stack: Stack, address: str) -> bool:
+    """Return True if the stack's firewall exists and closes the API port to this address."""
+    _, firewall = _find(stack)
+    return firewall is not None and not _admits(firewall, address)
+
+
+def blocked_address(stack: Stack) -> str:
+    """Return this machine's address if the firewall blocks it, or "" if not or unknown."""
+    with suppress(OpsError):
+        if blocks(stack, address := own_address()):
+            return address
+    return ""
+
+
+def allow(stack: Stack, address: str) -> None:
+    """Open the API port to this address, and add it to the config. Nothing else is applied."""
+    cidr = f"{address}/32"
+    hetzner, firewall = _find(stack)
+    if firewall and not _admits(firewall, address):
+        rule = {"direction": "in", "protocol": "tcp", "port": str(API_PORT), "source_ips": [cidr]}
+        hetzner.act("firewalls", firewall, "set_rules", rules=[*firewall["rules"], rule])
+        say(f"The firewall now allows {address}.")
+    try:
+        configured = stack.settings.get(API_CIDRS) or []
+        if not contains(configured, address):
+            stack.settings.set(API_CIDRS, [*configured, cidr])
+            say(f"{cidr} was added to {API_CIDRS} in {stack.settings.file.name}. Commit it.")
+    except (OpsError, ValueError):  # A rollback must work with a broken config file.
+        say(f"The config file is invalid. Correct it, and add {cidr} to {API_CIDRS}.", "yellow")
+
+
+def _find(stack: Stack) -> tuple[Hetzner, Resource | None]:
+    """Use the token in the config file, or if that is unreadable, the last applied one."""
+    try:
+        config = stack.settings.decrypted()
+    except OpsError:
+        config = stack.releases().infrastructure
+    hetzner = Hetzner(value(config, "honeydue:hcloudToken") or "", optional=True)
+    name = value(config, "honeydue:cluster.name") or stack.settings.cluster_name
+    firewall = hetzner.named("firewalls", name)
+    return hetzner, firewall if firewall and firewall["labels"].get("stack") == stack.name else None
+
+
+def _admits(firewall: Resource, address: str) -> bool:
+    return any(
+        rule["port"] == str(API_PORT) and contains(rule["source_ips"], address)
+        for rule in firewall["rules"]
+    )
