@@ -95,6 +95,12 @@ config:
       password:
         secure: v1:45brlZCUgDiRZNOG:Fi81XuoMMWnIbt1Y4REMaAUG680qGmnUjrSogCyzl3GVUw2oh1NNSh/5EpOGOceeOuzRmOWHFdBnQw9e0dgyXWiGn1Os3hEf4y0=
 
+  honeydue:alerts: # at a fake Healthchecks: python -m rehearsal alerts
+    urgentUrl:
+      secure: v1:utq2+vTEjfk+fLUt:IuGt8Z0R4M6lTx4017pb2sLc77fvMU256bqYYGBvfmNovyu2CQWGolEK6uTeNh3fWl3zWK40AKBI9KwkrkKgCj1pOgYKITPq
+    warningUrl:
+      secure: v1:7yy6kfFPPZ049SRx:i6qVmwzGG44OPV8ajjChrymnfgjMCdCED31D+a1cH6YU573wWafjkiBLeZbghJCDiUHHGcJrA6uHIpzymgcWwS1PeETK/CMW
+
   # The hosts do not exist.
   honeydue:environment:
     DB_HOST: db.honeydue.test

@@ -10,6 +10,7 @@ import pulumi_command
 import pulumi_random
 import pulumi_tls
 
+from honeydue.alerts.heartbeat import Heartbeat, HeartbeatArgs
 from honeydue.application.application import Application, ApplicationArgs
 from honeydue.clients.pulumi_cli import warn_of_a_newer_cli
 from honeydue.clients.registry import read_only_credentials
@@ -119,11 +120,18 @@ application = Application("honeydue", application_args, in_cluster)
 # Users come last, when the nodes answer.
 edge.send_users(addresses, nodes.servers, after=application.answers, down=nodes_out_of_dns(cluster))
 
+# The heartbeat, which alerts the operator.
+people = {user.name: access.kubeconfig(user) for user in kubeconfigs.users}
+heartbeat_args = HeartbeatArgs(
+    settings=settings, kubeconfigs=people, parked=on_standby.hosts, after=[application, edge]
+)
+Heartbeat("heartbeat", heartbeat_args, in_cluster)
+
 # The smoke test, the record of the release, and the pruning of old ones.
 release.finish()
 
 pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for node in addresses})
 pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the commands
-for user in kubeconfigs.users:
-    pulumi.export(f"kubeconfig-{user.name}", access.kubeconfig(user))
+for person, kubeconfig in people.items():
+    pulumi.export(f"kubeconfig-{person}", kubeconfig)
 pulumi.export("urls", public_urls(settings.services))

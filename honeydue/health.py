@@ -1,6 +1,6 @@
-"""The health rules, as pure functions. A deploy and `ops status` both use them.
+"""The health rules, as pure functions. Deploys, `ops status` and the heartbeat all use them.
 
-This module imports only the standard library, so that it can also run in a plain Python image.
+The heartbeat mounts this module and cronsim into a plain Python image, so it imports nothing else.
 Kubernetes objects are therefore passed as their JSON. docs/decisions.md explains the thresholds.
 """
 
@@ -8,13 +8,17 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import date, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
 
+from cronsim import CronSim
+
+KUBECTL: Final = "kubectl -n honeydue"
 SIGNIFICANCE: Final = 0.0005
 """A difference counts if chance would produce it less often than this.
 
@@ -117,6 +121,11 @@ def users_get_errors(counts: Counts) -> bool:
     return counts.errors >= max(5, counts.requests / 20)
 
 
+def errors_continue(requests: Iterable[Request], now: datetime) -> bool:
+    """Return True if at least 5 % of the requests of the last 110 seconds have failed."""
+    return Counts.of([one for one in requests if (now - one.at).total_seconds() < 110]).rate >= 0.05
+
+
 def p_value(new: Counts, old: Counts) -> float:
     """Return the chance that `new` has at least this many errors if both sides are equally good.
 
@@ -213,13 +222,21 @@ def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
 
 
 def keeps_restarting(pod: Json, now: datetime) -> bool:
-    """Return True after three exits, if the last one is recent and followed a short run."""
-    for last in map(_last_exit, _containers(pod)):
+    """Return True after three exits, until a run has clearly outlasted the previous one."""
+    for status in _containers(pod):
+        last = _last_exit(status)
         if last.get("startedAt") and last.get("finishedAt") and exit_count(pod) >= 3:
             started, finished = map(datetime.fromisoformat, (last["startedAt"], last["finishedAt"]))
-            if now - finished < timedelta(minutes=10) and finished - started < timedelta(hours=1):
+            running = status["state"].get("running", {}).get("startedAt")
+            since = datetime.fromisoformat(running) if running else finished
+            patience = timedelta(minutes=3 if running else 10) + (finished - started)
+            if now - since < patience and finished - started < timedelta(hours=1):
                 return True
     return False
+
+
+def describe_restarts(pod: Json) -> str:
+    return f"it has restarted {exit_count(pod)} times, and last {pod_failure(pod)}"
 
 
 def _containers(pod: Json) -> list[Json]:
@@ -229,3 +246,256 @@ def _containers(pod: Json) -> list[Json]:
 def _last_exit(status: Json) -> Json:
     states = (status.get("state") or {}, status.get("lastState") or {})
     return next((state["terminated"] for state in states if state.get("terminated")), {})
+
+
+# Problems
+
+
+class Problem(NamedTuple):
+    """`urgent`: users are affected now. No text holds a secret or a line of a log."""
+
+    about: str
+    symptom: str
+    cause: str
+    fix: str
+    urgent: bool = False
+
+
+def has_condition(item: Json, kind: str) -> bool:
+    conditions = item.get("status", {}).get("conditions") or ()
+    return any((one["type"], one["status"]) == (kind, "True") for one in conditions)
+
+
+def service_of(item: Json) -> str:
+    return str(item["metadata"].get("labels", {}).get("app.kubernetes.io/name", ""))
+
+
+def created(item: Json) -> datetime:
+    return datetime.fromisoformat(item["metadata"]["creationTimestamp"])
+
+
+def last_edited(item: Json) -> datetime:
+    """Return when anything but the object's status last changed."""
+    writers = item["metadata"].get("managedFields") or ()
+    times = [one["time"] for one in writers if one.get("time") and not one.get("subresource")]
+    return max([created(item), *map(datetime.fromisoformat, times)])
+
+
+# Public URLs
+
+OPEN: Final = "it responds without the password that its service requires"
+BEHIND_ACCESS: Final = (
+    "Cloudflare Access asks for a login: this address is not in honeydue:operator.apiCidrs"
+)
+_STATUSES: Final[Mapping[int, str]] = {
+    404: "no Ingress has this name, or the path has changed",
+    502: "Traefik gets no answer from the pod",
+    503: "no pod is ready, or the pod says that it is not",
+    # Cloudflare's own (developers.cloudflare.com/support/troubleshooting)
+    520: "Cloudflare gets an empty answer from the nodes",
+    521: "the nodes refuse Cloudflare's connection",
+    522: "Cloudflare reaches no node",
+    523: "Cloudflare has no route to the addresses in DNS",
+    525: "Cloudflare and Traefik do not agree on TLS",
+    526: "Cloudflare does not accept the nodes' certificate",
+    530: "Cloudflare has no DNS record for this host",
+}
+
+
+def url_failure(first: int, last: int, expected: Collection[int], needs_a_password: bool) -> str:
+    """Return why a URL fails, or "". `first` and `last`: the statuses before and after redirects.
+
+    `expected`: the statuses that the route's middlewares are meant to cause.
+    """
+    if first in expected:
+        return ""
+    if 200 <= last < 300:
+        return OPEN if needs_a_password else ""
+    return f"{last}: {_STATUSES.get(last, 'the application answers with an error')}"
+
+
+def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body: str) -> str:
+    """Return why Cloudflare has responded instead of the origin, or "" if it has not."""
+    if host.endswith(".cloudflareaccess.com"):
+        return BEHIND_ACCESS
+    if "cf-mitigated" in headers:
+        return "Cloudflare takes this program for a bot"
+    if status in (403, 429) and re.search(r"^error code: 10\d\d|cf-error-details", body):
+        return "a security rule of Cloudflare stops this program"
+    return ""
+
+
+# Services
+
+
+def is_unavailable(deployment: Json, pods: Iterable[Json]) -> bool:
+    """Return True if it should have pods, none is ready, and none is being replaced."""
+    if not deployment["spec"].get("replicas") or deployment["status"].get("readyReplicas"):
+        return False
+    own = [pod for pod in pods if service_of(pod) == deployment["metadata"]["name"]]
+    return not any(map(_is_starting_or_stopping, own))
+
+
+def _is_starting_or_stopping(pod: Json) -> bool:
+    """Both are limited, by the startup probe and by the grace period."""
+    running = [status for status in _containers(pod) if "running" in status["state"]]
+    if "deletionTimestamp" in pod["metadata"]:
+        return bool(running)
+    return not exit_count(pod) and any(not status.get("started") for status in running)
+
+
+# Redis
+
+
+def read_redis_info(text: str) -> dict[str, str]:
+    """Parse the response to Redis's `INFO`."""
+    return dict(re.findall(r"(?m)^(\w+):(.*?)\r?$", text))
+
+
+def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Iterator[Problem]:
+    """Judge an `INFO`. `earlier`: the previous one, or the same if there is none."""
+    limit = int(info["maxmemory"])
+    used = (int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])) / (limit or math.inf)
+    size = f"{2 * limit // 2**20}Mi"
+    grow = f"pulumi config set --path honeydue:redis.memory {size} && pulumi up"
+    rejections = info.get("errorstat_OOM")
+    # Client buffers count too, so a full Redis hovers just below its limit.
+    is_full = info["maxmemory_policy"] == "noeviction" and used >= (0.98 if rejections else 1)
+    if is_full or rejections not in (None, earlier.get("errorstat_OOM")):
+        yield Problem("Redis", "rejects writes", "its memory is full", grow, urgent=True)
+    elif info["aof_last_write_status"] != "ok":
+        fix = f"{KUBECTL} rollout restart deployment/redis"
+        yield Problem("Redis", "rejects writes", "it cannot write to its disk", fix, urgent=True)
+    elif used >= 0.9 and not info["maxmemory_policy"].startswith("allkeys"):
+        cause = f"it uses {used:.0%} of its memory, and will reject writes when that is full"
+        yield Problem("Redis", "nearly full", cause, grow)
+
+
+# Scheduled jobs
+
+LATE: Final = timedelta(minutes=10)
+"""A run that has not started this long after its scheduled time was missed."""
+
+
+def runs_of(cron_job: Json, jobs: Iterable[Json]) -> list[Json]:
+    """Return the CronJob's Jobs, oldest first."""
+    name = cron_job["metadata"]["name"]
+
+    def is_own(job: Json) -> bool:
+        owners = [owner["name"] for owner in job["metadata"].get("ownerReferences") or ()]
+        return name in (service_of(job), *owners)
+
+    return sorted(filter(is_own, jobs), key=created)
+
+
+def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Problem | None:
+    """Report a CronJob whose last run failed, or that has missed a run."""
+    name, runs = cron_job["metadata"]["name"], runs_of(cron_job, jobs)
+    ended = [job for job in runs if has_condition(job, "Complete") or has_condition(job, "Failed")]
+    if ended and has_condition(ended[-1], "Failed"):
+        cause = f"its last run, on {created(ended[-1]):%d %b at %H:%M} UTC, failed"
+        retry = f"{KUBECTL} create job --from=cronjob/{name} {name}-{now:%m%d-%H%M%S}"
+        return Problem(name, "job failed", cause, retry)
+    return _missed_run(cron_job, [job for job in runs if job not in ended], now)
+
+
+def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Problem | None:
+    name, spec = cron_job["metadata"]["name"], cron_job["spec"]
+    since = last_edited(cron_job)  # A new schedule can include times that have already passed.
+    if scheduled := cron_job["status"].get("lastScheduleTime"):
+        since = max(since, datetime.fromisoformat(scheduled))
+    due = next(CronSim(spec["schedule"], since))
+    if spec.get("suspend") or now < due + LATE:
+        return None
+    cause = f"it has missed its run of {due:%d %b, %H:%M} UTC"
+    if not active:
+        return Problem(name, "job has stopped", cause, f"{KUBECTL} describe cronjob {name}")
+    stuck = active[0]["metadata"]["name"]
+    cause += f", because {stuck} has not ended"
+    return Problem(name, "job has stopped", cause, f"{KUBECTL} delete job {stuck}")
+
+
+# Nodes
+
+_FULL_DISK: Final = Problem(
+    "{node}'s disk",
+    "nearly full",
+    "deleting unused images no longer frees enough space. At 85 %, its pods are evicted",
+    "ops nodes replace {node}",
+)
+_NODE_EVENTS: Final = {
+    "FreeDiskSpaceFailed": (timedelta(minutes=12), _FULL_DISK),
+    "CertificateExpirationWarning": (
+        timedelta(minutes=65),
+        Problem(
+            "{node}'s K3s certificates",
+            "expiring",
+            "K3s renews them only when it restarts",
+            "ops nodes restart {node}",
+        ),
+    ),
+}
+"""The reason of a Node event → two of the intervals at which it is repeated, and its meaning."""
+
+
+def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) -> list[Problem]:
+    """Return what K3s and the kubelets have reported since they last started."""
+    problems = []
+    for node in nodes:
+        name = node["metadata"]["name"]
+        found = {*_recent_warnings(name, events, now)}
+        if has_condition(node, "DiskPressure"):
+            found.add(_FULL_DISK)
+        problems += [
+            one._replace(about=one.about.format(node=name), fix=one.fix.format(node=name))
+            for one in sorted(found)
+        ]
+    return problems
+
+
+def _recent_warnings(node: str, events: Iterable[Json], now: datetime) -> Iterator[Problem]:
+    own = [one for one in events if one["involvedObject"].get("name") == node]
+    times = sorted((one["lastTimestamp"], one["reason"]) for one in own if one.get("lastTimestamp"))
+    latest = {reason: datetime.fromisoformat(time) for time, reason in times}
+    for reason in latest.keys() & _NODE_EVENTS.keys():
+        lifetime, problem = _NODE_EVENTS[reason]
+        if latest[reason] >= max(now - lifetime, latest.get("Starting", latest[reason])):
+            yield problem
+
+
+# Expiry dates
+
+NOTICE: Final = timedelta(days=45)
+
+
+class Expiry(NamedTuple):
+    about: str
+    day: str  # 2029-11-01
+    fix: str
+
+
+def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Problem]:
+    """Warn about everything that expires within NOTICE, or has expired."""
+    for one in expiries:
+        left = date.fromisoformat(one.day) - now.date()
+        if left <= NOTICE:
+            symptom = "expiring" if left >= timedelta() else "expired"
+            yield Problem(one.about, symptom, f"its last day is {one.day}", one.fix)
+
+
+def end_of_life(minor: int, known: Mapping[str, str]) -> date:
+    """Return the last day of security fixes for Kubernetes 1.`minor`. `known`: `v1.36` → its day.
+
+    Beyond the known versions, one reaches its end every four months.
+    """
+    days = {int(version.partition(".")[2]): day for version, day in known.items()}
+    nearest = min(days, key=lambda other: abs(other - minor))
+    return date.fromisoformat(days[nearest]) + (minor - nearest) * timedelta(days=122)
+
+
+def k3s_expiry(nodes: Iterable[Json], known: Mapping[str, str]) -> Iterator[Expiry]:
+    """Yield the end of life of the oldest K3s that runs."""
+    versions = [node["status"].get("nodeInfo", {}).get("kubeletVersion", "") for node in nodes]
+    if minors := [int(minor) for minor in re.findall(r"\bv1\.(\d\d)\.", " ".join(versions))]:
+        day, fix = end_of_life(min(minors), known), f"ops nodes upgrade v1.{min(minors) + 1}"
+        yield Expiry(f"security support for K3s v1.{min(minors)}", str(day), fix)

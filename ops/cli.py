@@ -28,14 +28,13 @@ COMMANDS: Final = {
     "repair": "Complete a command that was killed or has failed.",
     "rebuild": "Bring production back after servers, keys or the state are lost.",
     "allow-ip": "Let this machine's IP address through the firewall.",
-    "watch": "For cron: report to Healthchecks whether production is well.",
     "init": "Set production up, from nothing or from the cluster of today.",
 }
 _MOVE: Final = "ops.moving.entry"
 _KNOW_THE_MOVE: Final[set[str]] = set()
 if (Path(__file__).parent / "moving/entry.py").exists():  # It may be deleted after the move.
     COMMANDS["move"] = "Bring users here from the cluster that runs today, or back."
-    _KNOW_THE_MOVE.update(("init", "move", "repair", "status", "watch"))
+    _KNOW_THE_MOVE.update(("init", "move", "repair", "status"))
 EXIT_CODES: Final = """\b
 Exit codes:
   0    done, or nothing to do

@@ -8,14 +8,17 @@ Exit codes: 0 done; 1 refused or failed (the cause is on the terminal); 2 wrong 
 import os
 import shlex
 import sys
+import time
 from collections.abc import Sequence
 from enum import StrEnum
+from textwrap import indent
 from typing import Annotated, Literal
 from urllib.parse import urlencode
 
 import typer
 
 from rehearsal import images, own_stack, serve, tour
+from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.environment import STACK, environment
 from rehearsal.home import Home, RehearsalError
 from rehearsal.kubelet.failures import KINDS
@@ -124,6 +127,19 @@ def lose_command(
     if what == "server" and not name:
         raise RehearsalError("which server? python -m rehearsal lose server honeydue-2")
     print(lose(Home.current(), what, name))
+
+
+@app.command()
+def alerts() -> None:
+    """Show the heartbeat's latest pings at the fake Healthchecks."""
+    for check in CHECKS.values():
+        pings = FakeHealthchecks(Home.current().clouds).pings(check)
+        if not pings:
+            print(f"{check}: no ping yet")
+        for ping in pings[-1:]:
+            state = "up" if ping.is_success else "DOWN"
+            print(f"{check}: {state}, {time.time() - ping.time:.0f} s ago")
+            print(indent(ping.text, "    "), end="\n\n")
 
 
 @app.command()

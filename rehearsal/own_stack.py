@@ -119,6 +119,9 @@ class Copy:
             if "secure" in section:  # It would need the original's passphrase.
                 section.update(self._sample["honeydue:hcloudToken"])
         config.update({name: self._sample[name] for name in _ACCOUNTS})
+        if isinstance(config.get("honeydue:alerts"), dict):
+            config["honeydue:alerts"] = self._sample["honeydue:alerts"]
+            self.replaced["Alerts"] = "a fake Healthchecks: python -m rehearsal alerts"
         config.setdefault("honeydue:verifySeconds", self._sample["honeydue:verifySeconds"])
         for name in _OF_THE_REAL_CLUSTER:
             config.pop(name, None)
@@ -156,7 +159,7 @@ class Copy:
         own = _section(self._config, "honeydue:database")
         own.pop("ca", None)
         is_used = any(row.get("database") for row in _rows(self._config).values())
-        if own.get("backups") is not None:
+        if isinstance(own.get("backups"), dict):
             own["backups"] = self._sample["honeydue:database"]["backups"]
             self.replaced["Backups"] = "a bucket on this machine"
         if self._has_the_preset:

@@ -14,7 +14,7 @@ import threading
 from contextlib import ExitStack
 from typing import Final
 
-from rehearsal import database, images
+from rehearsal import database, heartbeat, images
 from rehearsal.clouds.cloudflare import CloudflareStandIn
 from rehearsal.clouds.hetzner import HetznerStandIn
 from rehearsal.clouds.http import Call, Listener, Reply
@@ -76,6 +76,7 @@ def serve(home: Home) -> None:
         running.callback(way.stop)
         redis = RedisPods(home.nodes / "redis", at.block, cluster)
         running.callback(redis.stop)
+        heartbeat.install(home, at.edge, cluster, redis, running)
         old = OldProduction(home, at.block, store, cluster, way=way, redis=redis)
         running.callback(old.stop)
         running.callback(_s3_vendor(home, at).stop)

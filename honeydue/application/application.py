@@ -21,6 +21,7 @@ from honeydue.clients.cluster import Cluster, Node
 from honeydue.config import services
 from honeydue.config.services import IMAGE, Table
 from honeydue.config.settings import Settings
+from honeydue.config.versions import PYTHON_IMAGE
 from honeydue.images.images import Images
 from honeydue.k3s.releases import K3s, numbers
 from honeydue.kubernetes.admission import Admission, AdmissionArgs
@@ -70,13 +71,15 @@ class Application(pulumi.ComponentResource):
             namespace=namespace, settings=settings, api=args.api, after=running
         )
         middlewares = Middlewares(middlewares_args, self)
-        admission_args = AdmissionArgs(prefix=settings.image_prefix, others=_foreign_images(table))
+        others = _foreign_images(table) + ([PYTHON_IMAGE] if settings.alerts else [])
+        admission_args = AdmissionArgs(prefix=settings.image_prefix, others=others)
         admission = Admission("admission", admission_args, child)
         redis = None
         if services.has_redis(table):
             redis_args = RedisArgs(
                 namespace=namespace,
                 settings=settings.redis,
+                monitored=bool(settings.alerts),
                 steps=args.steps,
                 after=(admission, policies),
             )

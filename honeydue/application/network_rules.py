@@ -19,7 +19,7 @@ from pulumi_kubernetes.meta.v1 import LabelSelectorArgsDict
 from pulumi_kubernetes.networking import v1 as networking
 
 from honeydue.application.redis_manifests import REDIS
-from honeydue.clients.kubernetes import NAME
+from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE
 from honeydue.config import networks, services
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import RUN, Table
@@ -62,10 +62,32 @@ def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
     deny: Policy = {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]}
     policies = {"default-deny": (_EVERYBODY, deny)}
     table = settings.services
-    for title, workload, spec in (*_outgoing(settings), *_from_traefik(table), *_from_rows(table)):
+    rules = [*_outgoing(settings), *_from_traefik(table), *_from_rows(table)]
+    if settings.alerts and services.has_redis(table):
+        rules.append(
+            ("heartbeat", HEARTBEAT, _ingress([REDIS.name], [_peer(HEARTBEAT, HEARTBEAT)]))
+        )
+    for title, workload, spec in rules:
         digest = content_hash({"spec": json.dumps(spec, sort_keys=True)})
         policies[f"allow-{title}-{digest}"] = workload, spec
     return policies
+
+
+def heartbeat_policy(ping_ports: Iterable[int]) -> Policy:
+    """Return the only policy of the heartbeat's namespace. It allows no ingress."""
+    rules: list[Rule] = [
+        {"to": [_OUTSIDE], "ports": _ports(*{80, 443, *ping_ports})},  # A URL may redirect to 80.
+        {"to": [_NODES], "ports": _ports(API_SERVER)},
+        {"to": [_peer(NAMESPACE, REDIS.name)], "ports": _ports(REDIS.port)},
+    ]
+    return {**_egress(HEARTBEAT, rules), "pod_selector": {}, "policy_types": ["Ingress", "Egress"]}
+
+
+def _peer(namespace: str, name: str) -> Peer:
+    return {
+        "namespace_selector": {"match_labels": {"kubernetes.io/metadata.name": namespace}},
+        "pod_selector": _any_of([name]),
+    }
 
 
 def _outgoing(settings: Settings) -> Iterator[tuple[str, str, Policy]]:

@@ -36,6 +36,7 @@ class RedisArgs:
     namespace: Namespace
     settings: RedisSettings
     steps: Steps
+    monitored: bool = False
     after: tuple[pulumi.Resource, ...] = ()
 
 
@@ -61,7 +62,7 @@ class Redis(pulumi.ComponentResource):
             # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
             deleted_with=namespace.resource,
         )
-        conf = redis_files(args.settings)
+        conf = redis_files(args.settings, monitored=args.monitored)
         config = core.ConfigMap(
             f"{name}-config",
             metadata=metadata(

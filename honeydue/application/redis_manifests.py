@@ -41,7 +41,7 @@ REDIS: Final = RedisSpec()
 SCRIPT: Final = Path(__file__).with_name("redis.sh")
 
 
-def redis_files(settings: RedisSettings) -> dict[str, str]:
+def redis_files(settings: RedisSettings, *, monitored: bool = False) -> dict[str, str]:
     """The content of its ConfigMap. The script adds the password."""
     conf = (
         f"port {REDIS.port}\n"
@@ -53,6 +53,8 @@ def redis_files(settings: RedisSettings) -> dict[str, str]:
         f"maxmemory {settings.mebibytes}mb\n"
         f"maxmemory-policy {settings.eviction_policy}\n"
     )
+    if monitored:  # This user can read statistics but no key, so the heartbeat needs no secret.
+        conf += "user heartbeat on nopass +info\n"
     return {"redis.conf": conf, SCRIPT.name: SCRIPT.read_text()}
 
 

@@ -77,6 +77,11 @@ class Finding:
     pods: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
 
+    @staticmethod
+    def of(problem: health.Problem) -> Finding:
+        about, symptom, cause, fix, urgent = problem
+        return Finding(about, symptom, "", cause, fix, critical=urgent)
+
     @property
     def title(self) -> str:
         many = f" ({len(self.pods)} pods)" if len(self.pods) > 1 else ""
@@ -224,10 +229,7 @@ class _Pod:
         pod = self.pod.to_dict()
         if not is_ours(self.pod) or not health.keeps_restarting(pod, self.now):
             return None
-        cause = (
-            f"it has restarted {health.exit_count(pod)} times, and last {health.pod_failure(pod)}"
-        )
-        return self._finding("keeps restarting", "", cause, ROLL_BACK)
+        return self._finding("keeps restarting", "", health.describe_restarts(pod), ROLL_BACK)
 
     def _not_running(self, status: ContainerStatus, state: ContainerState) -> Finding | None:
         waiting = state.waiting or ContainerStateWaiting()

@@ -30,6 +30,8 @@ from honeydue.errors import NoAnswerError, OpsError, RefusedError
 
 NAMESPACE: Final = "honeydue"
 SYSTEM: Final = "kube-system"
+HEARTBEAT: Final = "honeydue-heartbeat"
+"""The namespace of the heartbeat, and the name of its objects."""
 ALL_NAMESPACES: Final = "*"
 NAME: Final = "app.kubernetes.io/name"
 """The label that names the workload of an object."""

@@ -9,13 +9,14 @@ from __future__ import annotations
 import os
 import ssl
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from typing import Final
 
 import httpx
 
+from honeydue import health
 from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
 from honeydue.clients.waiting import waiting_for
 
@@ -23,21 +24,6 @@ TIMEOUT_SECONDS: Final = 30.0
 """How long DNS, Cloudflare and Traefik may lag behind a rollout."""
 _PAUSE: Final = 3.0
 ANSWER_SECONDS: Final = 10
-OPEN: Final = "it answers without the password that its row demands"
-
-_ERRORS: Final[Mapping[int, str]] = {
-    404: "no Ingress has this name, or the path has changed",
-    502: "Traefik gets no answer from the pod",
-    503: "no pod is ready, or the pod says that it is not",
-    # Cloudflare's own (developers.cloudflare.com/support/troubleshooting)
-    520: "Cloudflare gets an empty answer from the nodes",
-    521: "the nodes refuse Cloudflare's connection",
-    522: "Cloudflare reaches no node",
-    523: "Cloudflare has no route to the addresses in DNS",
-    525: "Cloudflare and Traefik do not agree on TLS",
-    526: "Cloudflare does not accept the nodes' certificate",
-    530: "Cloudflare has no DNS record for this host",
-}
 
 
 @dataclass(frozen=True)
@@ -107,13 +93,10 @@ def _ask(one: UrlCheck) -> UrlAnswer:
     first = responses[0].status_code
     if blocked := stopped_by_cloudflare(response):
         return replace(answer, blocked=blocked)
-    if response.is_success:
-        is_open = one.needs_a_password and first not in one.expected
-        return replace(answer, wrong=OPEN) if is_open else answer
-    if first in one.expected:
-        return replace(answer, status=first, by_middleware=True)
-    wrong = _ERRORS.get(answer.status, "the application answers with an error")
-    return replace(answer, wrong=f"{answer.status}: {wrong}")
+    wrong = health.url_failure(first, answer.status, one.expected, one.needs_a_password)
+    if wrong or response.is_success:
+        return replace(answer, wrong=wrong)
+    return replace(answer, status=first, by_middleware=True)
 
 
 def _cause(error: httpx.HTTPError, *, is_redirected: bool) -> str:

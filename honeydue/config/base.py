@@ -79,6 +79,14 @@ def _true_or_false(value: object) -> object:
     return {"true": True, "false": False}.get(str(value), value)
 
 
+def is_off(value: object) -> bool:
+    """Return True for `false`, which turns an optional section off."""
+    return as_text(value) == "false"
+
+
+MAY_BE_OFF: Final = BeforeValidator(lambda value: None if is_off(value) else value)
+
+
 def _commit(value: object) -> object:
     """`pulumi config set --path` makes a number of a commit without a letter."""
     return str(value) if type(value) is int and value >= 1_000_000 else value

@@ -18,6 +18,8 @@ INHERITED_VALUES: Final = "honeydue:inherited"
 ADMIN_HOSTS: Final = "honeydue:dns.adminHosts"
 ADMIN_EMAILS: Final = "honeydue:dns.adminEmails"
 DIRECT_HOST: Final = "honeydue:database.directHost"
+ALERTS: Final = "honeydue:alerts"
+BACKUPS: Final = "honeydue:database.backups"
 PRESET: Final = "honeydue:preset"
 ENCRYPTED: Final = (SECRETS, "honeydue:database.password")
 """The secrets of a release."""

@@ -9,7 +9,7 @@ from urllib.parse import quote
 from pydantic import AfterValidator, Field, SecretStr
 
 from honeydue.config import validators
-from honeydue.config.base import Secret, Section, WholeNumber, YesOrNo, secret, text
+from honeydue.config.base import MAY_BE_OFF, Secret, Section, WholeNumber, YesOrNo, secret, text
 
 PARTS: Final = ("host", "port", "name", "user", "password", "sslMode")
 FORM: Final = rf"{'|'.join(PARTS)}|url|[a-z][a-z0-9+]*://(\?\S*)?"
@@ -57,7 +57,7 @@ class DatabaseSettings(Section):
     # None: a CA that everybody trusts has signed its certificate.
     ca: Authorities | None = Field(default=None, examples=["< ca.pem"])
     max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)  # SHOW max_connections
-    backups: DatabaseBackups | None = None  # None: somebody else makes them
+    backups: Annotated[DatabaseBackups | None, MAY_BE_OFF] = None
 
     @property
     def connection(self) -> Connection:

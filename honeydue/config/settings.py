@@ -12,7 +12,8 @@ from typing import Annotated, Any, Final, Literal
 from pydantic import Field, SecretStr, field_validator
 
 from honeydue.config import preset, services, table, variables, versions
-from honeydue.config.base import Commit, Section, WholeNumber, YesOrNo, text
+from honeydue.config.alerts import Alerts
+from honeydue.config.base import MAY_BE_OFF, Commit, Section, WholeNumber, YesOrNo, text
 from honeydue.config.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
 from honeydue.config.database import Connection, DatabaseSettings
 from honeydue.config.dns import CloudflareToken, DnsSettings
@@ -55,6 +56,7 @@ class Settings(Section):
     services: dict[str, Service]  # what the application is made of (services.py)
     dns: DnsSettings
     database: DatabaseSettings
+    alerts: Annotated[Alerts | None, MAY_BE_OFF] = None
     redis: RedisSettings = RedisSettings()
     # A table that builds nothing needs none of these four.
     registry_auth: tuple[RegistryAuth] | None = Field(default=None, alias="docker:registryAuth")

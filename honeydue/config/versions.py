@@ -13,12 +13,13 @@ K3S_NEWEST_ON: Final = date(2026, 12, 22)
 # The minor versions that this program was tried with, and until when Kubernetes fixes each
 # (kubernetes.io/releases).
 SUPPORTED_UNTIL: Final = {
-    "v1.34": date(2026, 10, 27),
-    "v1.35": date(2027, 2, 28),
-    "v1.36": date(2027, 6, 28),
+    "v1.34": "2026-10-27",
+    "v1.35": "2027-02-28",
+    "v1.36": "2027-06-28",
 }
 
 NODE_IMAGE: Final = "ubuntu-24.04"
+NODE_IMAGE_SUPPORTED_UNTIL: Final = "2029-04-30"  # ubuntu.com/about/release-cycle
 
 # The chart that this K3s carries: chart 40.1.0 of
 # traefik/traefik-helm-chart. The rehearsal knows which values production uses of it.
@@ -33,6 +34,12 @@ TRAEFIK_DROPS_QUERIES_SINCE: Final = {"v1.34": 10, "v1.35": 8, "v1.36": 4}
 REDIS_IMAGE: Final = (
     "public.ecr.aws/docker/library/redis:8.2.6-alpine"
     "@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e"
+)
+
+# The heartbeat's image. It must not depend on our own registry.
+PYTHON_IMAGE: Final = (
+    "public.ecr.aws/docker/library/python:3.14.8-alpine"
+    "@sha256:f6a589d43c42b9e7f7dc67a12d37132491f362859a5d750607710cc56da3bc72"
 )
 
 # What saves the database. PostgreSQL's must not be older than the server that it saves. These

@@ -176,6 +176,9 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
         "resolv-conf": RESOLV_CONF,
         "protect-kernel-defaults": True,
         "kubelet-arg": [
+            # If deleting images is not enough, an event warns the heartbeat before any eviction.
+            "image-gc-high-threshold=75",
+            "image-gc-low-threshold=70",
             # For K3s, etcd, Ubuntu, and what evictions keep free: 2560 MiB on a manager. Otherwise
             # the pods of a full node starve its control plane. A test assumes these numbers.
             f"kube-reserved={k3s}",

@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 from dataclasses import dataclass
-from datetime import date, timedelta
+from datetime import date
 from typing import Final
 
+from honeydue import health
 from honeydue.config import versions
 from honeydue.errors import NodeError
 
@@ -67,10 +68,8 @@ def check_step(running: Collection[str], wanted: str) -> None:
 def end_of_life_warning(version: str, today: date | None = None) -> str:
     """Says since when this version gets no fixes; "" while it does. Beyond our table, a minor
     version ends every four months."""
-    nearest = min(versions.SUPPORTED_UNTIL, key=lambda known: abs(minor(known) - minor(version)))
-    distance = minor(version) - minor(nearest)
-    end = versions.SUPPORTED_UNTIL[nearest] + distance * timedelta(days=122)
+    end = health.end_of_life(minor(version), versions.SUPPORTED_UNTIL)
     if (today or date.today()) <= end:
         return ""
-    since = f"about {end:%B %Y}" if distance else end
+    since = versions.SUPPORTED_UNTIL.get(f"v1.{minor(version)}", f"about {end:%B %Y}")
     return f"K3s v1.{minor(version)} gets no more security fixes since {since}"

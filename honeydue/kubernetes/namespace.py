@@ -9,7 +9,7 @@ from pulumi_kubernetes.scheduling import v1 as scheduling
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.kubernetes.manifests import PRIORITIES
 
-_POD_SECURITY = {
+POD_SECURITY = {
     f"pod-security.kubernetes.io/{mode}{suffix}": value
     for mode in ("enforce", "audit", "warn")
     # The version is pinned, so that a Kubernetes upgrade does not tighten the rules by itself.
@@ -37,7 +37,7 @@ class Namespace(pulumi.ComponentResource):
             name,
             metadata={
                 "name": NAMESPACE,
-                "labels": {"app.kubernetes.io/part-of": "honeydue", **_POD_SECURITY},
+                "labels": {"app.kubernetes.io/part-of": "honeydue", **POD_SECURITY},
             },
             opts=child,
         )

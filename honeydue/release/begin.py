@@ -18,7 +18,7 @@ from honeydue.application import rollout
 from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.objects import filled, name_of
-from honeydue.config import checks, mode, parsing, services
+from honeydue.config import alerts, checks, mode, parsing, services
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
@@ -113,6 +113,8 @@ def announce(plan: Plan) -> None:
     lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
         lines += _checkouts(plan)
+        for one in alerts.undecided(plan.settings.config):
+            pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
     pulumi.log.info(render(lines))
     for danger in dangers(plan):
         pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative}".strip())

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from honeydue.config import changes
+from honeydue.config.alerts import is_configured
 from honeydue.config.changes import DIRECT_HOST, SERVICES
 from honeydue.release.history import Revision
 from honeydue.release.plan import Plan
@@ -34,12 +35,17 @@ def dangers(plan: Plan) -> list[Danger]:
         found += map(Danger, _lost_protections(live, plan.release))
         removed = sorted(live.hosts - plan.release.hosts)
         found += (Danger(f"host {host} will be removed") for host in removed)
-    had_backups = changes.value(history.infrastructure, "honeydue:database.backups")
-    if had_backups and not plan.settings.database.backups:
-        found.append(Danger("the database backups will be removed"))
+    found += _removed_safeguards(plan)
     if plan.rollback_to:
         found += [*_lost_fixes(plan), *_targeted_changes(plan)]
     return [*dict.fromkeys(found)]
+
+
+def _removed_safeguards(plan: Plan) -> Iterator[Danger]:
+    for path, name in ((changes.BACKUPS, "database backups"), (changes.ALERTS, "alerts")):
+        was_on = is_configured(plan.history.infrastructure, path)
+        if was_on and not is_configured(plan.settings.config, path):
+            yield Danger(f"the {name} will be removed")
 
 
 def _rolled_back_commits(plan: Plan, deployed: Release) -> Iterator[Danger]:

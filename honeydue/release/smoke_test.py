@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 from urllib.parse import urlsplit
 
+from honeydue import health
 from honeydue.clients import urls
 from honeydue.clients.urls import UrlAnswer, UrlCheck
 from honeydue.clients.waiting import Report
@@ -118,7 +119,7 @@ def judge(answers: list[UrlAnswer], failing_before: Collection[str]) -> list[str
     for answer in answers:
         if answer.blocked or not answer.connected:
             warnings.append(f"{answer.url} was not checked: {answer.blocked or answer.wrong}")
-        elif answer.url in failing_before and answer.wrong not in ("", urls.OPEN):
+        elif answer.url in failing_before and answer.wrong not in ("", health.OPEN):
             warnings.append(f"{answer.url} fails, as it did before: {answer.wrong}")
         elif answer.wrong:
             raise OpsError(f"the smoke test failed: {answer.url}: {answer.wrong}")

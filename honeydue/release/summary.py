@@ -57,7 +57,8 @@ def describe_changes(changed: dict[str, tuple[Any, Any]]) -> Iterator[Line]:
         yield "commit", " → ".join(str(commit or "none")[:12] for commit in commits)
     for path, (old, new) in changed.items():
         name = changes.short_name(path)
-        if name.startswith(_SECRET_SETTINGS):
+        # A section with secrets changes as a whole when it is turned on or off.
+        if name.startswith(_SECRET_SETTINGS) or path in (changes.ALERTS, changes.BACKUPS):
             yield "secret", f"{name} {_verb(old, new)}"
         elif path != RELEASE:
             yield "setting", f"{name}{_transition(old, new)}"

@@ -18,13 +18,14 @@ from typing import Annotated, Final
 import typer
 
 from honeydue.config import stacks
+from honeydue.config.changes import ALERTS, BACKUPS
 from honeydue.config.cluster import ZONES
 from ops.cluster import old_cluster
 from ops.command import Commands, StackOption
 from ops.pulumi import passphrase
 from ops.pulumi.failures import PassphraseError
 from ops.pulumi.stack import Stack
-from ops.setup import answers, questions, staging
+from ops.setup import answers, questions, safeguards, staging
 from ops.setup.questions import Question, fill
 
 MOVING_IN: Final = "docs/moving-in.md"
@@ -54,8 +55,11 @@ def init(
         answers.keep_encryption(stack, stack.settings.zone_id)
         old_cluster.current.take_over(stack, running)
     fill(stack, questions.about_the_rest(stack))
+    safeguards.decide(stack, BACKUPS)
     fill(stack, questions.about_the_database(stack))
     fill(stack, questions.about_placeholders(stack))
+    safeguards.decide(stack, ALERTS)
+    fill(stack, safeguards.about_alerts(stack))
     stack.settings.checked()
 
     print("\nNothing is missing. This is what `pulumi up` would do:\n", flush=True)

@@ -8,7 +8,8 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from honeydue.config import messages, services, settings, stacks, validators
-from honeydue.config.changes import PRESET, RELEASE, SERVICES, value
+from honeydue.config.alerts import is_configured
+from honeydue.config.changes import BACKUPS, PRESET, RELEASE, SERVICES, value
 from honeydue.config.cluster import ClusterName
 from honeydue.config.images import Namespace, UserName
 from honeydue.config.preset import ENVIRONMENT, SECRETS, Variable, is_honeydue
@@ -104,7 +105,7 @@ def _ask_for_the_registry(stack: Stack) -> None:
 
 def about_the_database(stack: Stack) -> Iterator[Question]:
     table = stack.settings.table
-    has_backups = stack.settings.get("honeydue:database.backups") is not None
+    has_backups = is_configured(stack.settings.written(), BACKUPS)
     if not is_honeydue(table) and (has_backups or any(row.database for row in table.values())):
         yield _about_a_field("database.host", "PostgreSQL's host, such as pg1.provider.net")
         port = partial(ask, "Its port", validators.number(1, 65535), "5432")

@@ -38,7 +38,7 @@ def copy_settings(stack: Stack) -> Mapping[str, str]:
         stack.settings.file.write_text(
             f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
         )
-        print(f"{stack.name} gets one node, and one pod of each service.")
+        print(f"{stack.name} gets one node, one pod per service, and no alerts or backups.")
     try:
         config = production.settings.decrypted()
     except OpsError:  # it has another passphrase
@@ -103,6 +103,8 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     return {
         "honeydue:protect": "false",  # so that one command ends it
         "honeydue:cluster": {"name": cluster, "nodes": [{"name": f"{cluster}-1"}]},
+        "honeydue:alerts": False,
+        "honeydue:database": {"backups": False},
         **copied,
     }
 

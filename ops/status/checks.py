@@ -11,6 +11,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
 from honeydue import health
+from honeydue.alerts.expiries import expiries
 from honeydue.clients import traffic
 from honeydue.clients.cloudflare import node_of_record, public_name
 from honeydue.clients.cluster import Cluster
@@ -26,15 +27,15 @@ from honeydue.clients.diagnosis import (
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.clients.objects import created, is_terminating, label, name_of, status_of
+from honeydue.clients.objects import created, is_ours, is_terminating, label, name_of, status_of
 from honeydue.config import messages, parsing, settings
+from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import NoAnswerError, OpsError
-from honeydue.k3s.releases import end_of_life_warning, minor, numbers
 from honeydue.release.drift import Drift
 from honeydue.release.history import History
 from honeydue.release.rollback import recovery
 from ops.cluster import old_cluster
-from ops.status import certificates, schedules, usage
+from ops.status import alerts, schedules, usage
 from ops.status.snapshot import Snapshot
 from ops.vendors import backups, firewall, images
 from ops.vendors.state import pending_types
@@ -154,13 +155,14 @@ def _secrets(snapshot: Snapshot) -> Iterator[Line]:
 def _database(snapshot: Snapshot) -> Iterator[Line]:
     try:
         saved, findings = backups.check(snapshot.stack, snapshot.resources)
-    except NoAnswerError as error:
+    except OpsError as error:
+        yield Fact("backups", "on, but the bucket could not be read")
         jobs = [job for job in snapshot.objects.cron_jobs if name_of(job) == "database-backup"]
-        is_recent = any(map(backups.is_recent, jobs))
+        is_recent = isinstance(error, NoAnswerError) and any(map(backups.is_recent, jobs))
         yield no_answer("the database's backups", error, critical=not is_recent)
         return
     if saved:
-        yield Fact("database", saved)
+        yield Fact("backups", saved)
     yield from findings
 
 
@@ -246,6 +248,7 @@ def _one_off_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     findings = diagnose(snapshot.objects)
+    findings += _unavailable(snapshot, explained={finding.about for finding in findings})
     mask = masking(cluster) if findings else str
     for finding in findings:
         yield replace(
@@ -257,6 +260,16 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
             fix=_for_a_broken(finding.about, snapshot) if finding.fix == ROLL_BACK else finding.fix,
             critical=finding.critical and not at_work(snapshot),
         )
+
+
+def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
+    """Report the services that are down although no pod has a diagnosis."""
+    pods = [pod.to_dict() for pod in snapshot.objects.pods]
+    for deployment in filter(is_ours, snapshot.objects.deployments):
+        name = name_of(deployment)
+        if name not in explained and health.is_unavailable(deployment.to_dict(), pods):
+            fix = f"{health.KUBECTL} describe deployment {name}"
+            yield Finding(name, "unavailable", "", "none of its pods is ready", fix)
 
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
@@ -356,11 +369,6 @@ def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
     }
 
 
-def _usage(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
-    policy = snapshot.stack.settings.redis.eviction_policy
-    return usage.check(cluster, snapshot.nodes, redis_evicts=policy.startswith("allkeys"))
-
-
 def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     try:
         gone = images.missing(snapshot.stack, cluster)
@@ -373,11 +381,20 @@ def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
         yield Finding(name, "image is gone", "", cause, BUILD_AGAIN, critical=False)
 
 
-def _old_k3s(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    oldest = min((node.k3s for node in snapshot.nodes if node.k3s), key=numbers, default="")
-    if oldest and (cause := end_of_life_warning(oldest)):
-        fix = f"ops nodes upgrade v1.{minor(oldest) + 1}"
-        yield Finding("K3s", "old", "", cause, fix, critical=False)
+def _upkeep(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+    now = datetime.now(UTC)
+    nodes = [node.to_dict() for node in snapshot.objects.nodes]
+    events = [event.to_dict() for event in snapshot.objects.events]
+    kubeconfigs = {
+        name.removeprefix("kubeconfig-"): text
+        for name, text in snapshot.stack.outputs().items()
+        if name.startswith("kubeconfig-")
+    }
+    dates = [*expiries(snapshot.history.config, kubeconfigs)]
+    dates += health.k3s_expiry(nodes, SUPPORTED_UNTIL)
+    return map(
+        Finding.of, [*health.node_warnings(nodes, events, now), *health.expiring(dates, now)]
+    )
 
 
 def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
@@ -398,6 +415,7 @@ STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the release": _release,
     "the move": _move,
     "the settings": _secrets,
+    "alerts": alerts.check,
     "the database's backups": _database,
 }
 CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
@@ -409,11 +427,11 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "pods": _pods,
     "jobs": lambda snapshot, cluster: schedules.check(snapshot.table, snapshot.objects, cluster),
     "requests": _requests,
-    "disks and memory": _usage,
+    "disks and memory": lambda snapshot, cluster: usage.check(cluster, snapshot.nodes),
+    "Redis": lambda snapshot, cluster: usage.redis(cluster, snapshot.objects.pods),
     "evicted pods": lambda snapshot, _: usage.evictions(snapshot.objects.pods),
     "Redis' file": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects.pods),
-    "certificates": lambda _, cluster: certificates.check(cluster),
     "images": _missing_images,
-    "K3s": _old_k3s,
+    "expiry dates": _upkeep,
     "Traefik": _old_traefik,
 }

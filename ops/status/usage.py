@@ -14,13 +14,24 @@ from typing import Any, Final
 
 from lightkube.resources.core_v1 import Pod, Service
 
+from honeydue import health
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.diagnosis import Finding
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import created, is_ours, label, main_state, name_of, status_of
+from honeydue.clients.objects import (
+    created,
+    is_ours,
+    is_terminating,
+    is_true,
+    label,
+    main_state,
+    name_of,
+    status_of,
+)
+from ops.cluster.kubectl import kubectl
 
 # Where a node evicts pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85
@@ -29,14 +40,10 @@ ETCD: Final = 2 * 2**30  # etcd's --quota-backend-bytes, which K3s does not chan
 _SIZE: Final = re.compile(r"^apiserver_storage_size_bytes\{.*\} (\S+)$", re.MULTILINE)
 
 
-def check(
-    cluster: Cluster, nodes: Iterable[Node], *, redis_evicts: bool = False
-) -> Iterator[Finding]:
-    """`redis_evicts`: then it is meant to be full."""
+def check(cluster: Cluster, nodes: Iterable[Node]) -> Iterator[Finding]:
     for node in [node.name for node in nodes if not node.problem]:
         summary = cluster.text(f"/api/v1/nodes/{node}/proxy/stats/summary")
-        findings = _node(node, json.loads(summary or "{}"))
-        yield from (finding for finding in findings if finding.about != "Redis" or not redis_evicts)
+        yield from _node(node, json.loads(summary or "{}"))
     if size := _SIZE.search(cluster.text("/metrics")):
         cause = f"at {ETCD / 1e9:.1f} GB the cluster refuses every change"
         fix = "ops nodes restart"
@@ -54,13 +61,19 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
     cause = "when it is full, Kubernetes evicts pods there"
     fix = "add a node: docs/book/02-nodes-and-network.md#more-room"
     yield from _warning(f"{name}'s memory", used, used + free - FREE_MEMORY, cause, fix)
-    for pod in summary.get("pods") or ():
-        for container in pod.get("containers") or ():
-            if container["name"] == REDIS.name:
-                used, free = _memory(container)
-                cause = "when it is full, it refuses every write, new tasks too"
-                fix = "raise honeydue:redis.memory, then: pulumi up"
-                yield from _warning("Redis", used, (used + free) / REDIS.overhead, cause, fix)
+
+
+def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
+    """Report a Redis that rejects writes, or soon will."""
+    own = [pod for pod in pods if is_ours(pod) and label(pod) == REDIS.name]
+    for pod in [one for one in own if is_true(one, "Ready") and not is_terminating(one)][:1]:
+        words = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
+        done = kubectl(cluster, "--request-timeout=10s", *words, typed=b"")
+        if info := health.read_redis_info(done.stdout.decode(errors="replace")):
+            yield from map(Finding.of, health.redis_problems(info, info))
+        else:
+            cause = "it did not respond to INFO"
+            yield Finding("Redis", "not checked", "", cause, "ops logs redis", unknown=True)
 
 
 def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:

@@ -22,7 +22,7 @@ class LocalDatacenter:
     def __init__(self, home: Home) -> None:
         self._home = home
         self.programs: dict[str, Start] = {}
-        """What runs in place of an image, by its name without the tag."""
+        """What runs in place of an image, by its short name or by namespace/container."""
         self._kubelets: dict[int, Kubelets] = {}
         self._lock = threading.RLock()
         self._nodes: dict[int, K3sNode] = {}

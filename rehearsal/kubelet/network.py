@@ -9,10 +9,13 @@ import os
 import socket
 import subprocess
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from socketserver import BaseRequestHandler, ThreadingTCPServer
 from typing import Final, TypeVar
 
+from rehearsal.cluster.clients import NoAnswer
 from rehearsal.registry.buildkit import path
 
 Result = TypeVar("Result")
@@ -67,6 +70,29 @@ def _check(result: int) -> None:
     if result:
         number = ctypes.get_errno()
         raise OSError(number, os.strerror(number))
+
+
+@contextlib.contextmanager
+def forwarding(
+    address: tuple[str, int],
+    connect: Callable[[], socket.socket],
+    network: NetworkNamespace | None = None,
+) -> Iterator[int]:
+    """Listen at the address, and forward each connection. Yields the port."""
+
+    class Connection(BaseRequestHandler):
+        def handle(self) -> None:
+            with contextlib.suppress(OSError, NoAnswer), connect() as target:
+                splice(self.request, target)
+
+    listen = partial(ThreadingTCPServer, address, Connection)
+    with network.inside(listen) if network else listen() as server:
+        server.daemon_threads = True
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield server.server_address[1]
+        finally:
+            server.shutdown()
 
 
 def splice(first: socket.socket, other: socket.socket) -> None:

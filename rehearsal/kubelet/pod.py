@@ -200,7 +200,9 @@ class Pod:
 
     def _run(self, container: _Container, failure: ImageFault) -> int:
         """Until it ends; returns its exit code."""
-        start = self._node.kubelets.programs.get(image_name(container.spec["image"]))
+        programs = self._node.kubelets.programs
+        by_name = programs.get(f"{self.pod['metadata']['namespace']}/{container.spec['name']}")
+        start = by_name or programs.get(image_name(container.spec["image"]))
         is_helper = container is not self._main and image_name(container.spec["image"]) == "redis"
         if is_helper:  # Its work needs a pod network.
             self._log(container, container.restarts).touch()
@@ -279,13 +281,14 @@ class Pod:
         while True:
             try:
                 asked = given(self.pod, container.spec, self.address, self._data, self.folder)
+                program = start(asked, self._node.kubelets)
                 break
             except (LookupError, NoAnswer, Refused) as error:
                 # The Node authorizer, too, hears of a pod a moment after us.
                 container.waits("CreateContainerConfigError", str(error))
                 self._wait(RETRY)
         kubelets = self._node.kubelets
-        program, self._paths = start(asked, kubelets), asked.paths
+        self._paths = asked.paths
         name = self.pod["metadata"]["name"]
         kubelets.pods[self.address] = Known(name, container.spec["image"], ports=program.ports)
         self.environment |= {**asked.environment, **program.environment}

@@ -90,6 +90,12 @@ KUBELET: Final = {
     "imageGCHighThresholdPercent": 100,  # An imported image cannot be pulled again.
     "resolvConf": "",
 }
+_API_ENDPOINT: Final = {
+    "metadata": {"name": "router", "labels": {"kubernetes.io/service-name": "kubernetes"}},
+    "addressType": "IPv4",
+    "endpoints": [{"addresses": [router.API_SERVER]}],
+    "ports": [{"name": "https", "port": API_PORT}],
+}
 KUBECONFIG: Final = {
     "clusters": [{"name": "api", "cluster": {"server": f"http://{_HERE}:{API_PORT}"}}],
     "contexts": [{"name": "api", "context": {"cluster": "api"}}],
@@ -151,6 +157,10 @@ class RealKubelet:
         ]
         kubelets = self._node.kubelets
         kubelets.router.attach(kubelets.home, self._network, self._node.host_ip, cidr)
+        admin = self._admin()
+        assert admin  # The node is up.
+        kubelets.router.apis[name] = admin
+        admin.create("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", _API_ENDPOINT)
         policies = "" if router.missing_for_policies() else str(binaries.POLICIES.path)
         for file, text in {
             "containerd/pods.conflist": json.dumps(network),

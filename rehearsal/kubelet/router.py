@@ -1,26 +1,30 @@
 """The network between the nodes of a cluster with real containers.
 
 It is a namespace with a link to each node and no default route, so no packet leaves this machine.
-The only thing outside of the cluster is the database.
+Outside the cluster, pods reach only the database and the fake Cloudflare proxy.
 """
 
 import contextlib
 import socket
 import subprocess
 import threading
-from functools import cache
-from socketserver import BaseRequestHandler, ThreadingTCPServer
+from functools import cache, partial
 from typing import Final
 
+from rehearsal.cluster.clients import Api
 from rehearsal.home import Home
-from rehearsal.kubelet.network import NetworkNamespace, splice
+from rehearsal.kubelet.network import NetworkNamespace, forwarding
+from rehearsal.serve import place
 
 # K3s's defaults
 PODS: Final = "10.42.0.0/16"
 SERVICES: Final = "10.43.0.0/16"
 DNS: Final = "10.43.0.10"
 
-DATABASE: Final = "192.0.2.10"
+INTERNET: Final = "192.0.2.10"
+"""Every host name outside the cluster resolves to this address."""
+API_SERVER: Final = "10.10.1.1"
+"""The endpoint of the Service `kubernetes`. It is no pod's own node, so policies apply."""
 DATABASE_PORTS: Final = (5432, 6432)
 NODE_LOCAL: Final = "169.254.0.1"
 """Each node has this address, at which kube-proxy and CoreDNS find the API server."""
@@ -72,6 +76,8 @@ class Router:
     def __init__(self) -> None:
         self.nodes: dict[str, NetworkNamespace] = {}
         """By their private addresses."""
+        self.apis: dict[str, Api] = {}
+        """The API server that each node uses."""
         self._lock = threading.Lock()
         self._running = contextlib.ExitStack()
 
@@ -94,22 +100,22 @@ class Router:
                 self._running.close()
 
     def _start(self, home: Home) -> None:
-        class Database(BaseRequestHandler):
-            def handle(self) -> None:
-                with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as server:
-                    server.connect(str(home.root / "database" / ".s.PGSQL.5432"))
-                    splice(self.request, server)
+        def database() -> socket.socket:
+            server = socket.socket(socket.AF_UNIX)
+            server.connect(str(home.root / "database" / ".s.PGSQL.5432"))
+            return server
 
-        def listen() -> list[ThreadingTCPServer]:
-            return [ThreadingTCPServer((DATABASE, port), Database) for port in DATABASE_PORTS]
+        def api_server() -> socket.socket:
+            ready = [api for api in self.apis.values() if api.ready()] or [*self.apis.values()]
+            return socket.create_connection((ready[0].host, ready[0].port))
 
+        edge = partial(socket.create_connection, ("127.0.0.1", place(home).edge))
+        targets = {(INTERNET, port): database for port in DATABASE_PORTS}
+        targets |= {(INTERNET, 443): edge, (API_SERVER, 6443): api_server}
         self._network = self._running.enter_context(contextlib.closing(NetworkNamespace()))
         self._network.run("echo 1 > /proc/sys/net/ipv4/ip_forward")
         self._network.run(f"ip route add blackhole {PODS}")  # A lost node is silent.
-        for address in (_GATEWAY, DATABASE):
+        for address in (_GATEWAY, INTERNET, API_SERVER):
             self._network.run(f"ip address add {address} dev lo")
-        for server in self._network.inside(listen):
-            server.daemon_threads = True
-            threading.Thread(target=server.serve_forever, daemon=True).start()
-            self._running.enter_context(server)
-            self._running.callback(server.shutdown)
+        for listener, connect in targets.items():
+            self._running.enter_context(forwarding(listener, connect, self._network))

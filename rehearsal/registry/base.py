@@ -1,13 +1,15 @@
 """Base images where no public registry can be reached: made of what this machine has.
 
 `go`, with the machine's own Go and a static busybox, stands in for golang:alpine when the
-application is built. Each node imports three more: the pods' sandbox, Redis and CoreDNS.
+application is built. Each node imports four more: the pods' sandbox, Redis, Python and CoreDNS.
 """
 
 import hashlib
 import re
 import shutil
 import subprocess
+import sys
+import sysconfig
 import tempfile
 from pathlib import Path
 from typing import Final
@@ -22,21 +24,26 @@ from rehearsal.tools.go import download_modules, go_root
 PAUSE: Final = "honeydue.test/pause:1"
 _REDIS: Final = "honeydue.test/redis:1"
 _DNS: Final = "honeydue.test/coredns:1"
-LOCAL: Final = {"redis": _REDIS, "mirrored-coredns-coredns": _DNS}
+_PYTHON: Final = "honeydue.test/python:1"
+LOCAL: Final = {"python": _PYTHON, "redis": _REDIS, "mirrored-coredns-coredns": _DNS}
 """The last part of a public image's name → the image that runs in its place."""
 API: Final = f"http://{router.NODE_LOCAL}:6443"
 _COREFILE: Final = f"""\
-.:53 {{
+cluster.local:53 {{
     errors
     kubernetes cluster.local {{
         endpoint {API}
     }}
-    hosts /dev/null {{
-        {router.DATABASE} db.honeydue.test
-        fallthrough
-    }}
     cache 30
     loadbalance
+}}
+.:53 {{
+    template IN A {{
+        answer "{{{{ .Name }}}} 60 IN A {router.INTERNET}"
+    }}
+    template ANY ANY {{
+        rcode NOERROR
+    }}
 }}
 """
 _LEFT_OUT: Final = ("testdata", "*_test.go", "__pycache__")
@@ -100,13 +107,18 @@ def node_images(home: Home) -> Path:
     return home.registry / "node-images"
 
 
-def make_node_images(builder: BuildKit, folder: Path) -> None:
+def make_node_images(builder: BuildKit, home: Home) -> None:
     """Make those that are missing."""
+    folder = node_images(home)
     folder.mkdir(parents=True, exist_ok=True)
     redis = [binaries.SERVERS.bin / f"redis-{name}" for name in ("server", "cli", "check-aof")]
     recipes = {
         PAUSE: ([], 'ENTRYPOINT ["sleep", "2147483647"]'),
         _REDIS: ([*redis, Path("/usr/bin/getent")], ""),
+        _PYTHON: (
+            [Path(sys.executable).with_name("python")],
+            "ENV PYTHONHOME=/usr SSL_CERT_FILE=/ca.crt",
+        ),
         _DNS: ([binaries.DNS.bin / "coredns"], 'COPY Corefile /\nENTRYPOINT ["coredns"]'),
     }
     for name, (programs, instructions) in recipes.items():
@@ -117,11 +129,25 @@ def make_node_images(builder: BuildKit, folder: Path) -> None:
             context = Path(scratch)
             for program in (_busybox(), *programs):
                 _copy_with_libraries(program, context / "root")
+            if name == _PYTHON:
+                _copy_standard_library(context / "root")
+                if home.edge_ca.exists():
+                    shutil.copy(home.edge_ca, context / "root/ca.crt")
             (context / "Corefile").write_text(_COREFILE)
             (context / "Dockerfile").write_text(_NODE_IMAGE + instructions)
             output = f"type=docker,name={name},dest={context / 'image'}"
             builder.build(["--provenance=false", "--output", output, scratch])
             (context / "image").rename(archive)
+
+
+def _copy_standard_library(root: Path) -> None:
+    library = Path(sysconfig.get_path("stdlib"))
+    unneeded = shutil.ignore_patterns("*-packages", "test", "__pycache__", "config-*", "*tkinter*")
+    copy = root / "usr/lib" / library.name
+    shutil.copytree(library, copy, ignore=unneeded, ignore_dangling_symlinks=True)
+    for extension in copy.glob("lib-dynload/*.so"):
+        _copy_with_libraries(library / extension.relative_to(copy), root)
+        (root / "bin" / extension.name).unlink()
 
 
 def _copy_with_libraries(program: Path, root: Path) -> None:

@@ -43,7 +43,7 @@ class Forge:
     @cached_property
     def build_args(self) -> dict[str, str]:
         """The base images of the sample's Dockerfile. Makes those that are missing."""
-        base.make_node_images(self.builder, base.node_images(self._home))
+        base.make_node_images(self.builder, self._home)
         image = base.go_image(self.builder, self.server, self._home.registry / "scratch")
         return {"GO_IMAGE": image, "RUNTIME_IMAGE": "scratch"}
 

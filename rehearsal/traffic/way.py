@@ -7,8 +7,9 @@ import ssl
 import sys
 from collections.abc import Iterable
 from functools import lru_cache
-from typing import Final
+from typing import Any, Final
 
+from rehearsal.clouds import healthchecks
 from rehearsal.clouds.http import Listener, Store
 from rehearsal.cluster import commands, helm
 from rehearsal.cluster.certificates import Pair, issue, self_signed
@@ -37,12 +38,19 @@ class Way:
         # The last address of the servers' own: what Cloudflare's networks are to a real server.
         self._address = f"127.{block}.255.254"
         zones = [zone["name"] for zone in store.snapshot()["zones"].values()]
-        pair = edge_pair(home, zones, self._address)
+        pair = edge_pair(home, [*zones, healthchecks.HOST], self._address)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(pair.crt, pair.key)
         edge = CloudflareProxy(store.snapshot, self.reach, self._address, pair)
         self._pods = lru_cache(maxsize=None)(Pods)  # one for each node
-        self._listener = Listener(edge, port=port, tls=tls).start()
+        alerts = healthchecks.FakeHealthchecks(home.clouds)
+
+        def internet(environ: Any, start: Any) -> Any:
+            return (alerts if environ.get("HTTP_HOST") == healthchecks.HOST else edge)(
+                environ, start
+            )
+
+        self._listener = Listener(internet, port=port, tls=tls).start()
         cluster.programs[image_name(chart.IMAGE)] = self._traefik
         cluster.programs[image_name(helm.IMAGE)] = self._chart_job
 

@@ -20,6 +20,7 @@ from ops.pulumi.stack import Stack
 from ops.setup import answers, questions
 from rehearsal import images
 from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
 from rehearsal.clouds.hetzner import HetznerStandIn
 from rehearsal.clouds.http import Listener
 from rehearsal.home import Home
@@ -108,13 +109,19 @@ def test_a_new_stack_gets_the_newest_tried_k3s_although_stable_is_newer(
 def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
     clone: Path, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
+    healthchecks = FakeHealthchecks(clone)
+    url = Listener(healthchecks).start().url
+    urgent, warning = (f"{url}/{check}" for check in CHECKS)
     answer(
         *("", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
         *("db.honeydue.test", "honeydue_app", "smtp.honeydue.test", "noreply@honeydue.test"),
         *("AB12CD34EF", "TEAM123456", "com.honeydue.app"),
         *("builds-token", "nodes-token", "correct-horse-battery", "mail-password", "~/AuthKey.p8"),
+        *("no", "yes", f"{url}/{'f' * 36}", urgent, urgent, warning),
     )
     init.init(Stack("prod", clone))
+    for check in CHECKS.values():
+        assert [ping.is_success for ping in healthchecks.pings(check)] == [True, False]
     written = [clone / "Pulumi.prod.yaml", clone / "own/passphrase"]
     before = [path.read_text() for path in written]
     answer()  # a second run would end at its first question

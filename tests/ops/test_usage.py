@@ -21,15 +21,10 @@ def memory(used: int, limit: int) -> dict[str, Any]:
     return {"memory": {"workingSetBytes": used, "availableBytes": limit - used}}
 
 
-def summary(free: int, used: float, redis: int = 0) -> dict[str, Any]:
-    """As a kubelet v1.34 answers it. `free`: GB of the disk's 80; `used`: GB of memory's 8;
-    `redis`: its MiB."""
+def summary(free: int, used: float) -> dict[str, Any]:
+    """As a kubelet v1.34 returns it. `free`: GB of the disk's 80; `used`: GB of the memory's 8."""
     disk = {"availableBytes": free * GB, "capacityBytes": 80 * GB}
-    containers = [{"name": "redis", **memory(redis * MIB, 384 * MIB)}]
-    return {
-        "node": {**memory(int(used * GB), 8 * GB), "fs": disk},
-        "pods": [{"containers": containers}],
-    }
+    return {"node": {**memory(int(used * GB), 8 * GB), "fs": disk}}
 
 
 def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
@@ -49,13 +44,8 @@ def test_status_warns_of_nearly_full_disks_memory_and_etcd() -> None:
     assert {*warnings(summary(40, 7.8))} == {"honeydue-1's memory"}
 
 
-def test_redis_warns_before_it_refuses_writes() -> None:
-    """It does so at `maxmemory`, long before the pod reaches its own limit."""
-    assert "refuses every write" in warnings(summary(40, 1, redis=240))["Redis"]
-
-
 def test_healthy_or_silent_cluster_gets_no_usage_warning() -> None:
-    assert warnings(summary(40, 4, redis=100), "5e+07") == {}
+    assert warnings(summary(40, 4), "5e+07") == {}
     assert warnings() == {}
 
 

@@ -15,9 +15,7 @@ from honeydue.clients.registry import Credentials, RegistryError
 from honeydue.clients.waiting import showing_waits, waiting_for
 from honeydue.errors import OpsError
 from ops import cli, terminal
-from ops.commands import watch
 from ops.vendors import k3s
-from tests.ops.healthchecks import healthchecks
 from tests.program.fake_cluster import FakeCluster
 
 NOBODY: Final = "http://127.0.0.1:1"
@@ -28,7 +26,6 @@ REQUESTS: Final[dict[str, Callable[[], object]]] = {
     "the registry": lambda: Credentials("registry.test", "anna", "token").answers("GET", "/v2/"),
     "the public URLs": lambda: urls.check([urls.UrlCheck("api", NOBODY)]),
     "the list of K3s's releases": lambda: k3s.published("v1.36.6+k3s1"),
-    "Healthchecks": lambda: watch._report(NOBODY, "", "well"),
     "git": lambda: processes.run("git", "--version"),
 }
 
@@ -76,9 +73,3 @@ def test_a_slow_answer_reaches_neither_a_pipe_nor_the_mail_of_cron(
     output = capsys.readouterr()
     assert output.err == "Waiting for pulumi …\n"
     assert "Waiting" not in output.out
-
-    monkeypatch.setattr(watch, "AGAIN", 0)
-    with healthchecks() as service:
-        monkeypatch.setenv(watch.PING_URL, service.url)
-        assert cli.main(["watch"]) == 0
-    assert capsys.readouterr() == ("", "")

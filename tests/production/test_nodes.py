@@ -10,6 +10,7 @@ import pytest
 from rehearsal import serve
 from rehearsal.clouds.k3s import RELEASES
 from rehearsal.home import Home
+from tests.production.alerts import alerts_since
 from tests.production.operator import NODES, OPS, Operator
 from tests.production.user import User
 
@@ -72,6 +73,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill
     assert operator.new_since(before) == set()
     assert operator.ready_nodes() == NODES
     assert operator.changes() == {}
+    assert alerts_since(operator, 0) == []
 
 
 def test_nodes_join_and_leave_by_the_settings_although_up_is_killed(

@@ -20,6 +20,7 @@ from rehearsal import images
 from rehearsal.home import Home
 from rehearsal.kubelet.router import missing_for_policies
 from rehearsal.registry.service import why_not
+from tests.production.alerts import alerts_since, wait_for_ping
 from tests.production.operator import OPS, Operator
 from tests.production.test_plain_pulumi import KUBECTL, SET, UP
 from tests.production.test_table import ROLLBACK, SERVICES, change, objects, said
@@ -120,6 +121,26 @@ def test_ports_and_names_change_and_no_request_fails_and_each_task_runs_once(
     assert max(old) < min(new), "two workers ran at once"
     assert "'port': 5432" not in str(objects(operator, "networkpolicies"))
     assert operator.changes() == {}
+
+
+def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert(
+    operator: Operator,
+) -> None:
+    pod = ("--namespace=honeydue-heartbeat", "deployment/honeydue-heartbeat")
+    wait_for_ping(operator, "No problems")
+    assert alerts_since(operator, 0) == []
+    assert "check failed" not in operator.must("kubectl", "logs", "--tail=1", *pod)
+    account = "--as=system:serviceaccount:honeydue-heartbeat:honeydue-heartbeat"
+    for request in ("list secrets", "get nodes --subresource=proxy", "get pods --subresource=log"):
+        assert operator.run(*KUBECTL, "auth", "can-i", account, *request.split()).out == "no\n"
+    shell = ("kubectl", "exec", *pod, "--", "sh", "-c")
+    assert operator.must(*shell, "id -u") == "65534\n"
+    read_a_key = r"printf 'AUTH heartbeat x\nGET a\nQUIT\n' | nc $(python -c '{}') 6379"
+    address = 'import socket; print(socket.gethostbyname("redis.honeydue"))'
+    assert "NOPERM" in operator.must(*shell, read_a_key.format(address))
+    for target in ('"api.honeydue", 80', '"db.honeydue.test", 5432'):
+        connect = f"python -c 'import socket; socket.create_connection(({target}), 5)'"
+        assert "refused" in operator.run(*shell, connect).err
 
 
 def test_a_failed_change_leaves_the_old_pods_their_ports(operator: Operator) -> None:

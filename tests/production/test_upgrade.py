@@ -31,7 +31,7 @@ def take(commit: str, checkout: Path) -> None:
     archive = subprocess.check_output(["git", "archive", commit, *PROGRAM], cwd=ROOT)
     subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
     file = checkout / STACK_FILE
-    file.write_text(re.sub(".*honeydue:verifySeconds.*", "", file.read_text()))
+    file.write_text(re.sub(r".*honeydue:(verifySeconds|alerts).*(\n    .*)*", "", file.read_text()))
 
 
 def take_version_2(checkout: Path) -> None:

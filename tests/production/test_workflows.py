@@ -18,7 +18,6 @@ import pytest
 
 from rehearsal.environment import variables
 from rehearsal.home import Home
-from tests.ops.healthchecks import healthchecks
 from tests.production.operator import STACK_FILE, Operator
 from tests.runner import Runner
 
@@ -142,15 +141,3 @@ def test_push_previews_and_the_manual_workflow_deploys(
     assert subjects == [f"Production runs {third}", "main has moved"]
     shutil.copy(settings, operator.checkout)
     assert operator.changes() == {}
-
-
-def test_scheduled_workflow_reports_the_status_to_healthchecks(
-    gitea: Gitea, tmp_path: Path
-) -> None:
-    with healthchecks() as service:
-        secrets = {**gitea.secrets, "HEALTHCHECKS_PING_URL": service.url}
-        gitea.runner.start("schedule", gitea.checkout(tmp_path / "checkout"), **secrets)
-    (signal, text) = service.reports[0]
-    assert signal == ""
-    assert "honeyDue rehearsal: well" in text
-    assert "honeydue-3" in text

@@ -86,6 +86,7 @@ def test_one_run_of_init_leads_to_the_preview(operator: Operator, tmp_path: Path
         *("", "registry.acme.dev/acme", "", "h" * 64, "c" * 40, "a-token-that-pushes", PULL_TOKEN),
         *("a-session-key", "pg.vendor.net", "", "notes", "notes", "a-password"),
         *("s3.vendor.net", "nbg1", "notes-backups", "an-access-key", "a-secret-key"),
+        "no",
     )
     text = operator.must(*OPS, "init", typed="\n".join(answers) + "\n", **shell)
     print(text)

@@ -10,6 +10,7 @@ import pytest
 from werkzeug.utils import redirect
 from werkzeug.wrappers import Request, Response
 
+from honeydue import health
 from honeydue.clients import urls
 from honeydue.clients.urls import UrlCheck
 from honeydue.errors import OpsError
@@ -68,4 +69,4 @@ def test_a_route_with_a_password_must_ask_for_it(
 
     monkeypatch.setattr(urls, "_ask", at_the_site)
     answers = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
-    assert [answer.wrong for answer in answers] == ["", urls.OPEN if status == 200 else ""]
+    assert [answer.wrong for answer in answers] == ["", health.OPEN if status == 200 else ""]

@@ -1,0 +1,207 @@
+"""Declares the heartbeat, in a namespace of its own. docs/threats.md lists what it can access."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, astuple, dataclass
+from importlib.resources import files
+from typing import Final
+from urllib.parse import urlsplit
+
+import pulumi
+from pulumi_kubernetes.apps import v1 as apps
+from pulumi_kubernetes.core import v1 as core
+from pulumi_kubernetes.networking import v1 as networking
+from pulumi_kubernetes.rbac import v1 as rbac
+
+from honeydue.alerts import monitor
+from honeydue.alerts.expiries import expiries
+from honeydue.application.network_rules import heartbeat_policy
+from honeydue.application.redis_manifests import REDIS
+from honeydue.application.rollout import SKIP_AWAIT
+from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE, SYSTEM
+from honeydue.config import services, versions
+from honeydue.config.hashing import content_hash
+from honeydue.config.settings import Settings
+from honeydue.kubernetes import manifests
+from honeydue.kubernetes.namespace import POD_SECURITY
+from honeydue.release import smoke_test
+
+SOURCES: Final = (
+    "honeydue/alerts/monitor.py",
+    "honeydue/health.py",
+    "cronsim/__init__.py",
+    "cronsim/cronsim.py",
+)
+"""The files that are mounted into the Python image."""
+_NOBODY: Final = 65534
+_RBAC: Final = "rbac.authorization.k8s.io"
+_LIST_NODES: Final[rbac.PolicyRuleArgsDict] = {
+    "api_groups": [""],
+    "resources": ["nodes"],
+    "verbs": ["list"],
+}
+_RULES: Final[Mapping[str, list[rbac.PolicyRuleArgsDict]]] = {
+    NAMESPACE: [
+        {"api_groups": [""], "resources": ["pods"], "verbs": ["list"]},
+        {"api_groups": ["apps"], "resources": ["deployments"], "verbs": ["list"]},
+        {"api_groups": ["batch"], "resources": ["cronjobs", "jobs"], "verbs": ["list"]},
+    ],
+    SYSTEM: [
+        {"api_groups": [""], "resources": ["pods"], "verbs": ["list"]},
+        {"api_groups": [""], "resources": ["pods/log"], "verbs": ["get"]},  # Traefik's access log
+        {
+            "api_groups": [""],
+            "resources": ["configmaps"],
+            "resource_names": ["node-maintenance"],
+            "verbs": ["list"],
+        },
+    ],
+    "default": [{"api_groups": [""], "resources": ["events"], "verbs": ["list"]}],  # of the nodes
+}
+
+
+@dataclass(frozen=True, kw_only=True)
+class HeartbeatArgs:
+    settings: Settings
+    kubeconfigs: Mapping[str, pulumi.Output[str]]
+    """By person. Only their expiry dates reach the pod."""
+    parked: Collection[str]
+    """The hosts that an old cluster still serves."""
+    after: list[pulumi.Resource]
+    """What it monitors. It must not expect a service or a host before that exists."""
+
+
+class Heartbeat(pulumi.ComponentResource):
+    """Empty unless honeydue:alerts is set. No run waits for its pod, or for Healthchecks."""
+
+    def __init__(self, name: str, args: HeartbeatArgs, opts: pulumi.ResourceOptions) -> None:
+        super().__init__("honeydue:alerts:Heartbeat", name, None, opts)
+        if alerts := args.settings.alerts:
+            urls = {
+                "URGENT_URL": alerts.urgent_url.get_secret_value(),
+                "WARNING_URL": alerts.warning_url.get_secret_value(),
+            }
+            namespace = core.Namespace(
+                name,
+                metadata={"name": HEARTBEAT, "labels": POD_SECURITY},
+                opts=pulumi.ResourceOptions(parent=self, depends_on=args.after),
+            )
+            child = pulumi.ResourceOptions(parent=self, depends_on=[namespace])
+            _permissions(name, child)
+            _pod(name, args, urls, child)
+        self.register_outputs({})
+
+
+def _permissions(name: str, opts: pulumi.ResourceOptions) -> None:
+    core.ServiceAccount(name, metadata={"name": HEARTBEAT, "namespace": HEARTBEAT}, opts=opts)
+    subjects: list[rbac.SubjectArgsDict] = [
+        {"kind": "ServiceAccount", "name": HEARTBEAT, "namespace": HEARTBEAT}
+    ]
+    rbac.ClusterRole(name, metadata={"name": HEARTBEAT}, rules=[_LIST_NODES], opts=opts)
+    rbac.ClusterRoleBinding(
+        name,
+        metadata={"name": HEARTBEAT},
+        role_ref={"api_group": _RBAC, "kind": "ClusterRole", "name": HEARTBEAT},
+        subjects=subjects,
+        opts=opts,
+    )
+    for namespace, rules in _RULES.items():
+        about = manifests.metadata(HEARTBEAT, namespace, HEARTBEAT)
+        rbac.Role(f"{name}-{namespace}", metadata=about, rules=rules, opts=opts)
+        rbac.RoleBinding(
+            f"{name}-{namespace}",
+            metadata=about,
+            role_ref={"api_group": _RBAC, "kind": "Role", "name": HEARTBEAT},
+            subjects=subjects,
+            opts=opts,
+        )
+
+
+def _pod(
+    name: str, args: HeartbeatArgs, urls: dict[str, str], opts: pulumi.ResourceOptions
+) -> None:
+    about = manifests.metadata(HEARTBEAT, HEARTBEAT, HEARTBEAT)
+    ports = {
+        urlsplit(url).port or (80 if url.startswith("http:") else 443) for url in urls.values()
+    }
+    code = {_key(path): _read(path) for path in SOURCES}
+    code_name = f"{name}-code-{content_hash(code)}"
+    data = {variable: manifests.encoded(url) for variable, url in urls.items()}
+    needed = [
+        networking.NetworkPolicy(name, metadata=about, spec=heartbeat_policy(ports), opts=opts),
+        core.Secret(name, metadata=about, data=data, opts=opts),
+        core.ConfigMap(code_name, metadata={**about, "name": code_name}, data=code, opts=opts),
+    ]
+    kubeconfigs = pulumi.Output.all(**args.kubeconfigs)
+    config = pulumi.Output.unsecret(kubeconfigs.apply(lambda known: _config(args, known)))
+    apps.Deployment(
+        name,
+        metadata={**about, "annotations": SKIP_AWAIT},
+        spec={
+            "replicas": 1,
+            "selector": {"match_labels": {NAME: HEARTBEAT}},
+            "template": {
+                "metadata": {
+                    "labels": manifests.labels(HEARTBEAT),
+                    # New URLs restart the pod. They are random, so this hash reveals nothing.
+                    "annotations": {"honeydue.com/urls": content_hash(urls)},
+                },
+                "spec": _pod_spec(code_name, config),
+            },
+        },
+        opts=opts.merge(pulumi.ResourceOptions(depends_on=needed)),
+    )
+
+
+def _key(path: str) -> str:
+    return path.replace("/", ".")
+
+
+def _read(path: str) -> str:
+    package, _, inside = path.partition("/")
+    return files(package).joinpath(inside).read_text()
+
+
+def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
+    settings = args.settings
+    checks = smoke_test.checks(settings.services)
+    has_redis = services.has_redis(settings.services)
+    deployments = [name for name, service in settings.services.items() if not service.schedule]
+    config = monitor.Config(
+        cluster=settings.cluster.name,
+        stack=settings.stack,
+        nodes=[node.name for node in settings.cluster.nodes],
+        deployments=sorted([*deployments, REDIS.name] if has_redis else deployments),
+        urls=sorted(
+            astuple(one) for one in checks if urlsplit(one.url).hostname not in args.parked
+        ),
+        redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
+        expiries=[*expiries(settings.config, kubeconfigs)],
+        k3s_support=versions.SUPPORTED_UNTIL,
+    )
+    return json.dumps(asdict(config))
+
+
+def _pod_spec(code_name: str, config: pulumi.Output[str]) -> core.PodSpecArgsDict:
+    account = "/var/run/secrets/kubernetes.io/serviceaccount"
+    items: list[core.KeyToPathArgsDict] = [{"key": _key(path), "path": path} for path in SOURCES]
+    container: core.ContainerArgsDict = {
+        "name": HEARTBEAT,
+        "image": versions.PYTHON_IMAGE,
+        "command": ["python", "-m", monitor.__name__, account],
+        "env": [{"name": "PYTHONPATH", "value": "/opt/code"}, {"name": "CONFIG", "value": config}],
+        "env_from": [{"secret_ref": {"name": HEARTBEAT}}],
+        "resources": manifests.resources(cpu="10m", memory="192Mi"),
+        "security_context": manifests.container_security(),
+        "volume_mounts": [{"name": "code", "mount_path": "/opt/code", "read_only": True}],
+    }
+    return {
+        "service_account_name": HEARTBEAT,
+        "priority_class_name": manifests.SERVING,
+        "tolerations": list(manifests.TOLERATIONS),
+        "security_context": manifests.pod_security(user=_NOBODY, group=_NOBODY),
+        "containers": [container],
+        "volumes": [{"name": "code", "config_map": {"name": code_name, "items": items}}],
+    }

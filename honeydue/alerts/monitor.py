@@ -1,0 +1,302 @@
+"""The process in the heartbeat's pod. Every minute it applies health.py and pings Healthchecks.
+
+    python -m honeydue.alerts.monitor SERVICE_ACCOUNT_DIRECTORY
+
+It runs in the official Python image, so it imports only the standard library and health.py.
+Its environment has CONFIG (a `Config` as JSON), URGENT_URL and WARNING_URL. Each round logs one
+line of JSON, which `ops status` reads.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import ssl
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+from http.client import HTTPException  # noqa: TID251 - the image has no httpx
+from pathlib import Path
+from typing import Any, Final
+from urllib import request
+from urllib.error import HTTPError
+from urllib.parse import urlsplit
+
+from honeydue import health
+from honeydue.health import Json, Problem
+
+INTERVAL_SECONDS: Final = 60
+CONFIRMATIONS: Final = 3
+"""An alert needs problems in this many consecutive rounds. A deploy causes shorter ones."""
+RENOTIFY_AFTER: Final = timedelta(hours=1)
+MAINTENANCE_PER_NODE: Final = timedelta(minutes=40)
+TIMEOUT_SECONDS: Final = 10
+REDIS_USER: Final = "heartbeat"
+_USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks Python's own.
+_APPLICATION: Final = "namespaces/honeydue"
+_SYSTEM: Final = "/api/v1/namespaces/kube-system"
+
+
+@dataclass(frozen=True, kw_only=True)
+class Config:
+    """What the program has declared."""
+
+    cluster: str
+    stack: str
+    nodes: Sequence[str]
+    deployments: Sequence[str]
+    urls: Sequence[tuple[str, str, Sequence[int], bool]]
+    """The service, the URL, the expected statuses, and whether it needs a password."""
+    redis: tuple[str, int] | None
+    expiries: Sequence[health.Expiry]
+    k3s_support: Mapping[str, str]
+
+
+class Api:
+    """Reads from the Kubernetes API with the pod's service account."""
+
+    def __init__(self, directory: Path) -> None:
+        self._token = directory / "token"  # The kubelet rotates it.
+        # The strict default context of Python 3.13 rejects some of K3s's certificates.
+        self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._tls.load_verify_locations(directory / "ca.crt")
+
+    def __call__(self, path: str) -> str:
+        server = "https://{KUBERNETES_SERVICE_HOST}:{KUBERNETES_SERVICE_PORT}".format_map(
+            os.environ
+        )
+        login = {"Authorization": f"Bearer {self._token.read_text()}"}
+        get = request.Request(server + path, headers=login)
+        with request.urlopen(get, timeout=TIMEOUT_SECONDS, context=self._tls) as response:
+            return str(response.read().decode(errors="replace"))
+
+
+class Monitor:
+    """Collects the facts for the health rules. `get`: an API path → the response body."""
+
+    def __init__(self, config: Config, get: Callable[[str], str]) -> None:
+        self._config = config
+        self._get = get
+        self._redis_info: dict[str, str] = {}
+
+    def problems(self, now: datetime) -> list[Problem]:
+        """Run all checks. One that cannot run is a problem itself, and does not stop the others."""
+        checks = (
+            ("nodes", self._nodes, True),
+            ("services", self._services, True),
+            ("Redis", self._redis, True),
+            ("public URLs", self._urls, True),
+            ("requests", self._requests, False),
+            ("scheduled jobs", self._jobs, False),
+            ("disks and certificates", self._upkeep, False),
+        )
+
+        def run(name: str, check: Callable[..., Iterable[Problem]], urgent: bool) -> list[Problem]:
+            problems: list[Problem] = []
+            try:
+                problems.extend(check(now))
+            except Exception as error:
+                problems.append(Problem(name, "check failed", _reason(error), "ops status", urgent))
+            return problems
+
+        with ThreadPoolExecutor(len(checks)) as pool:
+            return [one for found in pool.map(lambda check: run(*check), checks) for one in found]
+
+    def _list(self, path: str) -> dict[str, Json]:
+        return {item["metadata"]["name"]: item for item in json.loads(self._get(path))["items"]}
+
+    def _nodes(self, now: datetime) -> Iterator[Problem]:
+        nodes = self._list("/api/v1/nodes")
+        plans = self._list(f"{_SYSTEM}/configmaps?fieldSelector=metadata.name=node-maintenance")
+        for name in self._config.nodes:
+            node = nodes.get(name)
+            is_planned = any(_is_in_maintenance(name, node, plan, now) for plan in plans.values())
+            if not is_planned and not (node and health.has_condition(node, "Ready")):
+                cause = "it is not Ready. Until it is out of DNS, some requests time out"
+                yield Problem(name, "down", cause, "ops rebuild", urgent=True)
+
+    def _services(self, now: datetime) -> Iterator[Problem]:
+        deployments = self._list(f"/apis/apps/v1/{_APPLICATION}/deployments")
+        pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
+        for name in self._config.deployments:
+            own = [pod for pod in pods if health.service_of(pod) == name]
+            crashing = [pod for pod in own if health.keeps_restarting(pod, now)]
+            if name not in deployments:
+                yield Problem(name, "unavailable", "it was deleted", "ops repair", urgent=True)
+            elif crashing:
+                yield _broken(name, "keeps restarting", health.describe_restarts(crashing[0]))
+            elif health.is_unavailable(deployments[name], own):
+                yield _broken(name, "unavailable", "none of its pods is ready")
+
+    def _redis(self, _: datetime) -> Iterator[Problem]:
+        if not self._config.redis:
+            return
+        host, port = self._config.redis
+        with socket.create_connection((host, port), TIMEOUT_SECONDS) as connection:
+            connection.sendall(f"AUTH {REDIS_USER} none\r\nINFO\r\nQUIT\r\n".encode())
+            with connection.makefile() as response:
+                info = health.read_redis_info(response.read())
+        earlier, self._redis_info = self._redis_info, info
+        yield from health.redis_problems(info, earlier or info)
+
+    def _urls(self, _: datetime) -> Iterable[Problem]:
+        with ThreadPoolExecutor(len(self._config.urls) or 1) as pool:
+            return filter(None, pool.map(lambda check: check_url(*check), self._config.urls))
+
+    def _requests(self, now: datetime) -> Iterator[Problem]:
+        proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
+        logged: list[health.Request] = []
+        for name, pod in proxies.items():
+            if health.has_condition(pod, "Ready"):
+                log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
+                logged += health.read_access_log(log)
+        pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
+        for name in self._config.deployments:
+            own = health.served_by([pod for pod in pods if health.service_of(pod) == name], logged)
+            counts = health.Counts.of(own)
+            if health.users_get_errors(counts) and health.errors_continue(own, now):
+                yield _broken(name, "users get errors", f"{counts} in the last five minutes")
+
+    def _jobs(self, now: datetime) -> Iterable[Problem]:
+        jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()
+        cron_jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/cronjobs").values()
+        return filter(None, (health.job_problem(one, jobs, now) for one in cron_jobs))
+
+    def _upkeep(self, now: datetime) -> Iterator[Problem]:
+        yield from health.expiring(map(health.Expiry._make, self._config.expiries), now)
+        nodes = self._list("/api/v1/nodes").values()
+        yield from health.expiring(health.k3s_expiry(nodes, self._config.k3s_support), now)
+        events = self._list("/api/v1/namespaces/default/events").values()
+        yield from health.node_warnings(nodes, [*events], now)
+
+
+def _broken(service: str, symptom: str, cause: str, about: str = "") -> Problem:
+    fix = f"if this began with a deploy: ops rollback; otherwise: ops logs {service}"
+    return Problem(about or service, symptom, cause, fix, urgent=True)
+
+
+def _is_in_maintenance(name: str, node: Json | None, plan: Json, now: datetime) -> bool:
+    """Return True for the node that `ops nodes` has drained, removed or just reinstalled."""
+    if name not in plan.get("data", ()) or now - health.last_edited(plan) > MAINTENANCE_PER_NODE:
+        return False
+    return (
+        not node or "unschedulable" in node["spec"] or health.created(node) > health.created(plan)
+    )
+
+
+def _reason(error: Exception) -> str:
+    """Describe an error without its message, which could contain a URL or a response."""
+    if isinstance(error, HTTPError):
+        error.close()
+        return f"HTTP {error.code}"
+    return type(getattr(error, "reason", error)).__name__
+
+
+class _Redirects(request.HTTPRedirectHandler):
+    """Remembers the status of the first redirect."""
+
+    first = 0
+
+    def redirect_request(self, req: Any, fp: Any, code: int, *rest: Any, **named: Any) -> Any:
+        self.first = self.first or code
+        return super().redirect_request(req, fp, code, *rest, **named)
+
+
+def check_url(service: str, url: str, expected: Sequence[int], password: bool) -> Problem | None:
+    """Request a public URL through Cloudflare, as a user would."""
+    redirects = _Redirects()
+    opener = request.build_opener(redirects, request.HTTPCookieProcessor())
+    try:
+        response = opener.open(request.Request(url, headers=_USER_AGENT), timeout=TIMEOUT_SECONDS)
+    except HTTPError as error:
+        response = error
+    except (OSError, HTTPException) as error:
+        return Problem(url, "fails", f"no response: {_reason(error)}", "ops status", urgent=True)
+    with response:
+        status, host = response.status, urlsplit(response.url).hostname or ""
+        body = response.read(100_000).decode(errors="replace") if status in (403, 429) else ""
+    if blocked := health.blocked_by_cloudflare(host, status, response.headers, body):
+        fix = "allow the nodes' addresses: docs/book/03-firewall-and-cloudflare.md#bot-fight-mode"
+        return (
+            None if blocked == health.BEHIND_ACCESS else Problem(url, "not checked", blocked, fix)
+        )
+    failure = health.url_failure(redirects.first or status, status, expected, password)
+    return _broken(service, "fails", failure, about=url) if failure else None
+
+
+@dataclass
+class Alert:
+    """Decides what to send to one check at Healthchecks, which notifies when its state changes."""
+
+    rounds: int = 0
+    """The number of consecutive rounds with problems."""
+    is_up: bool = False
+    notified: set[tuple[str, str]] = field(default_factory=set)
+    notified_at: datetime | None = None
+
+    def pings(self, problems: Sequence[Problem], now: datetime) -> list[tuple[bool, str]]:
+        """Return this round's pings: whether each reports success, and its text."""
+        self.rounds = self.rounds + 1 if problems else 0
+        if not problems:
+            self.is_up, self.notified_at = True, None
+            return [(True, "No problems.")]
+        if self.rounds < CONFIRMATIONS:
+            # After a restart the check may be down, and a success would be a false recovery.
+            return [(True, "Rechecking a possible problem.")] if self.is_up else []
+        failure = False, "\n\n".join(map(_describe, problems))
+        return [*self._renotify({problem[:2] for problem in problems}, now), failure]
+
+    def _renotify(self, titles: set[tuple[str, str]], now: datetime) -> list[tuple[bool, str]]:
+        """Reset a check that has long been down, or else an old problem would hide a new one."""
+        was_down = self.notified_at
+        if was_down and (titles <= self.notified or now - was_down < RENOTIFY_AFTER):
+            return []
+        self.notified, self.notified_at = titles, now
+        return [(True, "This is not a recovery. A new problem follows.")] if was_down else []
+
+
+def _describe(problem: Problem) -> str:
+    return f"{problem.about}: {problem.symptom}\n  cause: {problem.cause}\n  fix: {problem.fix}"
+
+
+def ping(url: str, is_success: bool, text: str) -> str:
+    """Report to Healthchecks. Return why that failed, or ""."""
+    parts = urlsplit(url)
+    target = parts._replace(path=parts.path.rstrip("/") + ("" if is_success else "/fail")).geturl()
+    post = request.Request(target, text.encode(), {**_USER_AGENT, "Content-Type": "text/plain"})
+    try:
+        with request.urlopen(post, timeout=TIMEOUT_SECONDS) as response:
+            # healthchecks.io also responds 200 to a ping that it drops: `OK (not found)`.
+            return "" if response.read().strip() in (b"OK", b"Created") else "the ping was dropped"
+    except (OSError, HTTPException) as error:
+        return _reason(error)
+
+
+def main() -> None:
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(0))  # Process 1 ignores it by default.
+    config = Config(**json.loads(os.environ["CONFIG"]))
+    monitor = Monitor(config, Api(Path(sys.argv[1])))
+    alerts = {"urgent": Alert(), "warning": Alert()}
+    heading = f"{config.cluster}, stack {config.stack}"
+    while True:
+        began, now = time.monotonic(), datetime.now(UTC)
+        problems = monitor.problems(now)
+        undelivered = {}
+        for severity, alert in alerts.items():
+            own = [problem for problem in problems if problem.urgent == (severity == "urgent")]
+            for is_success, text in alert.pings(own, now):
+                url = os.environ[f"{severity.upper()}_URL"]
+                if failure := ping(url, is_success, f"{heading}\n\n{text}"):
+                    undelivered[severity] = failure
+        entry = {"time": now.isoformat(), "problems": problems, "undelivered": undelivered}
+        print(json.dumps(entry), flush=True)
+        time.sleep(max(0, began + INTERVAL_SECONDS - time.monotonic()))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,50 @@
+"""honeydue:alerts, and the rule that alerts and backups are off only by the operator's decision."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Annotated, Final, Self
+
+from pydantic import Field, SecretStr, model_validator
+
+from honeydue.config.base import Section, is_off, refuse, secret
+from honeydue.config.changes import ALERTS, BACKUPS, Config, value
+from honeydue.config.validators import matching
+from honeydue.health import Problem
+
+PingUrl = Annotated[
+    SecretStr,
+    secret(matching(r"https?://[\w.-]+(:\d{1,5})?/[!-~]+", "the ping URL of a Healthchecks check")),
+]
+SAFEGUARDS: Final = {
+    "alerts": (ALERTS, "you will not be told when production is down"),
+    "backups": (BACKUPS, "the database is not backed up"),
+}
+"""Name → its setting, and the consequence of having none."""
+
+
+class Alerts(Section):
+    """The two checks at Healthchecks that the heartbeat reports to."""
+
+    urgent_url: PingUrl = Field(description="Healthchecks: the ping URL of a new check")
+    warning_url: PingUrl = Field(description="Healthchecks: the ping URL of another new check")
+
+    @model_validator(mode="after")
+    def _two_checks(self) -> Self:
+        if self.urgent_url == self.warning_url:
+            refuse(
+                (("warningUrl",), "must be a second check, or a warning could hide an outage", "")
+            )
+        return self
+
+
+def is_configured(config: Config, path: str) -> bool:
+    return value(config, path) is not None and not is_off(value(config, path))
+
+
+def undecided(config: Config) -> Iterator[Problem]:
+    """Yield a warning for each safeguard that is neither configured nor turned off."""
+    for name, (path, consequence) in SAFEGUARDS.items():
+        if value(config, path) is None:
+            fix = f"ops init\n       or, to turn them off: pulumi config set --path {path} false"
+            yield Problem(name, "not configured", consequence, fix)

@@ -1,0 +1,60 @@
+"""Asks whether the stack gets backups and alerts, and sends a test alert."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from functools import partial
+from typing import Final
+
+from honeydue.alerts.monitor import ping
+from honeydue.clients.waiting import waiting_for
+from honeydue.config.alerts import PingUrl, is_configured
+from honeydue.config.changes import ALERTS, BACKUPS, value
+from honeydue.config.validators import one_of
+from ops.pulumi.stack import Stack
+from ops.setup import answers
+from ops.setup.questions import Question
+from ops.terminal import ask, confirmed
+
+_QUESTIONS: Final = {
+    BACKUPS: "Back up your PostgreSQL database every night? This needs an S3 bucket.",
+    ALERTS: "Alert you when production is down? This needs a free account at healthchecks.io.",
+}
+_CHECKS: Final = {
+    "urgent": "outages. Period: 1 minute. Grace time: 4 minutes",
+    "warning": "warnings. Period: 1 minute. Grace time: 1 hour",
+}
+
+
+def decide(stack: Stack, path: str) -> None:
+    """Unless the setting exists, write `false`, or an empty section for the later questions."""
+    if stack.settings.get(path) is None:
+        answer = ask(f"{_QUESTIONS[path]} yes or no", one_of("yes", "no"))
+        stack.settings.set(path, {} if answer == "yes" else False)
+
+
+def about_alerts(stack: Stack) -> Iterator[Question]:
+    for severity, purpose in (
+        _CHECKS.items() if is_configured(stack.settings.written(), ALERTS) else ()
+    ):
+        question = f"The ping URL of a new check at Healthchecks, for {purpose}"
+        answer = partial(ask, question, partial(_send_test_alert, stack), hidden=True)
+        yield Question(f"{ALERTS}.{severity}Url", answer, secret=True)
+
+
+def _send_test_alert(stack: Stack, url: str) -> str:
+    """Return the URL if the alert arrives. Raises ValueError."""
+    answers.rule(PingUrl)(url)
+    if url in (value(stack.settings.decrypted(), ALERTS) or {}).values():
+        raise ValueError("is already in use. Create a second check")
+    text = f"This is a test alert from `ops init`, for the stack {stack.name}."
+    with waiting_for("Healthchecks"):  # Only a change of state is notified, so succeed first.
+        if failure := ping(url, True, text) or ping(url, False, text):
+            raise ValueError(f"could not be pinged: {failure}")
+    print(
+        "  A test alert was sent. The check will stay down until `pulumi up` starts the heartbeat."
+    )
+    if sys.stdin.isatty() and not confirmed("Has it arrived?", yes=False):
+        raise ValueError("does not reach you. Enable an integration for that check, and retry")
+    return url

@@ -1,0 +1,66 @@
+"""Whether alerts and backups are on, and whether the heartbeat's pings arrive."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from typing import Final
+
+from honeydue.clients.cluster import Cluster
+from honeydue.clients.diagnosis import Fact, Finding
+from honeydue.clients.durations import ago
+from honeydue.clients.kubernetes import HEARTBEAT
+from honeydue.clients.objects import created, is_terminating, name_of, namespace_of
+from honeydue.config.alerts import SAFEGUARDS, is_configured, undecided
+from honeydue.config.changes import ALERTS, value
+from ops.status.snapshot import Snapshot
+
+_STALE: Final = timedelta(minutes=3)
+
+
+def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
+    """Backups that are on get their line from the bucket's check instead."""
+    written, applied = snapshot.stack.settings.written(), snapshot.history.infrastructure
+    yield from map(Finding.of, undecided(written))
+    for name, (path, consequence) in SAFEGUARDS.items():
+        if not snapshot.state:
+            yield Fact(name, "unknown")
+        elif is_configured(applied, path):
+            yield from _heartbeat(snapshot, snapshot.cluster) if path == ALERTS else ()
+        elif is_configured(written, path):
+            yield Fact(name, "configured, but not deployed")
+            yield Finding(name, "not deployed", "", consequence, "pulumi up", critical=False)
+        else:
+            yield Fact(name, "not configured" if value(written, path) is None else "off")
+
+
+def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | Finding]:
+    if not cluster:
+        yield Fact("alerts", "on, but the heartbeat could not be checked")
+        return
+    last, undelivered = _last_round(snapshot, cluster)
+    if not last or datetime.now(UTC) - last > _STALE:
+        yield Fact("alerts", "on, but the heartbeat is not running")
+        fix = f"kubectl -n {HEARTBEAT} describe pods"
+        yield Finding("alerts", "no heartbeat", "", "production is not monitored", fix, False)
+        return
+    yield Fact("alerts", "on, but not delivered" if undelivered else f"on, last active {ago(last)}")
+    for severity in sorted(undelivered.keys() & {"urgent", "warning"}):
+        cause = f"Healthchecks did not accept the last {severity} ping"
+        fix = f"pulumi config set --secret --path {ALERTS}.{severity}Url && pulumi up"
+        yield Finding("alerts", "not delivered", undelivered[severity], cause, fix, critical=False)
+
+
+def _last_round(snapshot: Snapshot, cluster: Cluster) -> tuple[datetime | None, dict[str, str]]:
+    """Return its time and its failed pings. Before the first round, return the pod's start."""
+    pods = [pod for pod in snapshot.objects.pods if namespace_of(pod) == HEARTBEAT]
+    if not (
+        pod := max((one for one in pods if not is_terminating(one)), key=created, default=None)
+    ):
+        return None, {}
+    with suppress(ValueError, LookupError, TypeError):
+        entry = json.loads(cluster.log(name_of(pod), HEARTBEAT, tailLines=1))
+        return datetime.fromisoformat(entry["time"]), entry["undelivered"]
+    return created(pod), {}

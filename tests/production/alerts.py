@@ -1,0 +1,26 @@
+"""What the heartbeat of a rehearsal has reported."""
+
+import time
+
+from rehearsal.clouds.healthchecks import FakeHealthchecks
+from rehearsal.home import Home
+from tests.production.operator import Operator
+
+
+def alerts_since(operator: Operator, since: float) -> list[str]:
+    pings = FakeHealthchecks(Home(operator.home).clouds).pings("urgent", since)
+    assert pings, "the heartbeat is silent"
+    return [ping.text for ping in pings if not ping.is_success]
+
+
+def wait_for_ping(operator: Operator, *words: str, check: str = "urgent") -> str:
+    """Return the latest ping as soon as it contains these words, within the next six pings."""
+    healthchecks, began = FakeHealthchecks(Home(operator.home).clouds), time.time()
+    while True:
+        text = "".join(ping.text for ping in healthchecks.pings(check)[-1:])
+        if all(word in text for word in words):
+            print(f"after {time.time() - began:.0f} s: {text}")
+            return text
+        assert len(healthchecks.pings(check, began)) < 6, text
+        assert time.time() - began < 600, "the heartbeat is silent"
+        time.sleep(1)

@@ -1,0 +1,233 @@
+"""The heartbeat's rounds, with a simulated clock and a cluster that is plain data."""
+
+from __future__ import annotations
+
+import json
+from collections import defaultdict
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+from typing import Any
+
+import pytest
+from werkzeug.wrappers import Response
+
+from honeydue import health
+from honeydue.alerts import monitor
+from honeydue.alerts.expiries import expiries
+from honeydue.alerts.monitor import Alert, Config, Monitor
+from honeydue.config.versions import SUPPORTED_UNTIL
+from honeydue.health import Problem
+from honeydue.k3s.kubeconfig import kubeconfig
+from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
+from rehearsal.clouds.http import Listener
+from rehearsal.cluster.certificates import self_signed
+
+START = datetime(2027, 1, 5, 12, tzinfo=UTC)
+MINUTE = timedelta(minutes=1)
+READY = {"conditions": [{"type": "Ready", "status": "True"}]}
+CONFIG = Config(
+    cluster="honeydue",
+    stack="prod",
+    nodes=["node-1"],
+    deployments=["api"],
+    urls=[],
+    redis=None,
+    expiries=[],
+    k3s_support=SUPPORTED_UNTIL,
+)
+
+
+def item(name: str, at: datetime = START - 600 * MINUTE, **fields: Any) -> Any:
+    about = {"name": name, "labels": {"app.kubernetes.io/name": name}}
+    return {"metadata": about | {"creationTimestamp": at.isoformat()}, "spec": {}} | fields
+
+
+class World:
+    """A healthy production. The access log outlasts `heal`."""
+
+    def __init__(self) -> None:
+        self.now = START
+        self.log: list[tuple[datetime, int]] = []
+        self.alerts = {True: Alert(), False: Alert()}
+        self.heal()
+
+    def heal(self) -> None:
+        self.status = 200
+        self.container: Any = {"restartCount": 0, "started": True, "state": {"running": {}}}
+        pod = READY | {"podIP": "10.42.0.5", "containerStatuses": [self.container]}
+        self.objects: Any = defaultdict(
+            list,
+            nodes=[item("node-1", status=READY | {"nodeInfo": {"kubeletVersion": "v1.36.6"}})],
+            deployments=[item("api", spec={"replicas": 1}, status={"readyReplicas": 1})],
+            pods=[item("api", status=pod)],
+        )
+
+    def get(self, path: str) -> str:
+        if (kind := path.partition("?")[0].rpartition("/")[2]) != "log":
+            return json.dumps({"items": self.objects[kind]})
+        entry = {"ServiceAddr": "10.42.0.5:80", "Duration": 1, "RequestPath": "/reset/s3cret"}
+        return "\n".join(
+            json.dumps(entry | {"StartUTC": at.isoformat(), "DownstreamStatus": status})
+            for at, status in self.log
+            if self.now - at < 5 * MINUTE
+        )
+
+    def after(self, minutes: int, *, urgent: bool = True) -> list[str]:
+        """Return the text of each ping that reports a failure, and "" for each success."""
+        pings = []
+        for _ in range(minutes):
+            self.now += MINUTE
+            self.log += [(self.now, self.status)] * 30
+            found = Monitor(CONFIG, self.get).problems(self.now)
+            own = [problem for problem in found if problem.urgent == urgent]
+            pings += self.alerts[urgent].pings(own, self.now)
+        return ["" if is_success else text for is_success, text in pings]
+
+
+def node_down(world: World) -> None:
+    world.objects["nodes"][0]["status"] = {}
+
+
+def unavailable(world: World) -> None:
+    world.objects["deployments"][0]["status"] = {}
+
+
+def errors(world: World) -> None:
+    world.status = 503
+
+
+def restarting(world: World) -> None:
+    times = dict.fromkeys(("startedAt", "finishedAt"), world.now.isoformat())
+    last = times | {"exitCode": 1, "message": "s3cret"}
+    world.container.update(restartCount=130, state={"waiting": {}}, lastState={"terminated": last})
+
+
+def api_broken(world: World) -> None:
+    world.objects["nodes"] = None
+
+
+def event(world: World, reason: str) -> None:
+    about: Any = {"involvedObject": {"name": "node-1"}, "lastTimestamp": world.now.isoformat()}
+    world.objects["events"].append(item(reason, reason=reason, **about))
+
+
+@pytest.mark.parametrize("fault", [node_down, unavailable, errors, restarting, api_broken])
+def test_an_outage_and_its_recovery_are_reported_despite_a_standing_warning(
+    fault: Callable[[World], None],
+) -> None:
+    world = World()
+    event(world, "CertificateExpirationWarning")
+    assert world.after(5) == [""] * 5
+    fault(world)
+    *early, message = world.after(3)
+    assert early == ["", ""]
+    assert "ops " in message.partition("fix: ")[2]
+    assert "s3cret" not in message
+    world.heal()
+    assert world.after(3)[-1] == ""
+
+
+def test_a_burst_of_errors_and_a_slowly_starting_singleton_raise_no_alert() -> None:
+    world = World()
+    world.after(1)
+    errors(world)
+    pings = world.after(1)
+    world.heal()
+    unavailable(world)
+    world.container["started"] = False
+    assert not any(pings + world.after(8))
+
+
+def test_maintenance_excuses_only_a_drained_node_and_not_for_ever() -> None:
+    world = World()
+    world.objects["configmaps"] = [item("node-maintenance", START, data={"node-1": "reboot"})]
+    node_down(world)
+    assert any(world.after(3))
+    world.objects["nodes"][0]["spec"] = {"unschedulable": True}
+    assert not any(world.after(30))
+    assert any(world.after(15))
+
+
+@pytest.mark.parametrize("reason", ["CertificateExpirationWarning", "FreeDiskSpaceFailed"])
+def test_a_node_event_warns_until_the_node_restarts(reason: str) -> None:
+    world = World()
+    event(world, reason)
+    assert "fix: ops nodes" in world.after(3, urgent=False)[-1]
+    event(world, "Starting")
+    assert world.after(1, urgent=False) == [""]
+
+
+def test_a_missed_backup_is_a_warning() -> None:
+    world = World()
+    world.objects["cronjobs"] = [
+        item("database-backup", spec={"schedule": "30 2 * * *"}, status={})
+    ]
+    assert "database-backup" in world.after(3, urgent=False)[-1]
+
+
+def test_a_restart_reports_no_recovery_and_an_old_problem_hides_no_new_one() -> None:
+    alert, old, new = Alert(), Problem("K3s", "old", "", ""), Problem("backup", "failed", "", "")
+    pings = [ping for minute in range(99) for ping in alert.pings([old], START + minute * MINUTE)]
+    assert not any(is_success for is_success, _ in pings)
+    for minute, expected in ((100, [True, False]), (200, [False])):
+        assert [ping[0] for ping in alert.pings([old, new], START + minute * MINUTE)] == expected
+
+
+def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:
+    pem = self_signed("test", ca=True)[0].decode()
+    text = kubeconfig(servers={"a": "192.0.2.1"}, server_ca=pem, user="a", certificate=pem, key="k")
+    declared = [*expiries({"honeydue:database": {"ca": pem}}, {"operator": text})]
+    world = World()
+    known = [*declared, *health.k3s_expiry(world.objects["nodes"], SUPPORTED_UNTIL)]
+    assert len(known) == 6
+    checks = Monitor(replace(CONFIG, expiries=declared), world.get)
+    for expiry in known:
+        for days, warns in ((90, False), (30, True), (-1, True)):
+            now = datetime.fromisoformat(expiry.day).replace(tzinfo=UTC) - timedelta(days=days)
+            assert (expiry.about in [one.about for one in checks.problems(now)]) == warns
+
+
+@pytest.mark.parametrize(
+    ("used", "policy", "rejections", "symptoms"),
+    [
+        (50, "noeviction", 1, []),
+        (92, "noeviction", 1, ["nearly full"]),
+        (99, "noeviction", 1, ["rejects writes"]),
+        (100, "allkeys-lru", 1, []),
+        (100, "volatile-lru", 2, ["rejects writes"]),
+    ],
+)
+def test_redis(used: int, policy: str, rejections: int, symptoms: list[str]) -> None:
+    info = health.read_redis_info(
+        f"maxmemory:100\r\nused_memory:{used}\r\nmem_not_counted_for_evict:0\r\n"
+        f"maxmemory_policy:{policy}\r\naof_last_write_status:ok\r\nerrorstat_OOM:count={rejections}"
+    )
+    found = health.redis_problems(info, {"errorstat_OOM": "count=1"})
+    assert [problem.symptom for problem in found] == symptoms
+
+
+@pytest.mark.parametrize(
+    ("response", "urgent"),
+    [
+        (Response(), None),
+        (Response(status=401), None),
+        (Response(status=522), True),
+        (Response(status=302, headers={"Location": "/"}), True),
+        (Response(status=403, headers={"CF-Mitigated": "challenge"}), False),
+    ],
+)
+def test_a_public_url(response: Response, urgent: bool | None) -> None:
+    listener = Listener(response).start()
+    problem = monitor.check_url("api", listener.url, [401], False)
+    listener.stop()
+    assert (problem and problem.urgent) == urgent
+
+
+def test_a_dropped_ping_is_noticed_and_its_url_stays_secret(tmp_path: Path) -> None:
+    listener = Listener(FakeHealthchecks(tmp_path)).start()
+    assert monitor.ping(f"{listener.url}/{min(CHECKS)}/", False, "down") == ""
+    assert monitor.ping(f"{listener.url}/{'f' * 36}", True, "") == "the ping was dropped"
+    listener.stop()
+    assert monitor.ping("http://127.0.0.1:1/s3cret", True, "") == "ConnectionRefusedError"
