@@ -111,7 +111,7 @@ class Rebuild:
         plan = (Live(live.history) if self.is_full else live).plan(self.draft, "rebuild")
         return replace(
             plan,
-            built=self.digests | {key: key for key in unbuilt},
+            built=self.digests | dict.fromkeys(unbuilt, f"sha256:{0:064}"),
             no_backup=not self.uses_the_file,
             no_migration=not self.uses_the_file,
         )
