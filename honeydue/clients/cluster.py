@@ -53,8 +53,9 @@ JOIN_SECONDS: Final = 60
 DRAIN_SECONDS: Final = 3 * GRACE_SECONDS
 """The time for pods to start elsewhere, and for uploads to end here."""
 WHERE_TO_LOOK: Final = (
-    "look at its console in https://console.hetzner.cloud, and there at "
-    "/var/log/cloud-init-output.log and `journalctl -u k3s`"
+    "read its boot log. At https://console.hetzner.cloud, select the server, reset the root "
+    "password under Rescue, and log in at its console (>_). There, run `journalctl -u k3s` and "
+    "`tail /var/log/cloud-init-output.log`"
 )
 
 

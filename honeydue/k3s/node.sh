@@ -4,7 +4,7 @@
 #
 #   metadata  no pod may read this machine's user_data, which holds the cluster's keys
 #   install   K3s's binary, by version and checksum
-#   network   waits for the private address and tells flannel which NIC has it
+#   network   configures the private interface if necessary, and tells flannel its name
 #   join      joins any manager that answers, and waits for one; only the first node of a new cluster
 #             founds it
 #
@@ -84,6 +84,7 @@ find_private_interface() {
     interface="$(ip -4 -o addr show to "$PRIVATE_IP/32" | awk 'NR == 1 { print $2 }')"
     [ -z "$interface" ] || break
     [ "$waited" -lt "$NETWORK_SECONDS" ] || die "no interface has $PRIVATE_IP after $waited s"
+    [ "$waited" -ne 10 ] || configure_private_interface
     [ $((waited % 30)) -ne 0 ] || log "waiting for the private address $PRIVATE_IP"
     pause 2
     waited=$((waited + 2))
@@ -96,6 +97,17 @@ find_private_interface() {
   printf 'flannel-iface: %s\n' "$interface" >"$drop_ins/10-network.yaml"
   log "private address $PRIVATE_IP is on $interface"
   drop_metadata OUTPUT # from here on also for root, see above
+}
+
+# cloud-init misses an interface that is attached while it installs packages. networkd uses the first
+# file that matches an interface, so one that cloud-init has configured is not affected.
+configure_private_interface() {
+  log "configuring the private interface with DHCP"
+  mkdir -p "$root/etc/systemd/network"
+  printf '%s\n' '[Match]' 'Name=en*' '[Link]' RequiredForOnline=no '[Network]' DHCP=ipv4 \
+    '[DHCPv4]' UseMTU=yes UseDNS=no UseHostname=no RouteMetric=2048 \
+    >"$root/etc/systemd/network/90-private.network"
+  networkctl reload
 }
 
 # --- join ----------------------------------------------------------------------------------------

@@ -37,7 +37,9 @@ PACKAGES: Final = {
         "/usr/lib/cni/bridge": "containernetworking-plugins",
         "vmagent": "victoria-metrics",
         "debootstrap": "debootstrap",  # for the test of the Mac's container
+        "/lib/systemd/systemd-networkd": "systemd",  # for the test of a late interface
     },
+    "browser": {"chromium": "chromium"},
 }
 """Program → Debian's packages, by what uses it."""
 

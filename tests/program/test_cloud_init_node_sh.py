@@ -48,6 +48,7 @@ class Machine:
             self.stub(tables, 'case "$*" in *" -C "*) exit 1;; esac')
         self.stub("curl", CURL)
         self.stub("ip", "exit 0")
+        self.stub("networkctl", "exit 0")
         (self.root / "node.sh").write_text(cloud_init._script())
 
     @property
