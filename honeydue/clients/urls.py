@@ -7,6 +7,7 @@ connect instead and who signed the certificate, as `curl --connect-to --cacert` 
 from __future__ import annotations
 
 import os
+import socket
 import ssl
 import time
 from collections.abc import Collection, Sequence
@@ -118,7 +119,24 @@ class _Transport(httpx.HTTPTransport):
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:
         if self._edge:
-            url = request.url.copy_with(netloc=self._edge.encode())
-            options = {**request.extensions, "sni_hostname": request.url.host}
-            request = httpx.Request("GET", url, headers=request.headers, extensions=options)
+            return self._send_to(request.url.copy_with(netloc=self._edge.encode()), request)
+        if _is_unknown_to_the_resolver(request.url.host):
+            from honeydue.clients import name_servers  # noqa: PLC0415 - slow to import
+
+            if address := name_servers.authoritative_address(request.url.host):
+                return self._send_to(request.url.copy_with(host=address), request)
         return super().handle_request(request)
+
+    def _send_to(self, url: httpx.URL, request: httpx.Request) -> httpx.Response:
+        """Connect to another address, and still verify the certificate of the request's host."""
+        options = {**request.extensions, "sni_hostname": request.url.host}
+        redirected = httpx.Request("GET", url, headers=request.headers, extensions=options)
+        return super().handle_request(redirected)
+
+
+def _is_unknown_to_the_resolver(host: str) -> bool:
+    try:
+        socket.getaddrinfo(host, None, socket.AF_INET)
+    except socket.gaierror as error:
+        return error.errno in (socket.EAI_NONAME, socket.EAI_NODATA)
+    return False
