@@ -39,6 +39,10 @@ class CredentialsError(RegistryError):
     """The registry refuses the token."""
 
 
+class InsecureLoginError(RegistryError):
+    """An https registry asks for the credentials at an http URL."""
+
+
 class UnsupportedError(RegistryError):
     """The registry does not offer this request."""
 
@@ -92,7 +96,7 @@ class Credentials:
             with client:
                 answer = client.request(method, url)
                 if answer.status_code == 401:
-                    login = self._log_in(answer.headers.get("WWW-Authenticate", ""))
+                    login = self._log_in(answer.headers.get("WWW-Authenticate", ""), url)
                     answer = client.request(method, url, headers={"Authorization": login})
         except (httpx.HTTPError, OSError) as error:
             raise RegistryError(str(error)) from None
@@ -105,12 +109,14 @@ class Credentials:
         kind = UnsupportedError if answer.status_code in (400, 405) else RegistryError
         raise kind(f"HTTP {answer.status_code}")
 
-    def _log_in(self, challenge: str) -> str:
+    def _log_in(self, challenge: str, url: str) -> str:
         """Return the Authorization header that answers the registry's challenge."""
         if not challenge.lower().startswith("bearer"):
             return f"Basic {self._basic}"
-        from honeydue.clients.registry_token import fetch_token  # noqa: PLC0415 - slow to import
+        from honeydue.clients.registry_token import fetch_token, realm_of  # noqa: PLC0415 - slow
 
+        if url.startswith("https:") and not realm_of(challenge).startswith("https://"):
+            raise InsecureLoginError("it asks for the credentials without TLS, so none were sent")
         token = fetch_token(challenge, self.username, self.token, self.timeout)
         if not token:
             raise CredentialsError("it refuses the credentials")

@@ -24,3 +24,8 @@ def fetch_token(challenge: str, username: str, password: str, timeout: float) ->
         login = get_auth_backend("token", session)
         login.set_basic_auth(username, password)
         return str(login.request_token(parse_auth_header(challenge)) or "")
+
+
+def realm_of(challenge: str) -> str:
+    """Return the URL that `fetch_token` sends the credentials to. A redirect to http drops them."""
+    return str(parse_auth_header(challenge).realm)

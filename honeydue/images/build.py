@@ -32,7 +32,12 @@ from textwrap import shorten
 from typing import Any, Final
 
 from honeydue.clients import processes
-from honeydue.clients.registry import Credentials, CredentialsError, RegistryError
+from honeydue.clients.registry import (
+    Credentials,
+    CredentialsError,
+    InsecureLoginError,
+    RegistryError,
+)
 from honeydue.clients.tools import install
 from honeydue.config.base import INHERITED
 from honeydue.config.mode import is_rebuild, is_rollback
@@ -174,7 +179,8 @@ class BuildError(Exception):
 
 def main(request: BuildRequest) -> dict[str, Any]:
     """Returns `images`: row → `<prefix>-<row>@sha256:…`, all of them ready to run. `pushed`: the
-    rows whose images were built now. `built`: when, in Unix time, or 0. Raises BuildError.
+    rows whose images were built now. `built`: when, in Unix time, or 0. After a build,
+    `warnings` lists the scan findings that do not block it. Raises BuildError.
     """
     names = {image.row: f"{request.name(image)}@{image.digest}" for image in request.images}
     known = [names[image.row] for image in request.images if image.digest]
@@ -198,8 +204,14 @@ def main(request: BuildRequest) -> dict[str, Any]:
         warnings = left_out(request.checkout)
         print(f"building {rows} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
         with build_lock():
-            pushed = build_and_scan(request, missing)
-    return {"images": names | pushed, "pushed": [*pushed], "built": time.time()}
+            pushed = build_all(request, missing)
+            findings = [*filter(None, map(scan, pushed.values()))]  # in turn: trivy locks its cache
+    return {
+        "images": names | pushed,
+        "pushed": [*pushed],
+        "built": time.time(),
+        "warnings": findings,
+    }
 
 
 @contextmanager
@@ -243,28 +255,19 @@ def build_lock() -> Iterator[None]:
         yield
 
 
-def build_and_scan(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
+def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
     """Row → its pushed image, by digest."""
+    require_secure_login()
     choose_builder()
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
         context = export(request.checkout, request.commit, Path(folder))
         check_dockerfiles(context, request, images)
         tags = [f"{request.name(image)}:{request.commit}" for image in images]
         digests = list(pool.map(partial(build, context), images, tags))
-    pushed = {
+    return {
         image.row: f"{request.name(image)}@{digest}"
         for image, digest in zip(images, digests, strict=True)
     }
-    for name in pushed.values():  # one after the other: trivy locks its cache
-        print(f"scanning {name}", file=sys.stderr, flush=True)
-        try:
-            scan(name)
-        except BuildError as failed:
-            if not is_rebuild():
-                raise
-            warning = f"warning: {name} did not pass the scan. The rebuild will use it anyway."
-            print(failed.output, warning, sep="\n", file=sys.stderr)
-    return pushed
 
 
 def in_registry(images: Sequence[str]) -> Sequence[str]:
@@ -474,12 +477,39 @@ def export_image(image: Image, context: Path, output: str) -> str:
     return digest
 
 
-def scan(image: str) -> None:
-    """Refuses a critical vulnerability, unless honeydue/trivyignore.yaml accepts it."""
+def scan(image: str) -> str:
+    """Return a warning, or "". Raises BuildError for a critical vulnerability that has a fix."""
+    print(f"scanning {image}", file=sys.stderr, flush=True)
+    try:
+        trivy(image)
+    except BuildError as failed:
+        found = ", ".join(dict.fromkeys(re.findall(r"\b(?:CVE|GHSA)-[\w-]+", failed.output)))
+        if is_rebuild():
+            return f"{image} did not pass the scan, and will be used anyway. {found}".strip()
+        if failed.program or not failed.output:  # The scan itself has failed.
+            raise
+        trivy(image, "--ignore-unfixed")
+        return f"{image} has critical vulnerabilities for which no fix exists yet: {found}"
+    return ""
+
+
+def trivy(image: str, *options: str) -> None:
     run("trivy", "image", "--image-src", "remote", "--scanners", "vuln", "--severity", "CRITICAL",
         "--exit-code", str(VULNERABLE), "--ignorefile", "honeydue/trivyignore.yaml",
-        "--no-progress", image,
+        "--no-progress", *options, image,
         DOCKER_AUTH_CONFIG=os.environ[READER])  # fmt: skip
+
+
+def require_secure_login() -> None:
+    """Check before Docker and trivy get the credentials. They report any other problem."""
+    registry = replace(Credentials.read(os.environ[READER]), timeout=OPTIONAL_SECONDS)
+    try:
+        registry.request("GET", "/v2/")
+    except InsecureLoginError as error:
+        fix = "configure the registry's public URL with https (in Gitea: ROOT_URL)"
+        raise BuildError(f"{registry.server}: {error}", fix) from None
+    except RegistryError:
+        return
 
 
 def buildx(*arguments: str, **secret: str) -> str:

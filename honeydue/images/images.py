@@ -90,6 +90,8 @@ class Images(pulumi.ComponentResource):
         """After a build, checks that the registry serves the pushed digests. Only then, because
         Pulumi's docker plugin fails without Docker."""
         images: dict[str, str] = printed["images"]
+        for warning in printed["warnings"] if printed["built"] > self._began else ():
+            pulumi.log.warn(warning)
         if printed["built"] > self._began and docker_is_here():
             import pulumi_docker as docker  # noqa: PLC0415 - for builds alone
 

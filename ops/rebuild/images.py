@@ -17,6 +17,7 @@ from honeydue.images.images import by_command, credentials, request
 from ops.pulumi.engine import variables
 from ops.pulumi.settings import READING_TOKEN, WRITING_TOKEN
 from ops.rebuild.plan import Rebuild, release_to_restore
+from ops.terminal import say
 
 
 def check(rebuild: Rebuild) -> Iterator[OpsError]:
@@ -93,8 +94,11 @@ def build_missing(rebuild: Rebuild) -> Digests:
     for builds in by_command(settings).values() if rebuild.to_build else ():
         try:
             with variables(**credentials(settings, builds)), chdir(rebuild.stack.folder):
-                images = build.main(request(settings, builds, digests))["images"]
+                result = build.main(request(settings, builds, digests))
         except build.BuildError as error:
             raise OpsError(f"no server was changed, because a build failed:\n{error}") from None
+        for warning in result.get("warnings", ()):
+            say(f"warning: {warning}", "yellow")
+        images = result["images"]
         digests |= {builds[name].key(name): images[name].partition("@")[2] for name in builds}
     return digests
