@@ -17,6 +17,7 @@ import typer
 
 from honeydue.clients.waiting import waiting_for
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
+from honeydue.config import overrides
 from honeydue.errors import NoAnswerError, OpsError
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
@@ -122,6 +123,7 @@ class Commands(typer.Typer):
         @wraps(function)
         def run(stack: Stack, **options: Any) -> None:
             try:
+                overrides.refuse_for_a_real_stack(stack.name)
                 _refuse_a_stopped_rehearsal()
                 if self._first:
                     self._first(stack)

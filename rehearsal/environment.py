@@ -58,12 +58,14 @@ def _begin_with_the_first_release(home: Home) -> None:
 def variables(home: Home) -> dict[str, str]:
     """The same, without a look at whether anything runs."""
     home.state.mkdir(parents=True, exist_ok=True)  # Pulumi refuses a backend that is not there
+    # Without the files beside the state, one of which a killed run can leave empty.
+    backend = f"file://{home.state}?metadata=skip"
     path = [home.programs, *binaries.path().split(os.pathsep), Path(sys.executable).parent]
     return {
         "PATH": os.pathsep.join(dict.fromkeys(map(str, path))),
         "PULUMI_HOME": str(home.pulumi),
-        # Without the files beside the state, one of which a killed run can leave empty.
-        "PULUMI_BACKEND_URL": f"file://{home.state}?metadata=skip",
+        "PULUMI_BACKEND_URL": backend,
+        "HONEYDUE_REHEARSAL_BACKEND": backend,
         "PULUMI_STACK": serve.stack(home),
         "PULUMI_CONFIG_PASSPHRASE": PASSPHRASE,
         "PULUMI_SKIP_UPDATE_CHECK": "true",

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Iterator
 from typing import Any
+from unittest import mock
 
 import pytest
 from xdist.scheduler import LoadScopeScheduling
@@ -36,6 +38,13 @@ def pytest_sessionstart() -> None:
     hide_abandoned_program()
 
 
+@pytest.fixture(autouse=True, scope="session")
+def _allow_overrides() -> Iterator[None]:
+    """In this process, stacks of any name use fakes."""
+    with mock.patch("honeydue.config.overrides.OVERRIDES", {}):
+        yield
+
+
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     """The long ones come first, or one process would work on them alone at the end."""
     items.sort(key=_place)
@@ -54,7 +63,7 @@ class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]
         folder, _, name = file.rpartition("/")
-        if name in ("test_miniflux.py", "test_pod_network.py"):
+        if name in ("test_browser.py", "test_miniflux.py", "test_pod_network.py"):
             return "the registry's port"
         is_shared = folder in ("tests/production", "tests/kubernetes")
         return folder if is_shared and name not in _OWN_PRODUCTION else file

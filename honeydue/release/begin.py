@@ -18,7 +18,7 @@ from honeydue.application import rollout
 from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.objects import filled, name_of
-from honeydue.config import alerts, checks, mode, parsing, services
+from honeydue.config import alerts, checks, mode, overrides, parsing, services
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
 from honeydue.errors import NoAnswerError, OpsError
@@ -44,6 +44,7 @@ class Inspection:
 
 def read_plan() -> Plan:
     """Take the settings from the stack's file, or in a rollback from the history."""
+    overrides.refuse_for_a_real_stack(pulumi.get_stack())
     command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
     if command not in (None, *get_args(Action)):
         raise OpsError(f"{mode.COMMAND} is reserved for `ops`", f"unset {mode.COMMAND}")

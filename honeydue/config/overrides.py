@@ -1,0 +1,30 @@
+"""The environment variables that point the program at fakes. They are refused for a real stack."""
+
+from __future__ import annotations
+
+import os
+from typing import Final
+
+from honeydue.errors import OpsError
+
+OVERRIDES: Final = {
+    "HCLOUD_ENDPOINT": "The URL of the fake Hetzner API.",
+    "CLOUDFLARE_BASE_URL": "The URL of the fake Cloudflare API.",
+    "HONEYDUE_EDGE": "`host:port,CA file`: where public URLs connect, and the fake public CA.",
+    "HONEYDUE_ORIGIN_PULL_CA": "The CA file of the fake Cloudflare's client certificate.",
+    "HONEYDUE_REGISTRY": "The URL that receives all registry requests.",
+    "HONEYDUE_S3": "The URL that receives the requests for the backup bucket.",
+    "HONEYDUE_K3S": "The URL of the fake K3s download server.",
+}
+REHEARSAL_BACKEND: Final = "HONEYDUE_REHEARSAL_BACKEND"
+"""The backend that the overrides belong to. Every stack in it is part of the rehearsal."""
+
+
+def refuse_for_a_real_stack(stack: str) -> None:
+    """Raise OpsError if a leftover override would redirect this stack's credentials."""
+    backend = os.environ.get("PULUMI_BACKEND_URL")
+    if stack == "rehearsal" or (backend and backend == os.environ.get(REHEARSAL_BACKEND)):
+        return
+    if names := " ".join(name for name in OVERRIDES if name in os.environ):
+        what = f"this shell has variables that would redirect the stack {stack} to a rehearsal"
+        raise OpsError(what, f"unset {names}")
