@@ -61,6 +61,7 @@ class Application(pulumi.ComponentResource):
         policies = Policies("policies", namespace, settings, child)
         traefik_args = TraefikArgs(
             namespace=namespace,
+            origin_pull=settings.dns.manage_zone,
             cidrs=args.cloudflare_cidrs,
             api=args.api,
             k3s=_oldest_k3s(settings, args.running),

@@ -56,7 +56,7 @@ class Configuration(pulumi.ComponentResource):
             f"{name}-name-key", length=48, special=False, opts=pulumi.ResourceOptions(parent=self)
         ).result
         self._secrets: dict[str, pulumi.Output[str]] = {}
-        ca = settings.database.ca
+        ca = next(filter(None, map(settings.database_ca_of, settings.services.values())), None)
         self._ca = self._config_map("config-database", {CA_FILE: ca} if ca else {})
         self._pods = {
             pod.name: self._declare(pod) for pod in services.with_pre_deploy_jobs(settings.services)
@@ -87,7 +87,7 @@ class Configuration(pulumi.ComponentResource):
             variables=self._config_map(f"config-{service.name}", settings.variables_of(service)),
             texts=self._config_map(f"files-{service.name}", texts),
             secrets=self._secret(title, service),
-            database_ca=self._ca if service.gets_the_database_ca else None,
+            database_ca=self._ca if settings.database_ca_of(service) else None,
             secret_names=names,
             secret_variables=settings.secret_variables_of(service),
         )

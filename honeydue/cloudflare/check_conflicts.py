@@ -59,6 +59,8 @@ class HostClaim:
                 problem = (
                     f"{host} also leads to {', '.join(record['content'] for record in records)}"
                 )
+                if owner is None and not self.dns.manage_zone:
+                    raise OpsError(problem, f"choose another host in Pulumi.{self.stack}.yaml")
                 if owner is None:
                     warnings.append(_made_by_hand(problem, records[0]["type"]))
                 elif owner == (self.cluster, self.stack):

@@ -49,10 +49,10 @@ class Zone(pulumi.ComponentResource):
         self._name = name
         self._args = args
         self.origin = None if args.dns.ssl == "flexible" else self._origin(name, args.dns)
-        if self.origin or not args.shared:
+        if args.dns.manage_zone and (self.origin or not args.shared):
             # Cloudflare shows the nodes a client certificate, the same for all its customers.
             self._setting("tls_client_auth", "on")
-        if not args.shared:
+        if args.dns.manage_zone and not args.shared:
             self._setting("min_tls_version", "1.2")
             self._setting("always_use_https", "on")
             # 0: browsers keep a file as long as the application says. A new zone makes that four
@@ -62,7 +62,8 @@ class Zone(pulumi.ComponentResource):
 
     def set_ssl(self, *, after: pulumi.Resource) -> pulumi.Resource:
         """Tells Cloudflare how to speak to the nodes, once they answer that way (`after`)."""
-        return self._setting("ssl", self._args.dns.ssl, after)
+        dns = self._args.dns
+        return self._setting("ssl", dns.ssl, after) if dns.manage_zone else after
 
     def _setting(self, setting: str, value: str | int, *after: pulumi.Resource) -> pulumi.Resource:
         zone = check_zone.ZoneAccess(self._args.token, self._args.dns.zone_id)
@@ -83,12 +84,14 @@ class Zone(pulumi.ComponentResource):
         )
         # For every host that the zone can have: a renamed one needs no other certificate.
         names = [f"*.{dns.zone}", dns.zone]
+        if not dns.manage_zone and self._args.hosts:  # It must not be valid for another production.
+            names = sorted(self._args.hosts)
         # The API token needs Zone > SSL and Certificates > Edit for this one.
         request = tls.CertRequest(
             f"{name}-origin-request",
             private_key_pem=key.private_key_pem,
             dns_names=names,
-            subject=tls.CertRequestSubjectArgs(common_name=dns.zone),
+            subject=tls.CertRequestSubjectArgs(common_name=names[-1]),
             opts=child,
         )
         # Not protected: choosing `flexible` deletes it, after Cloudflare has stopped using it.

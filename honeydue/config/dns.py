@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field, SecretStr, ValidationInfo, field_validator
 
 from honeydue.config import stacks, validators
-from honeydue.config.base import Section, WholeNumber, refuse, secret, text
+from honeydue.config.base import Section, WholeNumber, YesOrNo, refuse, secret, text
 from honeydue.config.services import HostAndPath
 from honeydue.config.validators import matching
 
@@ -26,11 +26,20 @@ class DnsSettings(Section):
     suffix: Annotated[str, Field(pattern=r"^([a-z0-9]([a-z0-9-]*[a-z0-9])?)?$")] = ""
     # For the whole zone. flexible: clear text to the nodes. full: any certificate is believed.
     ssl: Literal["flexible", "full", "strict"] = "strict"
+    # False: no zone-wide setting is changed, and `ssl` must be the zone's current mode.
+    manage_zone: YesOrNo = True
     # Requests to the API in ten seconds from one address. More get 429. 0: no limit.
     client_limit: WholeNumber | None = Field(default=None, ge=0, le=10_000, examples=["100"])
     # Who may open `adminHosts`, by Cloudflare Access. Empty: everybody gets to their login.
     admin_emails: tuple[Email, ...] = Field(default=(), examples=['"$(git config user.email)"'])
     admin_hosts: tuple[HostAndPath, ...] = ()
+
+    @field_validator("client_limit")
+    @classmethod
+    def _only_in_a_managed_zone(cls, limit: int | None, earlier: ValidationInfo) -> int | None:
+        if limit and earlier.data.get("manage_zone") is False:
+            refuse(((), "applies to the whole zone, but manageZone is false", "0"))
+        return limit
 
     @field_validator("admin_hosts")
     @classmethod

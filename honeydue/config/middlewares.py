@@ -56,7 +56,7 @@ def _own(middleware: Middleware, service: Service, table: Table) -> list[Route]:
 
 
 def _applies(middleware: Middleware, route: Route) -> bool:
-    return middleware.host in (None, route.host) and route.path.startswith(middleware.path)
+    return middleware.host in (None, route.host) and services.is_under(route.path, middleware.path)
 
 
 def errors(service: Service, table: Table) -> Iterator[Error]:

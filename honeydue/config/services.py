@@ -302,10 +302,6 @@ class Service(Row):
         return {*listed, *in_files} - self.database.keys()
 
     @property
-    def gets_the_database_ca(self) -> bool:
-        return self.secrets == ALL or bool(self.database)
-
-    @property
     def pre_deploy_job(self) -> Service | None:
         """The Job of its `preDeploy`: the same pod with another command, which serves nobody."""
         if not self.pre_deploy:
@@ -360,7 +356,12 @@ def has_redis(table: Table) -> bool:
     return any(REDIS in service.calls for service in table.values())
 
 
+def is_under(path: str, prefix: str) -> bool:
+    """Match whole segments, as Kubernetes does: `/app` covers `/app/a`, but not `/apple`."""
+    return f"{path.partition('?')[0]}/".startswith(f"{prefix.rstrip('/')}/")
+
+
 def row_of(table: Table, host: str, path: str) -> str:
     """The row that answers this request, by the longest path that fits. Empty when none does."""
-    fitting = [r for r in routes(table.values()) if r.host == host and path.startswith(r.path)]
+    fitting = [r for r in routes(table.values()) if r.host == host and is_under(path, r.path)]
     return max(fitting, key=lambda route: len(route.path)).row if fitting else ""

@@ -117,6 +117,12 @@ class Settings(Section):
         """Return the direct connection for a migration, and the usual one for everything else."""
         return self.direct_connection if service.name != service.row else self.connection
 
+    def database_ca_of(self, service: Service) -> str | None:
+        """Return the CA bundle that is mounted into the service's pods, if any."""
+        if service.database:
+            return self.database.ca_bundle(self.connection)
+        return self.database.ca if service.secrets == ALL else None
+
     def secret_values_of(self, service: Service) -> dict[str, str]:
         """A row's secrets in clear, with its variables of the database. Not those of Redis."""
         values = self.secret_values

@@ -7,6 +7,7 @@ import re
 from typing import Final
 
 PRODUCTION: Final = "prod"
+TRIAL: Final = "trial"
 APPLICATION: Final = "honeydue"
 
 

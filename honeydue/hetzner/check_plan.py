@@ -7,18 +7,21 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
+from typing import Final
 
 import pulumi
 from pydantic import SecretStr
 
 from honeydue.clients import state
-from honeydue.clients.hetzner import Hetzner, Resource
+from honeydue.clients.hetzner import CONSOLE, Hetzner, Resource
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rebuild, is_rollback
 from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner import outage, stock
 from honeydue.k3s.pki import Pki
 from honeydue.k3s.releases import end_of_life_warning
+
+NEW_ACCOUNT_LIMIT: Final = 5  # servers, according to user reports. No API shows the limit.
 
 
 @dataclass(frozen=True)
@@ -124,6 +127,11 @@ async def describe_new(
         for node in cluster.nodes
         if node.name in created
     }
+    if new and len(project.names) <= NEW_ACCOUNT_LIMIT < len(project.names) + len(new):
+        pulumi.log.warn(
+            f"the project will have {len(project.names) + len(new)} servers, and a new account may "
+            f"be limited to {NEW_ACCOUNT_LIMIT}\n  fix: check Limits at {CONSOLE}"
+        )
     if new:
         with suppress(OpsError):
             types = await asyncio.to_thread(hetzner.all, "server_types")

@@ -42,6 +42,7 @@ class TraefikArgs:
     """`namespace`: the only one that Traefik reads. `cidrs`: Cloudflare's own, which alone are
     believed about the client. `k3s`: the oldest version of a node."""
 
+    origin_pull: bool = True
     namespace: Namespace
     cidrs: pulumi.Input[Sequence[str]]
     api: pulumi.Output[Cluster]
@@ -71,7 +72,7 @@ class Traefik(pulumi.ComponentResource):
                 # Traefik's pods mount it.
                 "annotations": {"helm.sh/resource-policy": "keep"},
             },
-            data=dynamic_configuration(),
+            data=dynamic_configuration(origin_pull=args.origin_pull),
             opts=pulumi.ResourceOptions(parent=self),
         )
         # Traefik reads nothing for up to a minute when it starts without its rights.

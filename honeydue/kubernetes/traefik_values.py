@@ -71,6 +71,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
             "--accesslog.fields.defaultmode=keep",
             "--accesslog.fields.headers.defaultmode=drop",
             _without_queries(k3s),
+            *_whole_segments(k3s),
             # By these two, `status` tells an application's error from a broken-off upload.
             "--accesslog.fields.headers.names.Content-Length=keep",
             "--accesslog.fields.headers.names.Content-Type=keep",
@@ -137,11 +138,18 @@ def _without_queries(k3s: str) -> str:
     return "--accesslog.fields.names.RequestPath=drop"
 
 
-def dynamic_configuration() -> dict[str, str]:
-    """File name → content. On port 443, Traefik requires Cloudflare's client certificate."""
+def _whole_segments(k3s: str) -> list[str]:
+    """By default `/app` also matches `/apple`. Traefik has had this option since version 3.5."""
+    is_supported = numbers(k3s) >= [1, 34, 2]
+    return ["--providers.kubernetesIngress.strictPrefixMatching=true"] if is_supported else []
+
+
+def dynamic_configuration(*, origin_pull: bool = True) -> dict[str, str]:
+    """Return its files. With `origin_pull`, port 443 requires Cloudflare's client certificate."""
     only_cloudflare = {
         "caFiles": [ORIGIN_PULL_CA],
         "clientAuthType": "RequireAndVerifyClientCert",
     }
-    options = {"tls": {"options": {"default": {"clientAuth": only_cloudflare}}}}
+    default = {"clientAuth": only_cloudflare} if origin_pull else {"minVersion": "VersionTLS12"}
+    options = {"tls": {"options": {"default": default}}}
     return {"config.yml": yaml.safe_dump(options)}

@@ -122,7 +122,7 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
         ),
         "variables": settings.variables_of(pod),
         "secrets": {name: secrets.get(name) for name in settings.secrets_of(pod)},
-        "authority": settings.database.ca if pod.gets_the_database_ca else None,
+        "authority": settings.database_ca_of(pod),
         "probed host": services.hosts([pod])[:1],
         "registry": settings.image_prefix if pod.build else None,
         "waits for": sorted({*pod.calls} - {pod.name}) if pod.name == pod.row else None,
@@ -150,7 +150,9 @@ def _routes(settings: Settings) -> dict[str, Exposure]:
 
 def longest_prefix(address: str, routes: dict[str, Any]) -> str:
     """Return the route that gets the requests for this host and path, or ""."""
-    return max(filter(address.startswith, routes), key=len, default="")
+    return max(
+        (route for route in routes if services.is_under(address, route)), key=len, default=""
+    )
 
 
 def _database(connection: Connection) -> str:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import getpass
 import os
 import shlex
+import shutil
 import sys
 from functools import partial
 from pathlib import Path
@@ -72,8 +73,10 @@ def init(
 
 
 def _create(stack: Stack) -> None:
-    """Create the stack. A second one gets production's settings and passphrase."""
-    shared = staging.copy_settings(stack) if stack.name != stacks.PRODUCTION else {}
+    """Create the stack. A staging stack gets production's settings and passphrase."""
+    if stack.name == stacks.TRIAL and not stack.settings.file.exists():
+        shutil.copy(stack.folder / "examples" / stack.settings.file.name, stack.folder)
+    shared = {} if stack.name in (stacks.PRODUCTION, stacks.TRIAL) else staging.copy_settings(stack)
     if not shared and "encryptionsalt:" not in stack.settings.file.read_text():
         passphrase.for_a_new_stack()
     _open(stack)

@@ -215,5 +215,8 @@ def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
 def keep_encryption(stack: Stack, zone_id: str) -> None:
     """The zone keeps its mode when other servers are behind it."""
     cloudflare = Cloudflare(stack.settings.cloudflare_token, zone_id)
-    if any(record["proxied"] and not is_ours(record) for record in cloudflare.records()):
+    others = [
+        record for record in cloudflare.records() if record["proxied"] and not is_ours(record)
+    ]
+    if others or stack.settings.get("honeydue:dns.manageZone") is False:
         stack.settings.set("honeydue:dns.ssl", cloudflare.setting("ssl").replace("off", "flexible"))

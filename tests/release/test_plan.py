@@ -23,7 +23,7 @@ from tests.release.production import FIRST, PASSWORD, SIGNATURE, USERS, Producti
 
 INFRASTRUCTURE: Final = {
     *("hcloudToken", "cloudflareToken", "docker:registryAuth", "registry", "app", "kubeconfigs"),
-    "alerts",
+    *("alerts", "dns.manageZone"),
     *("protect", "move", "operator", "cluster", "k3s", "database.backups", "verifySeconds"),
     *("dns.zoneId", "dns.zone", "dns.ssl", "dns.clientLimit", "dns.adminEmails"),
 }

@@ -1,0 +1,50 @@
+"""docs/trial.md, command by command, in a zone and a project that serve another production."""
+
+import re
+import shlex
+from pathlib import Path
+
+import httpx
+import pytest
+
+from tests.production.operator import OPS, ROOT, Operator
+from tests.production.user import User
+
+pytestmark = [pytest.mark.cluster, pytest.mark.long]
+
+RESOURCES = ("servers", "networks", "firewalls", "primary_ips", "ssh_keys", "placement_groups")
+
+
+def accounts(operator: Operator) -> object:
+    hetzner, zone = operator.stand_in("hcloud"), operator.stand_in("cloudflare")
+    zone["certificates"] = [
+        one for one in zone["certificates"].values() if not one.get("revoked_at")
+    ]
+    return [hetzner[kind] for kind in RESOURCES], zone
+
+
+def test_the_trial_works_and_leaves_production_as_it_was(
+    operator: Operator, user: User, tmp_path: Path
+) -> None:
+    (tmp_path / ".ssh").mkdir()
+    (tmp_path / ".ssh/id_ed25519.pub").write_text(
+        operator.settings()["honeydue:operator"]["sshPublicKey"]
+    )
+    zone = f"{operator.led()['CLOUDFLARE_BASE_URL']}/zones/{'0123456789abcdef' * 2}"
+    with httpx.Client(base_url=zone, headers={"Authorization": f"Bearer {'c' * 40}"}) as cloudflare:
+        for setting, value in (("ssl", "full"), ("min_tls_version", "1.1")):  # not our defaults
+            cloudflare.patch(f"/settings/{setting}", json={"value": value}).raise_for_status()
+    before = accounts(operator)
+    steps = re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", (ROOT / "docs/trial.md").read_text())
+    with user.asking_all_the_time() as responses:
+        for command, expected in steps:
+            if is_lost := expected.endswith(": lost"):
+                operator.rehearsal("lose", "server", expected.partition(":")[0])
+            words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
+            words += [] if {"init", "status", "config"} & {*words} else ["--yes"]
+            answer = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", HOME=str(tmp_path))
+            print(f"$ {command}\n{answer.text[-2500:]}")
+            assert (answer.code, expected in answer.text) == (int(is_lost), True)
+    assert {status for _, status in responses} == {200}
+    assert accounts(operator) == before
+    assert operator.changes() == {}
