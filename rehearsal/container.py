@@ -5,12 +5,14 @@ repository run in a container. `CONTAINER=1` asks for the same on Linux.
 
 Each checkout has one container, which lives until `reset`. It sees the repository at the same path.
 `.venv` and `.rehearsal` are its own, and all of them share one volume with everything that was
-downloaded or built. Nothing listens on the Mac: after `eval "$(python -m rehearsal env)"` its
+downloaded or built. One loopback port is published, for browsers.
+After `eval "$(python -m rehearsal env)"` its
 `pulumi`, `kubectl` and `python -m ops` are scripts that run these commands in the container.
 """
 
 import hashlib
 import os
+import platform
 import shlex
 import shutil
 import subprocess
@@ -162,7 +164,7 @@ def start(images: bool = False, checkouts: Sequence[Path] = ()) -> None:
         if cache := os.environ.get("HONEYDUE_REHEARSAL_CACHE"):
             volumes.append(f"{Path(cache).resolve()}:/root/.cache/honeydue-rehearsal")
         code = docker(
-            *("run", "--detach", "--init", "--network=host", f"--name={NAME}"),
+            *("run", "--detach", "--init", *network_options(), f"--name={NAME}"),
             # BuildKit mounts, and runs its steps in control groups of their own.
             *(["--privileged", "--cgroupns=host"] if images else []),
             *(f"--volume={volume}" for volume in volumes),
@@ -170,6 +172,14 @@ def start(images: bool = False, checkouts: Sequence[Path] = ()) -> None:
         )
     if code:
         sys.exit(code)
+
+
+def network_options() -> list[str]:
+    """On a Mac, Docker's host network is that of a virtual machine, which no browser reaches."""
+    if platform.system() == "Linux":
+        return ["--network=host"]
+    port = 23_000 + int(NAME[-8:], 16) % 1000
+    return [f"--publish=127.0.0.1:{port}:{port}", f"--env=HONEYDUE_REHEARSAL_PORT={port}"]
 
 
 def readable(file: Path) -> str:

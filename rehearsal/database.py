@@ -12,9 +12,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final, Self
 
+from rehearsal.cluster.certificates import Pair
 from rehearsal.cluster.processes import Supervised
 from rehearsal.home import RehearsalError
 from rehearsal.kubelet.addresses import Container, Kubelets, Program, Start
+from rehearsal.serve import DATABASE_PORT
 from rehearsal.tools.binaries import path
 
 NAME: Final = "honeydue"
@@ -38,14 +40,20 @@ def as_postgres(*command: str) -> list[str]:
 
 
 class Postgres:
-    """Its data stays in `folder`. `programs`: of another PostgreSQL."""
+    """Its data stays in `folder`. `programs`: of another PostgreSQL.
 
-    def __init__(self, folder: Path, programs: Path | None = None) -> None:
+    With `tls`, an address and a certificate, it also accepts TCP connections, but only with TLS.
+    """
+
+    def __init__(
+        self, folder: Path, programs: Path | None = None, tls: tuple[str, Pair] | None = None
+    ) -> None:
+        self._tls = tls
         self._folder = folder
         self._data = folder / "data"
         self._path = f"{programs}:{path()}" if programs else path()
         self._process: Supervised | None = None
-        self.address = {"PGHOST": str(folder), "PGPORT": "5432", "PGSSLMODE": "disable"}
+        self.address = {"PGHOST": str(folder), "PGPORT": str(DATABASE_PORT), "PGSSLMODE": "disable"}
         """As its clients read it."""
 
     def __enter__(self) -> Self:
@@ -56,6 +64,13 @@ class Postgres:
         elif not os.geteuid():  # In a rehearsal of version 2.0, the data belongs to root.
             os.chown(self._data, NOBODY, NOBODY)
         own = {"listen_addresses": "", "unix_socket_directories": self._folder, "fsync": "off"}
+        own["port"] = DATABASE_PORT
+        if self._tls:
+            address, pair = self._tls
+            own.update(listen_addresses=address, ssl="on")
+            own.update(ssl_cert_file=pair.crt, ssl_key_file=pair.key)
+            rules = f"local all all trust\nhostssl all {NAME} all trust\n"
+            (self._data / "pg_hba.conf").write_text(rules)
         options = [f"--{name}={value}" for name, value in own.items()]
         # The server of a killed rehearsal may need a moment to end, and lets no other begin.
         self._process = Supervised(

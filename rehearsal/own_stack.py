@@ -97,7 +97,7 @@ class Copy:
         self._replace_database(with_images=with_images)
         self._replace_variables()
         self._replace_secrets()
-        self._disconnect_rows()
+        self._disconnect_rows(with_images=with_images)
         if with_images:
             self._use_checkouts()
         else:
@@ -165,20 +165,20 @@ class Copy:
         if self._has_the_preset:
             values = {"DB_HOST": _HOST, "DB_PORT": "5432"}
             if with_images:
-                values["DB_SSLMODE"] = "disable"
-                self.replaced["DB_SSLMODE"] = "disable, so its warning is about this copy alone"
+                values["DB_SSLMODE"] = "require"
+                self.replaced["DB_SSLMODE"] = "require, because your image does not know our CA"
             values |= {"POSTGRES_DB": database.NAME, "POSTGRES_USER": database.NAME}
             _section(self._config, "honeydue:environment").update(values)
             for section in _sections(_rows(self._config)):
                 section.update({name: values[name] for name in values if name in section})
         elif is_used or own.get("host") or own.get("backups"):
             own.update(host=_HOST, port=5432, name=database.NAME, user=database.NAME)
-            own.update(sslMode="disable", password=PLACEHOLDER)
+            own.update(password=PLACEHOLDER)
             self._secrets["honeydue:database.password"] = "made/up:p@ssword"
         else:
             self.untried["Database"] = "honeydue:database declares none, so no pod reaches one"
             return
-        self.replaced["Database"] = f"an empty PostgreSQL at {_HOST}, without TLS"
+        self.replaced["Database"] = f"an empty PostgreSQL at {_HOST}, which requires TLS"
 
     def _replace_secrets(self) -> None:
         secrets = _section(self._config, "honeydue:secrets")
@@ -193,7 +193,7 @@ class Copy:
         if kinds:
             self.replaced["Secrets"] = f"made-up values of {', '.join(sorted(kinds))}"
 
-    def _disconnect_rows(self) -> None:
+    def _disconnect_rows(self, *, with_images: bool) -> None:
         """Traefik, and the programs in place of some images, have this machine's network."""
         for name, row in _rows(self._config).items():
             entries = row.get("middlewares")
@@ -204,7 +204,8 @@ class Copy:
             for section in _sections(row):
                 if image_name(str(section.get("image"))) in _RUN_ON_THIS_MACHINE:
                     section["image"] = f"pretended@{section['image'].partition('@')[2]}"
-        if foreign := [name for name, row in _rows(self._config).items() if "image" in row]:
+        foreign = [name for name, row in _rows(self._config).items() if "image" in row]
+        if foreign and not with_images:
             self.untried["Others' images"] = f"the pods of {', '.join(foreign)} run nothing"
 
     def _sources(self) -> Iterator[tuple[Section, Section, str]]:

@@ -30,10 +30,11 @@ import httpx
 
 from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 
-FORMAT: Final = 8
+FORMAT: Final = 9
 """Of a home. It grows when the stand-ins keep their records in another form."""
 REGISTRY_PORT: Final = 5443
 """The same in every home, since Pulumi.rehearsal.yaml names it: one at a time has real images."""
+DATABASE_PORT: Final = 15432  # This machine may have its own PostgreSQL on the default port.
 FIRST_PORT: Final = 20_000
 PORTS: Final = 10
 """Three of ours, and one for each plugin."""
@@ -76,6 +77,17 @@ class Place:
     def images(self) -> str:
         """The made-up registry and Docker daemon."""
         return f"127.{self.block}.255.254:5000"
+
+    @property
+    def database(self) -> str:
+        return f"127.{self.block}.255.254"
+
+    @property
+    def browser(self) -> tuple[str, int]:
+        """The address and port for browsers. A container gets those that Docker publishes."""
+        if published := os.environ.get("HONEYDUE_REHEARSAL_PORT"):
+            return "0.0.0.0", int(published)
+        return "127.0.0.1", FIRST_PORT + PLACES * PORTS + self.block
 
     @property
     def s3(self) -> str:

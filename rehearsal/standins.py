@@ -56,7 +56,7 @@ def serve(home: Home) -> None:
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: ended.set())
         at = place(home)
-        refuse_taken(*range(at.hcloud, at.plugins + len(PACKAGES)))
+        refuse_taken(*range(at.hcloud, at.plugins + len(PACKAGES)), at.browser[1])
         forge = Forge(home, REGISTRY_PORT)
         running.callback(forge.stop)
         cluster = LocalDatacenter(home)
@@ -80,7 +80,9 @@ def serve(home: Home) -> None:
         old = OldProduction(home, at.block, store, cluster, way=way, redis=redis)
         running.callback(old.stop)
         running.callback(_s3_vendor(home, at).stop)
-        server = running.enter_context(database.Postgres(home.root / "database"))
+        server = running.enter_context(
+            database.Postgres(home.root / "database", tls=(at.database, way.pair))
+        )
         _declare_old(hetzner, old, server)
         cluster.programs |= database.programs(server, f"http://{at.s3}")
         running.callback(start_plugins(home, at).stop)

@@ -21,9 +21,11 @@ from typing import IO, Any, Final, Self
 from rehearsal import images, serve
 from rehearsal.container import readable
 from rehearsal.home import REPOSITORY, Home, RehearsalError
+from rehearsal.kubelet.real import REAL
 from rehearsal.terminal import Progress, waiting
 from rehearsal.tools import binaries
 from rehearsal.tools.pulumi import describe
+from rehearsal.traffic.browser import local_urls
 
 Event = Mapping[str, Any]
 PROGRAM: Final = "pulumi:pulumi:Stack"
@@ -43,7 +45,6 @@ PARTS: Final = {
 WHERE_TO_LOOK: Final = """
 Where to look
 
-  No browser knows these URLs: `ops status` asks them as a user would.
   To point this shell at the rehearsal:
 
     source .venv/bin/activate
@@ -57,6 +58,7 @@ Where to look
   python -m rehearsal behave api crashes        commit a bad release, to see `ops deploy` fail
   python -m rehearsal lose server honeydue-2    lose a server
   ops rebuild                                   bring back whatever is lost
+  python -m rehearsal alerts                    see what the heartbeat reports
   kubectl get pods --all-namespaces
   make down                                     end every process; the state stays
   make reset                                    delete the state, too
@@ -92,6 +94,7 @@ def _rehearse(home: Home, clock: Progress, *, with_images: bool) -> int:
     print("\nWhat runs now (ops status)\n", flush=True)
     status = [sys.executable, "-m", "ops", "status"]
     code = subprocess.run(status, cwd=REPOSITORY, check=False).returncode
+    show("Open it in Chrome or Firefox", _browser_urls(home) | _simulated(home))
     hints = WHERE_TO_LOOK
     if (stack := serve.stack(home)) != "rehearsal":
         hints = re.sub(r".*(behave|git restore).*\n", "", hints)
@@ -99,6 +102,22 @@ def _rehearse(home: Home, clock: Progress, *, with_images: bool) -> int:
         hints = hints.replace("Pulumi.rehearsal.", f"Pulumi.{stack}.")
     print(f"{hints}\nAll that Pulumi has said: {readable(log(home))}")
     return code
+
+
+def _browser_urls(home: Home) -> dict[str, str]:
+    at = serve.place(home)
+    return local_urls(serve.ask(at.cloudflare, "GET", "/state"), at.browser[1])
+
+
+def _simulated(home: Home) -> dict[str, str]:
+    """Return a line about the services whose containers do not really run, if there are any."""
+    if not images.is_on(home):
+        return {"Simulated": "all services. To run their images: make reset rehearse IMAGES=1"}
+    template = r"jsonpath={.items[*].metadata.labels.app\.kubernetes\.io/name}"
+    command = ["kubectl", "-n", "honeydue", "get", "pods", f"--selector=!{REAL}", "-o", template]
+    listed = subprocess.run(command, capture_output=True, text=True, check=False).stdout
+    names = ", ".join(sorted({*listed.split()} - {"database"}))
+    return {"Simulated": f"{names}: the image could not be pulled"} if names else {}
 
 
 def show(title: str, lines: Mapping[str, str]) -> None:

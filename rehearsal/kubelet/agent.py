@@ -21,10 +21,8 @@ from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair
 from rehearsal.cluster.clients import Api, NoAnswer, Refused, Watch, now
 from rehearsal.kubelet import logs
-from rehearsal.kubelet.addresses import image_name
 from rehearsal.kubelet.pod import NodeFacts, Pod, path_of
 from rehearsal.kubelet.real import REAL, RealKubelet
-from rehearsal.registry.base import LOCAL
 
 Json = dict[str, Any]
 
@@ -187,9 +185,7 @@ class Kubelet:
         uid, status = pod["metadata"]["uid"], pod.get("status") or {}
         if known := self._pods.get(uid):
             known.see(pod)
-        elif self._containers and self._can_run(pod["spec"]["containers"][0]["image"]):
-            for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
-                self._containers.provide(container["image"])
+        elif self._can_run(pod):
             self._hand_over(pod)
         elif status.get("phase") not in ("Succeeded", "Failed") or (
             "deletionTimestamp" in pod["metadata"]
@@ -197,8 +193,11 @@ class Kubelet:
             address = status.get("podIP") or self._address_of(pod)
             self._pods[uid] = Pod(pod, address, self._node).start()
 
-    def _can_run(self, image: str) -> bool:
-        return image.startswith(self._registry()) or image_name(image) in LOCAL
+    def _can_run(self, pod: Json) -> bool:
+        """Return True if the real kubelet has all of the pod's images."""
+        containers = (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
+        real, namespace = self._containers, pod["metadata"]["namespace"]
+        return real is not None and all(real.provide(one["image"], namespace) for one in containers)
 
     def _hand_over(self, pod: Json) -> None:
         """To the real kubelet. After an error the pods are listed again."""

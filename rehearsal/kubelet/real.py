@@ -4,8 +4,8 @@ All of it is in namespaces of its own, so the kernel ends it with its first proc
 mounts and interfaces. Relays lead out of its network: to the API server, to the registry, and
 in again for `kubectl logs` and `exec`.
 
-The real kubelet has the pods whose image is in the rehearsal's registry, and those of Redis and
-CoreDNS (registry/base.py). No other image can be pulled, so the pretended kubelet has the rest.
+The real kubelet has the pods whose image is in the rehearsal's registry, has a local substitute
+(registry/base.py), or can be pulled without credentials. The simulated kubelet has the rest.
 """
 
 import contextlib
@@ -41,6 +41,7 @@ Others = Callable[[str, str], int]
 """Namespace and name of a pretended pod → the port where its log is; 0: it is not pretended."""
 API_PORT: Final = 6443
 KUBELET_PORT: Final = 10250
+_APPLICATION: Final = "honeydue"  # its namespace
 _HERE: Final = "127.0.0.1"
 
 # What kubelet would change on the whole machine, it finds changed.
@@ -103,6 +104,13 @@ KUBECONFIG: Final = {
 }
 
 
+def _full_name(image: str) -> str:
+    """Return containerd's name for it: with the registry, and with a digest instead of a tag."""
+    name = re.sub(r":[^:/]+@", "@", image)
+    name = name if re.match(r"[^/]+[.:][^/]+/", name) else f"docker.io/{name}"
+    return re.sub(r"^docker\.io/(?=[^/]+$)", "docker.io/library/", name)
+
+
 class RealKubelet:
     """`registry`: where it listens; `tls`: how the API server asks for logs; `admin`: the
     client whose rights kube-proxy, the policy controller and CoreDNS get."""
@@ -111,7 +119,9 @@ class RealKubelet:
         self, node: NodeFacts, registry: str, tls: ssl.SSLContext, others: Others, admin: Admin
     ) -> None:
         self._admin = admin
-        self._tagged: set[str] = set()
+        self._registry = registry
+        self._provided: set[str] = set()
+        self._unavailable: set[str] = set()
         self._node = node
         self._folder = node.folder / "containers"
         self._others = others
@@ -182,20 +192,34 @@ class RealKubelet:
             environment={"PATH": path()},
         ).start()
 
-    def provide(self, image: str) -> None:
-        """Give a local image the name by which a pod asks for it. Raises NoAnswer at first."""
-        if image in self._tagged or image_name(image) not in base.LOCAL:
-            return
+    def provide(self, image: str, namespace: str) -> bool:
+        """Make the image available if possible. Raises NoAnswer until containerd is ready."""
+        name = image_name(image)
+        if image.startswith(self._registry) or image in self._provided:
+            return True
+        if not self._ctr("version"):
+            raise NoAnswer("containerd has not started yet")
+        if name in base.LOCAL and (name, namespace) != ("python", _APPLICATION):
+            if not self._ctr("images", "tag", "--force", base.LOCAL[name], _full_name(image)):
+                raise NoAnswer("containerd has not imported its images yet")
+        elif namespace != _APPLICATION or not self._pull(image):
+            return False
+        self._provided.add(image)
+        return True
+
+    def _pull(self, image: str) -> bool:
+        """The node has no internet access, but `ctr` downloads from this machine's network."""
+        if image in self._unavailable or image_name(image) in self._node.kubelets.programs:
+            return False
+        if not self._ctr("images", "pull", _full_name(image)):
+            self._unavailable.add(image)
+        return image not in self._unavailable
+
+    def _ctr(self, *words: str) -> bool:
         assert self._process  # It was started.
         address = f"--address=/proc/{self._process.pid}/root/run/containerd/containerd.sock"
-        # containerd knows an image by its whole name, and by its digest alone if it has one.
-        name = re.sub(r":[^:/]+@", "@", image)
-        name = name if re.match(r"[^/]+[.:][^/]+/", name) else f"docker.io/{name}"
-        tag = ["images", "tag", "--force", base.LOCAL[image_name(image)], name]
-        command = ["ctr", address, "--namespace=k8s.io", *tag]
-        if subprocess.run(command, capture_output=True, check=False).returncode:
-            raise NoAnswer("containerd has not imported its images yet")
-        self._tagged.add(image)
+        command = ["ctr", address, "--namespace=k8s.io", "--timeout=10m", *words]
+        return not subprocess.run(command, capture_output=True, check=False).returncode
 
     def stop(self) -> None:
         self._node.kubelets.router.detach(self._node.host_ip)

@@ -8,13 +8,14 @@ import contextlib
 import socket
 import subprocess
 import threading
+from collections.abc import Callable
 from functools import cache, partial
 from typing import Final
 
 from rehearsal.cluster.clients import Api
 from rehearsal.home import Home
 from rehearsal.kubelet.network import NetworkNamespace, forwarding
-from rehearsal.serve import place
+from rehearsal.serve import DATABASE_PORT, place
 
 # K3s's defaults
 PODS: Final = "10.42.0.0/16"
@@ -100,17 +101,15 @@ class Router:
                 self._running.close()
 
     def _start(self, home: Home) -> None:
-        def database() -> socket.socket:
-            server = socket.socket(socket.AF_UNIX)
-            server.connect(str(home.root / "database" / ".s.PGSQL.5432"))
-            return server
-
         def api_server() -> socket.socket:
             ready = [api for api in self.apis.values() if api.ready()] or [*self.apis.values()]
             return socket.create_connection((ready[0].host, ready[0].port))
 
+        database = partial(socket.create_connection, (place(home).database, DATABASE_PORT))
         edge = partial(socket.create_connection, ("127.0.0.1", place(home).edge))
-        targets = {(INTERNET, port): database for port in DATABASE_PORTS}
+        targets: dict[tuple[str, int], Callable[[], socket.socket]] = {
+            (INTERNET, port): database for port in DATABASE_PORTS
+        }
         targets |= {(INTERNET, 443): edge, (API_SERVER, 6443): api_server}
         self._network = self._running.enter_context(contextlib.closing(NetworkNamespace()))
         self._network.run("echo 1 > /proc/sys/net/ipv4/ip_forward")

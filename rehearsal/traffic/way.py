@@ -18,8 +18,10 @@ from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.node import K3sNode
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.kubelet.addresses import Address, Container, Kubelets, Program, image_name
+from rehearsal.serve import place
 from rehearsal.tools.binaries import SERVERS, traefik_drops_queries
 from rehearsal.traffic import chart
+from rehearsal.traffic.browser import BrowserGateway
 from rehearsal.traffic.edge import CloudflareProxy
 from rehearsal.traffic.pods import Pods
 
@@ -38,7 +40,9 @@ class Way:
         # The last address of the servers' own: what Cloudflare's networks are to a real server.
         self._address = f"127.{block}.255.254"
         zones = [zone["name"] for zone in store.snapshot()["zones"].values()]
-        pair = edge_pair(home, [*zones, healthchecks.HOST], self._address)
+        self.pair = pair = edge_pair(
+            home, [*zones, "honeydue.test", healthchecks.HOST], self._address
+        )
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(pair.crt, pair.key)
         edge = CloudflareProxy(store.snapshot, self.reach, self._address, pair)
@@ -51,11 +55,15 @@ class Way:
             )
 
         self._listener = Listener(internet, port=port, tls=tls).start()
+        host, browser_port = place(home).browser
+        gateway = BrowserGateway(edge, store.snapshot, browser_port)
+        self._gateway = Listener(gateway, host, browser_port).start()
         cluster.programs[image_name(chart.IMAGE)] = self._traefik
         cluster.programs[image_name(helm.IMAGE)] = self._chart_job
 
     def stop(self) -> None:
         self._listener.stop()
+        self._gateway.stop()
 
     def reach(self, address: str, port: int) -> Address:
         """Where a server's public address and port really listen."""

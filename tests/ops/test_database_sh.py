@@ -226,7 +226,7 @@ def proxy_with_its_own_cancel_key(server: Postgres) -> Iterator[str]:
     class Connection(BaseRequestHandler):
         def handle(self) -> None:
             with socket.socket(socket.AF_UNIX) as backend, suppress(OSError):
-                backend.connect(f"{server.address['PGHOST']}/.s.PGSQL.5432")
+                backend.connect("{PGHOST}/.s.PGSQL.{PGPORT}".format_map(server.address))
                 backend.sendall(self.request.recv(9999))
                 greeting = b""
                 while not greeting.endswith(b"Z\0\0\0\5I"):

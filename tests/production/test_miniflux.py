@@ -51,7 +51,7 @@ def push(operator: Operator, folder: Path) -> str:
 
 
 def set_database(operator: Operator, name: str) -> None:
-    server = {"host": "db.honeydue.test", "user": "honeydue", "sslMode": "disable"}
+    server = {"host": "db.honeydue.test", "user": "honeydue"}
     operator.edit("honeydue:database", lambda _: {**server, "name": name})
     setting = ("--secret", "--path", "honeydue:database.password")
     operator.must("pulumi", "config", "set", *setting, typed="canary-password/@")

@@ -1,0 +1,129 @@
+"""Faults that only a first run on real accounts would have shown."""
+
+import socket
+import ssl
+import subprocess
+import threading
+from functools import partial
+from pathlib import Path
+from socketserver import DatagramRequestHandler, UDPServer
+from typing import Any
+
+import pytest
+from dns import message, rcode, resolver, rrset
+from werkzeug.wrappers import Response
+
+from honeydue.clients import name_servers, registry, urls
+from honeydue.config import overrides, services
+from honeydue.config.database import CA_PATH
+from honeydue.config.overrides import OVERRIDES
+from honeydue.errors import OpsError
+from honeydue.kubernetes.traefik_values import dynamic_configuration
+from rehearsal.clouds.http import Listener
+from rehearsal.database import Postgres
+from rehearsal.home import Home
+from rehearsal.serve import DATABASE_PORT
+from rehearsal.traffic.way import edge_pair
+from tests.settings import sample
+
+
+def test_the_default_url_verifies_a_server_that_requires_tls(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    home, address = Home(tmp_path), "127.63.255.254"
+    pair = edge_pair(home, ["honeydue.test"], address)
+    settings = sample.settings()
+    connection = dict.fromkeys(("user", "password", "name"), "honeydue")
+    connection |= {"host": address, "port": str(DATABASE_PORT), "sslMode": "verify-full"}
+    url = settings.database.in_form("url", connection).replace(CA_PATH, f"{tmp_path}/ca.pem")
+
+    def connect(url: str) -> str:
+        (tmp_path / "ca.pem").write_text(str(settings.database.ca_bundle(connection)))
+        command = ["psql", url, "-c", "SELECT 1"]
+        return subprocess.run(command, capture_output=True, text=True, check=False).stderr
+
+    with Postgres(tmp_path / "db", tls=(address, pair)):
+        assert "certificate verify failed" in connect(url)
+        monkeypatch.setenv("HONEYDUE_EDGE", f",{home.edge_ca}")  # It now counts as a public CA.
+        assert connect(url) == ""
+        assert "no encryption" in connect(url.replace("verify-full", "disable"))
+
+
+def name_server(records: dict[tuple[str, str], str]) -> UDPServer:
+    class Query(DatagramRequestHandler):
+        def handle(self) -> None:
+            response = message.make_response(message.from_wire(self.rfile.read()))
+            name, kind = str(response.question[0].name), response.question[0].rdtype.name
+            if value := records.get((name, kind)):
+                response.answer.append(rrset.from_text(name, 300, "IN", kind, value))
+            elif all(known != name for known, _ in records):
+                response.set_rcode(rcode.NXDOMAIN)
+            self.wfile.write(response.to_wire())
+
+    server = UDPServer(("127.0.0.1", 0), Query)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return server
+
+
+def test_a_url_is_checked_although_the_resolver_has_cached_a_miss(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    def getaddrinfo(host: str, *rest: Any, real: Any = socket.getaddrinfo) -> Any:
+        if host.endswith(".test"):
+            raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+        return real(host, *rest)
+
+    site = Listener(Response()).start()
+    with (
+        name_server({("zone.test.", "NS"): "ns.test.", ("ns.test.", "A"): "127.0.0.1"}) as caching,
+        name_server({("new.zone.test.", "A"): "127.0.0.1"}) as authority,
+    ):
+        local = resolver.make_resolver_at("127.0.0.1", caching.server_address[1])
+        monkeypatch.setattr(resolver, "default_resolver", local)
+        monkeypatch.setattr(socket, "getaddrinfo", getaddrinfo)
+        look_up = partial(name_servers.authoritative_address, port=authority.server_address[1])
+        monkeypatch.setattr(name_servers, "authoritative_address", look_up)
+        for host, status in (("new.zone.test", 200), ("missing.zone.test", 0)):
+            (response,) = urls.check([urls.UrlCheck("web", site.url.replace("127.0.0.1", host))])
+            assert response.status == status
+        caching.shutdown()
+        authority.shutdown()
+    site.stop()
+
+
+def test_credentials_never_go_from_https_to_http(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    home = Home(tmp_path)
+    pair = edge_pair(home, [], "127.0.0.1")
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pair.crt, pair.key)
+    trust = partial(ssl.create_default_context, cafile=home.edge_ca)
+    monkeypatch.setattr(registry, "trusted_authorities", trust)
+    challenge = {"WWW-Authenticate": 'Bearer realm="http://127.0.0.1:1/token",service="a"'}
+    server = Listener(Response(status=401, headers=challenge), tls=tls).start()
+    with pytest.raises(registry.InsecureLoginError):
+        registry.Credentials(server.url.partition("//")[2], "anna", "token").request("GET", "/v2/")
+    server.stop()
+
+
+@pytest.mark.parametrize("name", OVERRIDES)
+def test_a_leftover_override_is_refused(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(overrides, "OVERRIDES", OVERRIDES)
+    monkeypatch.setenv(name, "http://127.0.0.1:1")
+    monkeypatch.setenv(overrides.REHEARSAL_BACKEND, "file:///rehearsal")
+    monkeypatch.setenv("PULUMI_BACKEND_URL", "file:///rehearsal")
+    overrides.refuse_for_a_real_stack("trial")
+    monkeypatch.delenv("PULUMI_BACKEND_URL")
+    with pytest.raises(OpsError, match=f"unset .*{name}"):
+        overrides.refuse_for_a_real_stack("prod")
+
+
+def test_paths_match_whole_segments() -> None:
+    settings = sample.settings(sample.config("services.admin.hosts", ["@/app"]))
+    for path, service in {"/app": "admin", "/app/a": "admin", "/apple-app": "api"}.items():
+        assert services.row_of(settings.services, settings.dns.zone, path) == service
+
+
+def test_an_unmanaged_zone_need_not_send_a_client_certificate() -> None:
+    assert "clientAuth" not in str(dynamic_configuration(origin_pull=False))
