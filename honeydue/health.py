@@ -16,8 +16,6 @@ from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
 
-from cronsim import CronSim
-
 KUBECTL: Final = "kubectl -n honeydue"
 SIGNIFICANCE: Final = 0.0005
 """A difference counts if chance would produce it less often than this.
@@ -400,6 +398,8 @@ def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Problem 
 
 
 def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Problem | None:
+    from cronsim import CronSim  # noqa: PLC0415 - the other rules need only the standard library
+
     name, spec = cron_job["metadata"]["name"], cron_job["spec"]
     since = last_edited(cron_job)  # A new schedule can include times that have already passed.
     if scheduled := cron_job["status"].get("lastScheduleTime"):

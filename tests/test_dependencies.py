@@ -19,6 +19,7 @@ ROOT = Path(__file__).resolve().parent.parent
 # the others.
 PROGRAM = {"honeydue", "pulumi", "pydantic", "pydantic_core", "yaml", "httpx", "cryptography"}
 PROGRAM |= {"cloudflare", "hcloud", "cronsim", "oras", "requests", "lightkube", "httpx2"}
+PROGRAM |= {"certifi", "dns"}
 PROGRAM |= {"semver", "google"}  # of Pulumi's SDK
 OPS = PROGRAM | {"ops", "ruamel", "typer", "rich"}
 

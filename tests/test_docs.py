@@ -86,7 +86,7 @@ def test_every_command_that_a_message_names_exists(folder: str) -> None:
         f"{source.name}: {match[0]}"
         for source in (ROOT / folder).rglob("*.py")
         for message in messages(source)
-        for match in re.finditer(r"(python -m )?\bops ([a-z0-9]+)", message)
+        for match in re.finditer(r"(python -m )?\bops ([a-z0-9][a-z0-9-]*)", message)
         if match[1] or match[2] not in cli.COMMANDS
     ]
     assert wrong == []

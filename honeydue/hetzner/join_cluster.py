@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from datetime import UTC, datetime
 from ipaddress import IPv4Address
 from typing import Final
@@ -12,12 +12,12 @@ import pulumi
 
 from honeydue.clients import state
 from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
-from honeydue.clients.hetzner import Hetzner, Resource
+from honeydue.clients.hetzner import CONSOLE, Hetzner, Resource
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.config.cluster import ClusterSettings
-from honeydue.config.mode import is_rollback
+from honeydue.config.mode import is_rebuild, is_rollback
 from honeydue.config.versions import NODE_IMAGE
-from honeydue.errors import NodeError
+from honeydue.errors import NodeError, OpsError
 from honeydue.hetzner import outage
 from honeydue.hetzner.check_plan import Project, new_servers
 from honeydue.k3s.releases import K3s, check_step
@@ -135,17 +135,23 @@ async def wait(
 
     `project`: as it was when this run began.
     """
-    if project is None or all(_is_old(project, name) for name in ids):
-        return ids
     joined = outage.joined_servers(state.resources()).values()
-    if not (names := [name for name in ids if ids[name] not in joined]):
-        return ids
+    names = [name for name in ids if ids[name] not in joined]
+    if names and is_rebuild():  # It is about to send users to them, whatever their age.
+        await asyncio.to_thread(_wait, api, names, BOOT_SECONDS, agent_key)
+    elif project and not all(_is_old(project, name) for name in names):
+        await _wait_for_new(hetzner, names, api, agent_key)
+    return ids
+
+
+async def _wait_for_new(
+    hetzner: Hetzner, names: Sequence[str], api: Cluster, agent_key: str
+) -> None:
     servers = await asyncio.to_thread(hetzner.all, "servers")
     ages = {server["name"]: _age(server) for server in servers}
     if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
         left = BOOT_SECONDS - min(new.values())
         await asyncio.to_thread(_wait, api, [*new], left, agent_key)
-    return ids
 
 
 async def reinstall(
@@ -155,7 +161,7 @@ async def reinstall(
     api: Cluster,
     agent_key: str,
 ) -> Mapping[str, str]:
-    """Reinstall the servers that `ops rebuild` has powered off, and wait for every node."""
+    """Reinstall the servers of a discarded cluster, and wait for every node."""
 
     def reinstall_one(name: str) -> None:
         _say(f"reinstalling {name}")
@@ -165,9 +171,24 @@ async def reinstall(
         hetzner.act("servers", server, "change_protection", **server["protection"])
 
     old = ids.keys() & {server["name"] for server in state.of_type("server:Server")}
+    await asyncio.to_thread(power_off, hetzner, old, _say)
     await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
     await asyncio.to_thread(_wait, api, [*ids], BOOT_SECONDS, agent_key)
     return ids
+
+
+def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
+    """Power off these servers, so that no old node meets the new cluster. Raises NodeError."""
+    for server in hetzner.all("servers"):
+        if server["name"] in names and server["status"] != "off":
+            try:
+                hetzner.act("servers", server, "poweroff")
+            except OpsError as error:
+                fix = (
+                    f"if its host is down, delete {server['name']} at {CONSOLE}; then: ops rebuild"
+                )
+                raise NodeError(error.what, fix) from None
+            report(f"{server['name']} is powered off.")
 
 
 def _is_old(project: Project, name: str) -> bool:
@@ -190,7 +211,7 @@ def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> N
     if left := wait_until(problems, seconds, _say):
         raise NodeError(
             f"the cluster is not up. {'; '.join(left)}\n  fix: {WHERE_TO_LOOK}. Rerun the command "
-            "to resume. If this cluster has never been up, reinstall its servers: "
-            "ops rebuild --new-keys"
+            "to resume. If one server never joins, delete it there, then: ops rebuild\n"
+            "       If this cluster has never been up: ops rebuild --new-keys"
         )
     wait_until(pods, TRAEFIK_SECONDS, _say)

@@ -67,11 +67,12 @@ def require_usable_cluster(cluster: ClusterSettings) -> None:
 
 def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:
     """Return the lost nodes, and those that were taken out of DNS and are still not Ready."""
-    if is_discarded(state.resources()):
-        return set()
+    kubeconfig = state.outputs().get("adminKubeconfig")
+    if is_discarded(state.resources()) or not kubeconfig:  # Every node is new.
+        return {*skipped_servers(cluster)}
     records = filter(is_parked, state.of_type(":DnsRecord"))
     parked = {*map(node_of_record, records)} - _without_server(cluster)
-    if parked and (kubeconfig := state.outputs().get("adminKubeconfig")):
+    if parked:
         with suppress(NoAnswerError):
             parked -= {name for name, node in Cluster(kubeconfig).nodes().items() if node.ready}
     if is_rebuild():  # It waits for new servers before it updates DNS.

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
 from typing import Final
@@ -61,7 +61,10 @@ class Rebuild:
     """The images that need no build."""
     tagged: Sequence[str] = ()
     """The services whose images were found by their tags."""
+    knows_own_address: bool = False
     reaches_cloudflare: bool = False
+    project_is_empty: bool = False
+    """The token's project has no network of this cluster."""
 
     @property
     def settings(self) -> Settings:
@@ -79,6 +82,13 @@ class Rebuild:
     @property
     def to_reinstall(self) -> Sequence[str]:
         return self.losses.servers if self.is_full else ()
+
+    @property
+    def to_power_off_first(self) -> Collection[str]:
+        """New keys already separate the clusters. Then old nodes serve until the orders succeed."""
+        if self.replaces_keys and self.to_order:
+            return {*self.to_reinstall} - {node.name for node in self.settings.cluster.nodes}
+        return self.to_reinstall
 
     @property
     def to_build(self) -> list[str]:
@@ -119,7 +129,8 @@ class Rebuild:
 
 def release_to_restore(history: History) -> Release | None:
     """Return the deployed release, unless the operator had begun to roll it back."""
-    rollbacks = [one for one in history.unfinished[-1:] if one.rollback_to]
+    attempts = [one for one in history.unfinished if one.action != "rebuild"]
+    rollbacks = [one for one in attempts[-1:] if one.rollback_to]
     return next(iter(history.releases_of(rollbacks)), history.current)
 
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from honeydue.clients.hetzner import CONSOLE
+from honeydue.config import changes
 from honeydue.config.cluster import SERVER_TYPES, ZONES
 from honeydue.config.validators import one_of
 from honeydue.errors import NoAnswerError, OpsError
@@ -16,10 +17,11 @@ from honeydue.hetzner import stock
 from honeydue.hetzner.check_plan import Project, refuse_changed
 from honeydue.hetzner.stock import Offer, Placement
 from honeydue.k3s.releases import K3s
+from honeydue.release.dangers import Danger
 from ops.cluster.losses import Losses
 from ops.cluster.maintenance import refuse_during_maintenance
 from ops.rebuild import images
-from ops.rebuild.plan import Rebuild
+from ops.rebuild.plan import Rebuild, release_to_restore
 from ops.terminal import aligned, ask, paint
 from ops.vendors import firewall, k3s, tokens
 
@@ -46,17 +48,16 @@ def run(rebuild: Rebuild) -> list[Result]:
             problems += check(rebuild) or ()
         except OpsError as error:
             problems.append(error)
-        results += [Result(name, one, _blocks(rebuild, name, one)) for one in problems]
-        results += [] if problems else [Result(name)]
-    return results
+        results += [Result(name, problem) for problem in problems] or [Result(name)]
+    return [replace(one, blocks=_blocks(rebuild, one.check, one.problem)) for one in results]
 
 
-def _blocks(rebuild: Rebuild, check: str, problem: OpsError) -> bool:
+def _blocks(rebuild: Rebuild, check: str, problem: OpsError | None) -> bool:
     """Replacing one node risks nothing, so an unreachable dependency does not prevent trying."""
     if isinstance(problem, NoAnswerError) and check in ("Cloudflare", "downloads", "images"):
         is_a_drill = rebuild.options.dry_run and not rebuild.to_order
-        return bool(rebuild.to_reinstall) or is_a_drill
-    return not isinstance(problem, _Advisory)
+        return bool(rebuild.to_reinstall or rebuild.relocated) or is_a_drill
+    return not isinstance(problem, _Advisory | None)
 
 
 def render(rebuild: Rebuild, results: Sequence[Result]) -> Iterator[str]:
@@ -70,6 +71,21 @@ def render(rebuild: Rebuild, results: Sequence[Result]) -> Iterator[str]:
             yield f"  fix: {rebuild.stack.addressed(result.problem.fix)}"
 
 
+def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
+    """Yield the dangers that only a rebuild has."""
+    history = rebuild.stack.releases()
+    if rebuild.project_is_empty and rebuild.stack.outputs():
+        yield Danger(
+            "the project has nothing of this cluster. If honeydue:hcloudToken is for the wrong "
+            "project, a second cluster will use your database"
+        )
+    resumed = [one for one in history.unfinished[-1:] if one.action == "rebuild"]
+    restored = None if rebuild.uses_the_file else release_to_restore(history)
+    for release in history.releases_of(resumed):
+        if restored and changes.difference(release.settings, restored.settings):
+            yield Danger("the settings of an unfinished `--from-file` rebuild will be reverted")
+
+
 def _hetzner(rebuild: Rebuild) -> None:
     cluster = rebuild.settings.cluster
     hetzner = rebuild.stack.settings.hetzner(optional=True)
@@ -80,6 +96,7 @@ def _hetzner(rebuild: Rebuild) -> None:
         for node in cluster.nodes
         if node.name not in project.names
     }
+    rebuild.project_is_empty = not hetzner.named("networks", cluster.name)
     tokens.require_hetzner_write_access(hetzner)
     refuse_changed(cluster, project)
 
@@ -98,6 +115,7 @@ def _address(rebuild: Rebuild) -> Iterator[OpsError]:
     except OpsError as error:
         yield _Advisory(f"not checked: {error.what}")
         return
+    rebuild.knows_own_address = True
     if is_blocked and rebuild.stack.is_reachable():  # A VPN may use a different address for it.
         return
     if is_blocked or not firewall.contains(rebuild.settings.operator.api_cidrs, address):
@@ -115,13 +133,16 @@ def check_cluster(rebuild: Rebuild) -> None:
     except NoAnswerError as error:
         if losses.off:
             return
+        if not rebuild.knows_own_address:
+            fix = f"if this machine has a new address: {firewall.ALLOW_IP} ADDRESS"
+            raise OpsError(error.what, fix) from None
         raise OpsError(
             error.what,
             f"to reinstall every server: {rebuild.command(new_keys=True)}\n"
             f"       If their location is down, first delete them at {CONSOLE}",
         ) from None
-    running = sorted((nodes.keys() & losses.servers) - {*losses.off})
-    rebuild.unready = [name for name in running if not nodes[name].ready]
+    ready = {name for name, node in nodes.items() if node.ready}
+    rebuild.unready = sorted({*losses.servers} - {*losses.off} - ready)
     if not (losses.lost or losses.off):
         refuse_during_maintenance(rebuild.stack)
 

@@ -24,7 +24,7 @@ from honeydue.config import mode
 from honeydue.config.changes import IMAGES
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage, stock
-from honeydue.hetzner.join_cluster import remove_lost_node
+from honeydue.hetzner.join_cluster import power_off, remove_lost_node
 from honeydue.images.images import by_command
 from honeydue.release import smoke_test
 from honeydue.release.dangers import dangers
@@ -64,7 +64,7 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
             _protect_users_meanwhile(plan)
             raise OpsError(f"the rebuild cannot start. See the fixes above: {', '.join(obstacles)}")
         if options.dry_run:
-            say("\nNo obstacle was found. Nothing was changed.", "green")
+            say("No obstacle was found. Nothing was changed.", "green")
             return True
         if not _confirm(plan):
             return False
@@ -85,12 +85,12 @@ def _check_and_show(plan: Rebuild) -> list[str]:
     if not results[0].blocks:  # Without Hetzner, it is unknown what is lost.
         say(indent(render([*describe(plan, live)]), "  "))
     say("\npreflight", "bold")
-    say(indent("\n".join(preflight.render(plan, results)), "  "))
+    say(indent("\n".join(preflight.render(plan, results)), "  ") + "\n")
     return [*dict.fromkeys(result.check for result in results if result.blocks)]
 
 
 def _dangers(plan: Rebuild, live: Live) -> list[Result]:
-    found = dangers(plan.release_plan(live))
+    found = [*dangers(plan.release_plan(live)), *preflight.other_dangers(plan)]
     if plan.options.allow_danger or not found:
         return [Result("DANGER", OpsError(danger.text)) for danger in found]
     fix = f"to proceed anyway: {plan.command(allow_danger=True)}"
@@ -108,8 +108,8 @@ def _confirm(plan: Rebuild) -> bool:
     if not plan.to_reinstall:
         return confirmed("Rebuild?", yes=yes)
     if plan.losses.keys_missing:
-        say("\nIs this the right backend? If not, stop here, and run `pulumi login`.", "yellow")
-    say("\nUsers will get errors for about five minutes, and Redis will start empty.")
+        say("Is this the right backend? If not, stop here, and run `pulumi login`.", "yellow")
+    say("Users will get errors for about five minutes, and Redis will start empty.")
     if yes and stack.named:
         return True
     if not sys.stdin.isatty():
@@ -127,10 +127,19 @@ def _protect_users_meanwhile(plan: Rebuild) -> None:
     options = plan.options
     if options.dry_run or not plan.dead_nodes or not (options.yes or sys.stdin.isatty()):
         return
-    if not confirmed(f"Take {', '.join(plan.dead_nodes)} out of DNS now?", yes=options.yes):
+    question = f"Take {', '.join(plan.dead_nodes)} out of DNS now, and keep the rest usable?"
+    if not confirmed(question, yes=options.yes):
         return
     _take_dead_nodes_out(plan)
-    if not plan.is_full and plan.stack.is_reachable():
+    if not plan.is_full:
+        _keep_the_cluster_usable(plan)
+
+
+def _keep_the_cluster_usable(plan: Rebuild) -> None:
+    if plan.new_address:
+        firewall.allow(plan.stack, plan.new_address)
+    _power_on(plan.stack, plan.losses.off)
+    if plan.stack.is_reachable():
         for name in plan.losses.lost:  # A singleton cannot move while its node is in the cluster.
             with waiting(f"Removing {name} from the cluster") as report:
                 remove_lost_node(plan.stack.connect(), name, report)
@@ -142,9 +151,10 @@ def _take_dead_nodes_out(plan: Rebuild) -> None:
     if Losses.of(stack) != plan.losses:
         raise OpsError("the servers have changed since the plan was shown", "rerun the command")
     if dead := plan.dead_nodes:
+        dns.set_parked(stack, {*plan.losses.servers} - {*dead}, parked=False)  # Some must remain.
         dns.set_parked(stack, dead, parked=True)
         stack.changes.append("DNS")
-        say(f"\nCloudflare no longer sends users to {', '.join(dead)}.")
+        say(f"Cloudflare no longer sends users to {', '.join(dead)}.")
     if not (plan.is_full and force):  # An attacker could hold the lock, and retake it at once.
         break_cluster_lock(stack, force=force)
     history = stack.releases()
@@ -186,11 +196,7 @@ def _prepare(plan: Rebuild) -> None:
     if plan.is_full or plan.relocated or plan.to_build:
         _forget_what_is_replaced(plan)
     _release_addresses(plan)
-    hetzner = stack.settings.hetzner()
-    for server in hetzner.all("servers"):  # No old node may meet the new cluster.
-        if server["name"] in plan.to_reinstall and server["status"] != "off":
-            hetzner.act("servers", server, "poweroff")
-            say(f"{server['name']} is powered off.")
+    power_off(stack.settings.hetzner(), plan.to_power_off_first, say)
 
 
 def _power_on(stack: Stack, names: Sequence[str]) -> None:

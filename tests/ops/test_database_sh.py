@@ -195,7 +195,8 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
         port = str(free.getsockname()[1])
     (tmp_path / "users").write_text(f'"{NAME}" ""\n')
     (tmp_path / "pgbouncer.ini").write_text(
-        f"[databases]\n* = host={server.address['PGHOST']}\n[pgbouncer]\npool_mode = transaction\n"
+        f"[databases]\n* = host={server.address['PGHOST']} port={server.address['PGPORT']}\n"
+        "[pgbouncer]\npool_mode = transaction\n"
         f"listen_addr = 127.0.0.1\nlisten_port = {port}\nunix_socket_dir =\nauth_type = trust\n"
         f"auth_file = {tmp_path}/users\nignore_startup_parameters = extra_float_digits\n"
     )

@@ -1,6 +1,7 @@
 """docs/trial.md, command by command, in a zone and a project that serve another production."""
 
 import re
+import secrets
 import shlex
 from pathlib import Path
 
@@ -34,6 +35,7 @@ def test_the_trial_works_and_leaves_production_as_it_was(
     with httpx.Client(base_url=zone, headers={"Authorization": f"Bearer {'c' * 40}"}) as cloudflare:
         for setting, value in (("ssl", "full"), ("min_tls_version", "1.1")):  # not our defaults
             cloudflare.patch(f"/settings/{setting}", json={"value": value}).raise_for_status()
+    shell = {"HOME": str(tmp_path), "PULUMI_CONFIG_PASSPHRASE": secrets.token_urlsafe(32)}
     before = accounts(operator)
     steps = re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", (ROOT / "docs/trial.md").read_text())
     with user.asking_all_the_time() as responses:
@@ -42,7 +44,7 @@ def test_the_trial_works_and_leaves_production_as_it_was(
                 operator.rehearsal("lose", "server", expected.partition(":")[0])
             words = shlex.split(re.sub("^ops", shlex.join(OPS), command))
             words += [] if {"init", "status", "config"} & {*words} else ["--yes"]
-            answer = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", HOME=str(tmp_path))
+            answer = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", **shell)
             print(f"$ {command}\n{answer.text[-2500:]}")
             assert (answer.code, expected in answer.text) == (int(is_lost), True)
     assert {status for _, status in responses} == {200}

@@ -97,7 +97,7 @@ def test_sold_out_server_type_is_named_with_alternatives(hetzner: Running) -> No
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
     (lack,) = check_plan.sold_out(wanted, types)
     assert "cx33 in nbg1 is unavailable for honeydue-4" in lack
-    assert "cx43 in nbg1 (15.99 a month)" in lack
+    assert "cx43 in nbg1 (18.99 a month)" in lack
     assert "cx32" not in lack, "it ends soon"
     pricing = client().call("GET", "/pricing")["pricing"]
     assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
@@ -117,7 +117,7 @@ def test_a_lost_server_has_no_price_because_up_does_not_create_it(
     state_has(monkeypatch, *(("hcloud:index/server:Server", {"name": name}) for name in NODES[1:]))
     with mock.patch.object(pulumi.log, "info") as info:
         check(keys_known=True)
-    assert "EUR 5.99 a month" in info.call_args.args[0]
+    assert "EUR 8.99 a month" in info.call_args.args[0]
 
 
 def test_new_keys_are_refused_when_the_cluster_exists(

@@ -249,6 +249,8 @@ with unittest.mock.patch("honeydue.release.begin.load_settings", side_effect={er
     runpy.run_path("__main__.py")
 """
     command = [sys.executable, "-c", script]
-    result = subprocess.run(command, cwd=MAIN.parent, capture_output=True, text=True, check=False)
+    result = subprocess.run(
+        command, cwd=MAIN.parent, env={}, capture_output=True, text=True, check=False
+    )
     assert result.returncode != 0
     assert ("Traceback" in result.stderr) == is_shown

@@ -40,6 +40,7 @@ CONFIG: Final[dict[str, Any]] = {
     "cloudflareToken": "sample-cloudflare-token".ljust(40, "0"),
     "preset": "honeydue",
     "protect": "true",
+    "alerts": "false",
     "services": yaml.safe_load(PRODUCTION.read_text())["config"]["honeydue:services"],
     "operator": {
         "apiCidrs": ["203.0.113.7/32"],

@@ -40,7 +40,7 @@ def test_a_row_gets_the_database_under_its_own_names_and_its_port_is_open() -> N
     values = settings.values_of(settings.services["cleanup"])
     url = urlsplit(values["URL"])
     assert [unquote(str(part)) for part in (url.username, url.password)] == ["me@db", PASSWORD]
-    assert values["URL"].endswith("@pg.vendor.net:5432/a%20b?pool=5&sslmode=verify-full")
+    assert "@pg.vendor.net:5432/a%20b?pool=5&sslmode=verify-full&sslrootcert=/" in values["URL"]
     assert values["ECTO"] == url._replace(scheme="ecto", query="ssl=true").geturl()
     assert (values["DB_NAME"], values["DB_PASS"]) == ("a b", PASSWORD)
     assert settings.egress_of(settings.services["cleanup"]) == [443, 587, 5432]

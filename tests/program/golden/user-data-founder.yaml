@@ -1,6 +1,9 @@
 #cloud-config
 disable_root: false
 ssh_pwauth: false
+allow_public_ssh_keys: false
+ssh_authorized_keys:
+- ssh-ed25519 AAAA operator
 packages:
 - curl
 - iptables
@@ -130,6 +133,8 @@ write_files:
     resolv-conf: /etc/rancher/k3s/resolv.conf
     protect-kernel-defaults: true
     kubelet-arg:
+    - image-gc-high-threshold=75
+    - image-gc-low-threshold=70
     - kube-reserved=cpu=750m,memory=2048Mi
     - system-reserved=cpu=250m,memory=256Mi
     - eviction-hard=memory.available<256Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%
