@@ -97,7 +97,16 @@ def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
             return httpx.Response(200, headers={"docker-content-digest": digest})
         if request.url.params.get("last"):
             return httpx.Response(200, json={"tags": ["18.10-alpine", "0.19.10", "8.9.1-alpine"]})
-        tags = ["18.9-alpine", "18.11", "19.0-alpine", "0.19.9", "8.10-alpine", "1.0.0", "latest"]
+        tags = [
+            "3.14.9-alpine",
+            "18.9-alpine",
+            "18.11",
+            "19.0-alpine",
+            "0.19.9",
+            "8.10-alpine",
+            "1.0.0",
+            "latest",
+        ]
         following = {"link": f'<{request.url.path}?last=latest>; rel="next"'}
         return httpx.Response(200, json={"tags": tags}, headers=following)
 
