@@ -18,7 +18,7 @@ class OpsError(RunError):
         self.fix = fix
 
 
-class NoAnswerError(OpsError):
+class UnreachableError(OpsError):
     """A vendor or the cluster gave no usable answer, however often it was asked."""
 
 

@@ -64,7 +64,7 @@ class _LazyGroup(TyperGroup):
         loaded = command(name)
         if not ctx.resilient_parsing:  # That is the shell's completion.
             import_module("ops.command").prepare_this_process()
-            ctx.with_resource(import_module("ops.terminal").showing_slow_answers())
+            ctx.with_resource(import_module("ops.terminal").showing_slow_requests())
             has_only_options = not rest or rest[0].startswith("-")
             if isinstance(loaded, TyperGroup) and has_only_options:
                 rest = rest if {*rest} & {*loaded.commands, *HELP} else ["list", *rest]

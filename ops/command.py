@@ -18,7 +18,7 @@ import typer
 from honeydue.clients.waiting import waiting_for
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import overrides
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from ops.terminal import confirmed, report
@@ -56,7 +56,7 @@ def check(stack: Stack) -> None:
 
 def check_this_machine(stack: Stack) -> None:
     """Checks the laptop without the backend, for a command that works while the backend is down."""
-    with suppress(NoAnswerError):
+    with suppress(UnreachableError):
         check(stack)
 
 

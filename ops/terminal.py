@@ -25,7 +25,7 @@ from rich.text import Text
 
 from honeydue.clients.durations import duration
 from honeydue.clients.log_lines import sanitize
-from honeydue.clients.urls import UrlAnswer
+from honeydue.clients.urls import UrlResult
 from honeydue.clients.waiting import Report, hiding_waits, showing_waits
 from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
@@ -111,7 +111,7 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
             live.stop()
 
 
-def showing_slow_answers() -> AbstractContextManager[None]:
+def showing_slow_requests() -> AbstractContextManager[None]:
     """Show whom the clients wait for. Plain lines go to standard error, so a pipe gets none."""
     return showing_waits(partial(waiting, print_line=note))
 
@@ -225,12 +225,12 @@ class Clock:
         say(f"{minutes:3}:{seconds:02}  {line}", color)
 
 
-def url_table(answers: Iterable[UrlAnswer]) -> str:
+def url_table(answers: Iterable[UrlResult]) -> str:
     return "\n".join(aligned([(answer.url, _url_result(answer)) for answer in answers]))
 
 
-def _url_result(answer: UrlAnswer) -> str:
+def _url_result(answer: UrlResult) -> str:
     text = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
     if answer.by_middleware:
         return f"{text}, by its middleware"
-    return paint(text, "red") if answer.wrong else text
+    return paint(text, "red") if answer.error else text

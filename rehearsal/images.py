@@ -83,7 +83,7 @@ def prepare(home: Home) -> None:
     make_checkout(EXAMPLE, app_folder(home))
     for name in PROGRAMS:
         if not (home.programs / name).exists():
-            pretended = PRETENDED.format(folder=shlex.quote(str(made_up(home))))
+            pretended = PRETENDED.format(folder=shlex.quote(str(fake_registry(home))))
             replace_file(home.programs / name, pretended, 0o755)
 
 
@@ -129,8 +129,8 @@ def app_folder(home: Home) -> Path:
     return home.root / "app"
 
 
-def made_up(home: Home) -> Path:
-    """The folder of rehearsal/registry/made_up.py."""
+def fake_registry(home: Home) -> Path:
+    """The folder of rehearsal/registry/fake.py."""
     return home.clouds / "images"
 
 

@@ -22,7 +22,7 @@ from typing import Final
 from werkzeug.wrappers import Request, Response
 
 from rehearsal.clouds.http import Listener
-from rehearsal.cluster.clients import Api, NoAnswer, Refused
+from rehearsal.cluster.clients import Api, Refused, Unreachable
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.home import replace_file
 from rehearsal.kubelet.addresses import Container, Kubelets, Program
@@ -84,7 +84,7 @@ class RedisPods:
         name, namespace, *_ = host.split(".")
         since, addresses = self._answers.get((kubelets, f"{name}.{namespace}"), (0.0, []))
         if time.monotonic() - since > DNS_SECONDS:
-            with contextlib.suppress(NoAnswer, Refused):
+            with contextlib.suppress(Unreachable, Refused):
                 where = f"/api/v1/namespaces/{namespace}/endpoints/{name}"
                 subsets = (api_of(self._datacenter, kubelets).get(where) or {}).get("subsets") or ()
                 ready = [entry["ip"] for subset in subsets for entry in subset.get("addresses", ())]
@@ -133,7 +133,7 @@ class RedisPods:
 
 
 def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
-    """Of a manager of that cluster. Raises NoAnswer."""
+    """Of a manager of that cluster. Raises Unreachable."""
     for node in datacenter.nodes():
         if (
             node.layout
@@ -142,7 +142,7 @@ def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
             and (api := node.api())
         ):
             return api
-    raise NoAnswer("no API server runs")
+    raise Unreachable("no API server runs")
 
 
 def _real(program: str) -> str:

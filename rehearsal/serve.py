@@ -1,4 +1,4 @@
-"""Where a rehearsal's stand-ins answer, and the process that serves them (rehearsal/standins.py).
+"""Where a rehearsal's stand-ins answer, and the process that serves them (rehearsal/fakes.py).
 
     place(home)            its ports and loopback addresses
     addresses(home)        the same as environment variables
@@ -217,7 +217,7 @@ def ensure_serving(home: Home) -> int:
     log = home.logs / "serve.log"
     with log.open("ab") as out:
         child = subprocess.Popen(
-            [sys.executable, "-m", "rehearsal.standins"],
+            [sys.executable, "-m", "rehearsal.fakes"],
             cwd=REPOSITORY,
             env=os.environ | GO_RUNTIME | {"HONEYDUE_REHEARSAL_HOME": str(home.root)},
             stdin=subprocess.DEVNULL,

@@ -23,7 +23,7 @@ from rehearsal.clouds.http import Listener
 from rehearsal.database import Postgres
 from rehearsal.home import Home
 from rehearsal.serve import DATABASE_PORT
-from rehearsal.traffic.way import edge_pair
+from rehearsal.traffic.routing import edge_pair
 from tests.settings import sample
 
 
@@ -99,7 +99,7 @@ def test_credentials_never_go_from_https_to_http(
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(pair.crt, pair.key)
     trust = partial(ssl.create_default_context, cafile=home.edge_ca)
-    monkeypatch.setattr(registry, "trusted_authorities", trust)
+    monkeypatch.setattr(registry, "trusted_cas", trust)
     challenge = {"WWW-Authenticate": 'Bearer realm="http://127.0.0.1:1/token",service="a"'}
     server = Listener(Response(status=401, headers=challenge), tls=tls).start()
     with pytest.raises(registry.InsecureLoginError):
@@ -122,7 +122,7 @@ def test_a_leftover_override_is_refused(name: str, monkeypatch: pytest.MonkeyPat
 def test_paths_match_whole_segments() -> None:
     settings = sample.settings(sample.config("services.admin.hosts", ["@/app"]))
     for path, service in {"/app": "admin", "/app/a": "admin", "/apple-app": "api"}.items():
-        assert services.row_of(settings.services, settings.dns.zone, path) == service
+        assert services.service_for(settings.services, settings.dns.zone, path) == service
 
 
 def test_an_unmanaged_zone_need_not_send_a_client_certificate() -> None:

@@ -19,7 +19,7 @@ from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArg
 from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.config import services
-from honeydue.config.services import IMAGE, Table
+from honeydue.config.services import IMAGE, Services
 from honeydue.config.settings import Settings
 from honeydue.config.versions import PYTHON_IMAGE
 from honeydue.images.images import Images
@@ -132,7 +132,7 @@ def _oldest_k3s(
     return pulumi.Output.unsecret(pulumi.Output.from_input(running).apply(oldest))
 
 
-def _foreign_images(table: Table) -> list[str]:
+def _foreign_images(table: Services) -> list[str]:
     """Every image that the table names itself, also as another container in a `patch`."""
     patches = json.dumps([service.patch for service in table.values()])
     named = {service.image for service in table.values() if service.image}

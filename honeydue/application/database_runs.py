@@ -25,7 +25,7 @@ from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import DATABASE
 
-BOOK: Final = "docs/book/14-the-data.md"
+BOOK: Final = "docs/book/14-backups-and-restores.md"
 START_SECONDS: Final = 120
 """How long the pod of a job may take to begin a step."""
 FIXES: Final = (

@@ -72,7 +72,7 @@ class Ingress(pulumi.ComponentResource):
             deleted_with=args.namespace.resource,
         )
         # A host goes to a row only when that row runs.
-        first = [*args.after, *(args.rows[route.row] for route in args.routes)]
+        first = [*args.after, *(args.rows[route.service_name] for route in args.routes)]
         tls = args.origin is not None
         if args.origin is not None:
             first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))
@@ -142,7 +142,7 @@ def spec(route: Route, *, tls: bool) -> networking.IngressSpecArgsDict:
     path: networking.HTTPIngressPathArgsDict = {
         "path": route.path,
         "path_type": "Prefix",
-        "backend": {"service": {"name": route.row, "port": {"name": "http"}}},
+        "backend": {"service": {"name": route.service_name, "port": {"name": "http"}}},
     }
     result: networking.IngressSpecArgsDict = {
         "rules": [{"host": route.host, "http": {"paths": [path]}}]

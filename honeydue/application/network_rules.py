@@ -22,7 +22,7 @@ from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE
 from honeydue.config import networks, services
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import RUN, Table
+from honeydue.config.services import RUN, Services
 from honeydue.config.settings import Settings
 from honeydue.kubernetes.manifests import DATABASE
 
@@ -108,7 +108,7 @@ def _outgoing(settings: Settings) -> Iterator[tuple[str, str, Policy]]:
         yield "ports", _EVERYBODY, {"pod_selector": {}, "policy_types": ["Egress"], "egress": rules}
 
 
-def _from_traefik(table: Table) -> Iterator[tuple[str, str, Policy]]:
+def _from_traefik(table: Services) -> Iterator[tuple[str, str, Policy]]:
     # Traefik by its addresses, as policies cannot select pods in the host's network: the node's
     # private one (what host-gw or a masquerading kube-proxy would show) and flannel's.
     flannel: list[Peer] = [{"ip_block": {"cidr": cidr}} for cidr in flannel_addresses()]
@@ -118,7 +118,7 @@ def _from_traefik(table: Table) -> Iterator[tuple[str, str, Policy]]:
         yield "traefik", _EVERYBODY, _ingress(asked, [_NODES, *flannel])
 
 
-def _from_rows(table: Table) -> Iterator[tuple[str, str, Policy]]:
+def _from_rows(table: Services) -> Iterator[tuple[str, str, Policy]]:
     calls = {pod.name: pod.calls for pod in services.with_pre_deploy_jobs(table) if pod.calls}
     if services.has_redis(table):  # A new pod replicates the old one, and then the other way round.
         calls[REDIS.name] = (REDIS.name,)

@@ -17,8 +17,8 @@ from pydantic.alias_generators import to_snake
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.kubernetes import NAME, PULL_SECRET
 from honeydue.config.database import CA_PATH
+from honeydue.config.service_parsing import in_order
 from honeydue.config.services import Service
-from honeydue.config.table import in_order
 from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, SERVING, TOLERATIONS
@@ -59,7 +59,7 @@ def pod_spec(
 ) -> core.PodSpecArgsDict:
     """With the row's `patch`."""
     mounts = [*_writable(service), *_files(service, configuration)]
-    is_pre_deploy = service.name != service.row
+    is_pre_deploy = service.name != service.service_name
     pod: core.PodSpecArgsDict = {
         "automount_service_account_token": service.reads_pods,
         "enable_service_links": False,  # else API_PORT=tcp://… and the like would be set
@@ -74,7 +74,7 @@ def pod_spec(
     if callees := sorted({*service.calls} - {service.name}):
         pod["init_containers"] = [_wait_for(callees)]
     if service.reads_pods:
-        pod["service_account_name"] = f"{service.row}-reads-pods"
+        pod["service_account_name"] = f"{service.service_name}-reads-pods"
     if service.schedule or is_pre_deploy:
         pod["restart_policy"] = "Never"
     else:  # A job is not started again elsewhere, so it waits for a node that may come back.
@@ -94,7 +94,7 @@ def _container(
     mounts: Sequence[Mount],
 ) -> core.ContainerArgsDict:
     container: core.ContainerArgsDict = {
-        "name": service.row,
+        "name": service.service_name,
         "image": image,
         "image_pull_policy": "IfNotPresent",  # a digest is the same for ever
         "resources": manifests.resources(cpu=service.cpu, memory=service.memory),

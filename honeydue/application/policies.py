@@ -9,7 +9,7 @@ from pulumi_kubernetes.policy import v1 as policy
 from honeydue.application.network_rules import network_policies
 from honeydue.clients.kubernetes import NAME
 from honeydue.config import services
-from honeydue.config.services import Table
+from honeydue.config.services import Services
 from honeydue.config.settings import Settings
 from honeydue.kubernetes.manifests import DATABASE, metadata
 from honeydue.kubernetes.namespace import Namespace
@@ -38,7 +38,7 @@ class Policies(pulumi.ComponentResource):
         self.register_outputs({})
 
 
-def disruption_budgets(table: Table) -> dict[str, policy.PodDisruptionBudgetSpecArgsDict]:
+def disruption_budgets(table: Services) -> dict[str, policy.PodDisruptionBudgetSpecArgsDict]:
     """Workload → spec of its PodDisruptionBudget.
 
     `maxUnavailable` stays right when the number of replicas changes. A drain may take a singleton,

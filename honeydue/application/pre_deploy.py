@@ -30,7 +30,7 @@ HINT_SECONDS: Final = 20
 
 def run(cluster: Cluster, service: Service, report: Report) -> None:
     """Run it to its end. No other `preDeploy` may be running. Raises OpsError."""
-    title = f"preDeploy of {service.row}"
+    title = f"preDeploy of {service.service_name}"
     report(f"{title} runs")
     for old in jobs.pre_deploy_jobs(cluster):
         if label(old) == service.name:

@@ -37,7 +37,7 @@ from honeydue.clients.objects import (
 from honeydue.clients.waiting import Report
 from honeydue.config.hashing import content_hash
 from honeydue.config.services import Service
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 
 SPEC_HASH: Final = "honeydue.com/spec-hash"
 """The annotation by which a workload is recognized as the declared one."""
@@ -118,7 +118,7 @@ def observed(cluster: Cluster, name: str, report: Report) -> Deployment:
     """Return the Deployment as soon as its status is about its newest spec. Raises OpsError."""
     began = time.monotonic()
     while (waited := time.monotonic() - began) < SILENCE_SECONDS:
-        with suppress(NoAnswerError):
+        with suppress(UnreachableError):
             live = cluster.find(Deployment, name)
             if not live:
                 raise OpsError(f"somebody has deleted {name} during its rollout", "pulumi up")
@@ -221,7 +221,7 @@ def wait(
     while not until(live):
         progress.setdefault(_counts(live), time.monotonic())
         check()
-        with suppress(NoAnswerError):
+        with suppress(UnreachableError):
             new_pods.check(live)
         if time.monotonic() - max(progress.values()) > timeout:
             raise new_pods.error(f"its rollout has made no progress for {timeout} seconds")

@@ -58,9 +58,9 @@ class Middlewares:
         self.chains = {}
         for route, chain in middlewares.chains(table).items():
             if chain == [middlewares.NO_OP]:
-                setting = f"honeydue:services.{route.row}.middlewares"
-                self._entries.append((route.row, chain[0], setting))
-            self.chains[route] = tuple(_name(route.row, entry) for entry in chain)
+                setting = f"honeydue:services.{route.service_name}.middlewares"
+                self._entries.append((route.service_name, chain[0], setting))
+            self.chains[route] = tuple(_name(route.service_name, entry) for entry in chain)
 
     def load(self, rows: Mapping[str, pulumi.Input[pulumi.Resource]]) -> After:
         """Declare the remaining middlewares that name no row, or one of these.

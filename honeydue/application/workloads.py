@@ -83,7 +83,7 @@ class Workloads(pulumi.ComponentResource):
 
     def _start(self, service: Service, after: After) -> pulumi.Input[pulumi.Resource]:
         steps = self._args.steps
-        if service.name != service.row:
+        if service.name != service.service_name:
             return steps.migrate(service, after)
         if self._replicas(service):
             after = [*after, steps.prepare_rollout(service, after)]
@@ -100,13 +100,13 @@ class Workloads(pulumi.ComponentResource):
         )
 
     def _image(self, service: Service) -> pulumi.Input[str]:
-        return service.image or self._args.images.images[service.image_row]
+        return service.image or self._args.images.images[service.image_service]
 
     def _pod(self, service: Service) -> core.PodTemplateSpecArgsDict:
         spec = pod_spec(service, self._image(service), self._args.configuration.of(service))
         about: ObjectMetaArgsDict = {"labels": labels(service.name)}
         if service.calls:  # Else kubectl names the init container in each `logs` and `exec`.
-            about["annotations"] = {DEFAULT_CONTAINER: service.row}
+            about["annotations"] = {DEFAULT_CONTAINER: service.service_name}
         return {"metadata": about, "spec": spec}
 
     def _metadata(self, service: Service, spec: Mapping[str, Any]) -> ObjectMetaArgsDict:
@@ -116,7 +116,7 @@ class Workloads(pulumi.ComponentResource):
         if "replicas" in spec:
             steps = self._args.steps
             annotations |= steps.revision_annotation(service.name, annotations[SPEC_HASH])
-        if build := self._args.settings.builds.get(service.image_row):
+        if build := self._args.settings.builds.get(service.image_service):
             annotations[TAG_ANNOTATION] = str(build.commit)
         about = metadata(service.name, self._args.namespace.namespace, service.name)
         return {**about, "annotations": annotations}

@@ -8,7 +8,7 @@ from typing import Any, Final, NotRequired, TypedDict
 
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
-from honeydue.errors import NoAnswerError, OpsError, RefusedError
+from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 CONSOLE: Final = "https://dash.cloudflare.com"
 TOKENS: Final = f"{CONSOLE}/profile/api-tokens"
@@ -22,7 +22,7 @@ PERMISSIONS: Final = {
 }
 """A word of a request's path → the permission that the token needs for it."""
 
-MADE_BY: Final = ", made by Pulumi stack "
+CREATED_BY: Final = ", made by Pulumi stack "
 """Stands in the comment of each of our records, between the node's name and the stack's."""
 
 
@@ -40,12 +40,12 @@ class Record(TypedDict):
 
 def is_ours(record: Record) -> bool:
     """True for a record that a stack of this program has made."""
-    return MADE_BY in (record.get("comment") or "")
+    return CREATED_BY in (record.get("comment") or "")
 
 
 def node_of_record(record: Mapping[str, Any]) -> str:
     """Return the node that one of our records points to."""
-    return str(record.get("comment")).partition(MADE_BY)[0]
+    return str(record.get("comment")).partition(CREATED_BY)[0]
 
 
 def public_name(record: Mapping[str, Any]) -> str:
@@ -63,7 +63,7 @@ def is_parked(record: Mapping[str, Any]) -> bool:
 
 
 class Cloudflare:
-    """All methods raise RefusedError or NoAnswerError. `{zone}` in a path becomes the zone's id."""
+    """All methods raise RefusedError or UnreachableError. `{zone}` in a path becomes the zone's id."""
 
     def __init__(self, token: str, zone_id: str = "", *, optional: bool = False) -> None:
         """`optional`: the caller can do without an answer, so it asks once and waits briefly."""
@@ -124,19 +124,19 @@ class Cloudflare:
         except self._errors as error:
             raise _explain(error, method, path) from None
         if not isinstance(answer, dict):
-            raise NoAnswerError("another server answers for Cloudflare", "check your network")
+            raise UnreachableError("another server answers for Cloudflare", "check your network")
         return answer
 
 
 def _explain(error: Any, method: str, path: str) -> OpsError:
     status = getattr(error, "status_code", 0)
     if not status:
-        return NoAnswerError("Cloudflare does not answer", "check your network, then try again")
+        return UnreachableError("Cloudflare does not answer", "check your network, then try again")
     what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {_message(error)}"
     if status == 429:
-        return NoAnswerError(what, "try again in five minutes")
+        return UnreachableError(what, "try again in five minutes")
     if status >= 500:
-        return NoAnswerError(what, "try again later: https://www.cloudflarestatus.com")
+        return UnreachableError(what, "try again later: https://www.cloudflarestatus.com")
     if status in (401, 403):  # an unknown token and a missing permission get the same answer
         needed = next(PERMISSIONS[word] for word in PERMISSIONS if word in path)
         fix = (

@@ -28,8 +28,8 @@ from honeydue.clients.kubernetes import (
     HANDS_OVER,
     SYSTEM,
     TRAEFIK_PODS,
-    Answer,
     Kubernetes,
+    Response,
     path,
 )
 from honeydue.clients.objects import (
@@ -44,7 +44,7 @@ from honeydue.clients.objects import (
 )
 from honeydue.clients.waiting import Report, no_report, wait_until, waiting_for
 from honeydue.config.timeouts import GRACE_SECONDS
-from honeydue.errors import NoAnswerError, NodeError
+from honeydue.errors import NodeError, UnreachableError
 
 ETCD: Final = "node-role.kubernetes.io/etcd"
 """The label of a manager."""
@@ -94,7 +94,7 @@ def _majority_problem(others: Sequence[Node], members: int) -> str:
     return f"etcd would have no majority without it. {'; '.join(unhealthy) or 'It has two members'}"
 
 
-def _problem(node: core_v1.Node, readyz: Answer | None) -> str:
+def _problem(node: core_v1.Node, readyz: Response | None) -> str:
     """`readyz`: what a manager's own API server says. The cluster itself notices only after 40 s
     that a node is gone, and never that it has no vote any more."""
     if readyz is not None:
@@ -107,7 +107,7 @@ def _problem(node: core_v1.Node, readyz: Answer | None) -> str:
     return "" if is_true(node, "Ready") else "it is not Ready"
 
 
-def _describe(node: core_v1.Node, readyz: Answer | None) -> Node:
+def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
     """`readyz` is None for an agent."""
     system = (node.status or NodeStatus()).nodeInfo
     described = Node(
@@ -133,7 +133,7 @@ class Cluster(Kubernetes):
     @waiting_for("the nodes")
     def nodes(self) -> dict[str, Node]:
         """Every node that the cluster knows, and members of etcd without one. Raises
-        NoAnswerError."""
+        UnreachableError."""
         listed = self.all(core_v1.Node)
         # All at once: one that is gone is waited for until the time-out.
         with ThreadPoolExecutor(len(listed) or 1) as pool:
@@ -148,7 +148,7 @@ class Cluster(Kubernetes):
         """The reasons why `up` still has to wait for these nodes."""
         try:
             nodes = self.nodes()
-        except NoAnswerError as error:
+        except UnreachableError as error:
             return [error.what]
         unknown = "the cluster does not know it yet"
         problems = {name: nodes[name].problem if name in nodes else unknown for name in names}
@@ -281,7 +281,7 @@ class Cluster(Kubernetes):
         ]
         return {member["name"].rpartition("-")[0]: member for member in named}
 
-    def _ask_etcd(self) -> Answer:
+    def _ask_etcd(self) -> Response:
         """Ask K3s's own page about etcd, which no certificate opens."""
         password = self.config["users"][0]["user"].get("password", "")
         return self.try_request("GET", "/db/info", auth=("server", password))
@@ -292,14 +292,14 @@ class Cluster(Kubernetes):
     def _traefik_pods(self, node: str) -> list[Pod]:
         return self._pods(node, TRAEFIK_PODS)
 
-    def _readiness(self, node: core_v1.Node) -> Answer | None:
+    def _readiness(self, node: core_v1.Node) -> Response | None:
         """Ask a manager's own API server. Return None for an agent."""
         if ETCD not in (metadata(node).labels or {}):
             return None
         for address in (node.status or NodeStatus()).addresses or ():
             if address.type == "ExternalIP":
                 return self.try_server(f"https://{address.address}:6443", "/readyz?verbose")
-        return Answer(0, "it has no address yet")
+        return Response(0, "it has no address yet")
 
 
 def _matching_or_empty(pattern: str, text: str) -> str:

@@ -12,7 +12,7 @@ import hcloud
 
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
-from honeydue.errors import NoAnswerError, OpsError, RefusedError
+from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 URL: Final = "https://api.hetzner.cloud/v1"
 CONSOLE: Final = "https://console.hetzner.cloud"
@@ -41,7 +41,7 @@ Resource = Mapping[str, Any]
 
 
 class Hetzner:
-    """All methods raise RefusedError or NoAnswerError."""
+    """All methods raise RefusedError or UnreachableError."""
 
     def __init__(self, token: str, *, optional: bool = False) -> None:
         """`optional`: the caller can do without an answer, so it asks once and waits briefly."""
@@ -93,7 +93,7 @@ class Hetzner:
             done = self.call("GET", f"/actions/{done['id']}")["action"]
         if done["status"] != "success":
             why = (done.get("error") or {}).get("message", "no end in sight")
-            raise NoAnswerError(f"Hetzner did not {what}: {why}", "run the same again")
+            raise UnreachableError(f"Hetzner did not {what}: {why}", "run the same again")
 
     def protect(self, kind: str, resource: Resource, *, on: bool) -> None:
         """Sets the delete protection, and a server's rebuild protection: both must be equal."""
@@ -125,8 +125,8 @@ def _may_repeat(method: str, code: object) -> bool:
 
 def _explain(error: Exception, request: str) -> OpsError:
     if not isinstance(error, hcloud.APIException):
-        return NoAnswerError(f"Hetzner does not answer {request}", "check your network")
+        return UnreachableError(f"Hetzner does not answer {request}", "check your network")
     if not isinstance(error.code, str):  # a proxy has answered
-        return NoAnswerError(f"Hetzner answers {request} with HTTP {error.code}", _LATER)
+        return UnreachableError(f"Hetzner answers {request} with HTTP {error.code}", _LATER)
     what = f"Hetzner refuses {request}: {error.message} ({error.code})"
     return RefusedError(what, FIXES.get(error.code, "correct that, then try again"), error.code)

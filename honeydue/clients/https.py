@@ -15,7 +15,7 @@ HEADERS: Final = {"User-Agent": "honeydue-infrastructure"}
 
 
 @cache
-def trusted_authorities() -> ssl.SSLContext:
+def trusted_cas() -> ssl.SSLContext:
     """For `verify=`. Without it, httpx reads them anew for each client, which takes 50 ms."""
     return httpx.create_ssl_context()
 

@@ -26,7 +26,7 @@ from lightkube.types import PatchType
 
 from honeydue.clients.managers import Failover, cause_of, message_in, tls_context
 from honeydue.clients.waiting import waiting_for
-from honeydue.errors import NoAnswerError, OpsError, RefusedError
+from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 NAMESPACE: Final = "honeydue"
 SYSTEM: Final = "kube-system"
@@ -65,7 +65,7 @@ Manifest = dict[str, Any]
 
 
 @dataclass(frozen=True)
-class Answer:
+class Response:
     """`status` is HTTP's; 0 without an answer, and then `text` says why."""
 
     status: int
@@ -89,7 +89,7 @@ def path(kind: type[Resource], name: str = "", namespace: str = NAMESPACE) -> st
 
 
 class Kubernetes:
-    """Methods raise NoAnswerError when no manager answers, and RefusedError for a refusal."""
+    """Methods raise UnreachableError when no manager answers, and RefusedError for a refusal."""
 
     def __init__(self, kubeconfig: str, transport: httpx2.BaseTransport | None = None) -> None:
         self.config = yaml.safe_load(kubeconfig)
@@ -114,9 +114,9 @@ class Kubernetes:
         )
 
     @property
-    def answering(self) -> str:
+    def current_manager(self) -> str:
         """The name of the manager that has answered last."""
-        return self._failover.answering
+        return self._failover.current_manager
 
     def all(
         self,
@@ -178,22 +178,22 @@ class Kubernetes:
     def lines(self, where: str, *, silence: float) -> Iterator[bytes]:
         """Yield the lines of an answer as they arrive.
 
-        Raises NoAnswerError when it breaks off, or when nothing has come for `silence` seconds.
+        Raises UnreachableError when it breaks off, or when nothing has come for `silence` seconds.
         The next request then asks another manager first.
         """
-        name = self.answering
+        name = self.current_manager
         timeout = httpx2.Timeout(TIMEOUT, read=silence)
         try:
             with self._one.stream("GET", self.servers[name] + where, timeout=timeout) as response:
                 if not response.is_success:
                     response.read()
-                    failure = NoAnswerError if response.status_code >= 429 else OpsError
+                    failure = UnreachableError if response.status_code >= 429 else OpsError
                     raise failure(_message(_answer(response)), "ops status")
                 yield from _split_lines(response.iter_bytes())
         except httpx2.TransportError as error:
-            if name == self.answering:
+            if name == self.current_manager:
                 self._failover.prefer_another()
-            raise NoAnswerError(f"{name}: {cause_of(error)}", "ops status") from None
+            raise UnreachableError(f"{name}: {cause_of(error)}", "ops status") from None
 
     def text(self, where: str) -> str:
         """Return a page, or "" instead of an error."""
@@ -202,18 +202,18 @@ class Kubernetes:
 
     def request(
         self, method: str, where: str, body: Any = None, *, also_ok: Collection[int] = ()
-    ) -> Answer:
+    ) -> Response:
         """Send a request that has to succeed, or to get one of the statuses `also_ok`."""
         answer = self.try_request(method, where, body)
         if answer.ok or answer.status in also_ok:
             return answer
         if not answer.status:
-            raise NoAnswerError(answer.text, "ops status")
+            raise UnreachableError(answer.text, "ops status")
         raise _refusal(method, where, answer)
 
     def try_request(
         self, method: str, where: str, body: Any = None, auth: tuple[str, str] | None = None
-    ) -> Answer:
+    ) -> Response:
         """Send a request, and raise nothing."""
         try:
             response = self._any.request(
@@ -223,21 +223,21 @@ class Kubernetes:
                 headers={"Content-Type": _PATCHES.get(method, "application/json")},
                 auth=auth,
             )
-        except NoAnswerError as error:
-            return Answer(0, error.what)
+        except UnreachableError as error:
+            return Response(0, error.what)
         return _answer(response)
 
     @waiting_for("the cluster")
-    def try_server(self, server: str, where: str) -> Answer:
+    def try_server(self, server: str, where: str) -> Response:
         """Get a page of the API server with this URL, and raise nothing."""
         try:
             return _answer(self._one.get(server + where))
         except httpx2.TransportError as error:
-            return Answer(0, cause_of(error))
+            return Response(0, cause_of(error))
 
 
-def _answer(response: httpx2.Response) -> Answer:
-    return Answer(response.status_code, response.text)
+def _answer(response: httpx2.Response) -> Response:
+    return Response(response.status_code, response.text)
 
 
 def _split_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
@@ -260,12 +260,12 @@ def _explaining_refusals() -> Iterator[None]:
         ) from None
 
 
-def _refusal(method: str, where: str, answer: Answer) -> RefusedError:
+def _refusal(method: str, where: str, answer: Response) -> RefusedError:
     what = f"the cluster refuses {method} {where}: {_message(answer)}"
     return RefusedError(what, "ops status", str(answer.status))
 
 
-def _message(answer: Answer) -> str:
+def _message(answer: Response) -> str:
     return message_in(answer.text) or str(answer.status)
 
 

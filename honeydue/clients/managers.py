@@ -12,22 +12,22 @@ from collections.abc import Mapping
 import httpx2
 
 from honeydue.clients.waiting import waiting_for
-from honeydue.errors import NoAnswerError
+from honeydue.errors import UnreachableError
 
 
 class Failover(httpx2.BaseTransport):
-    """Sends each request to the first manager that can answer it. Raises NoAnswerError."""
+    """Sends each request to the first manager that can answer it. Raises UnreachableError."""
 
     def __init__(self, servers: Mapping[str, str], transport: httpx2.BaseTransport) -> None:
         self._servers = servers
         self._transport = transport
-        self.answering = next(iter(servers))
+        self.current_manager = next(iter(servers))
         """The manager that has answered last, and is asked first."""
 
     @waiting_for("the cluster")
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
         problems = []
-        for name in sorted(self._servers, key=lambda manager: manager != self.answering):
+        for name in sorted(self._servers, key=lambda manager: manager != self.current_manager):
             try:
                 response = self._transport.handle_request(_to(self._servers[name], request))
                 response.read()
@@ -35,15 +35,15 @@ class Failover(httpx2.BaseTransport):
                 problems.append(f"{name}: {cause_of(error)}")
                 continue
             if _is_usable(request, response):
-                self.answering = name
+                self.current_manager = name
                 return response
             problems.append(f"{name}: {response.status_code} {message_in(response.text)}".rstrip())
-        raise NoAnswerError(f"no API server answers ({'; '.join(problems)})", "ops status")
+        raise UnreachableError(f"no API server answers ({'; '.join(problems)})", "ops status")
 
     def prefer_another(self) -> None:
         """Ask another manager first from now on."""
         names = [*self._servers]
-        self.answering = names[names.index(self.answering) - 1]
+        self.current_manager = names[names.index(self.current_manager) - 1]
 
 
 def _to(server: str, request: httpx2.Request) -> httpx2.Request:

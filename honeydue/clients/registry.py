@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import httpx
 
-from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
+from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_cas
 from honeydue.clients.waiting import waiting_for
 
 if TYPE_CHECKING:  # A build does not need the settings, which are slow to import.
@@ -91,7 +91,7 @@ class Credentials:
         host = "registry-1.docker.io" if self.server == "docker.io" else self.server
         url = os.environ.get("HONEYDUE_REGISTRY", f"https://{host}") + path
         headers = {**HEADERS, "Accept": ", ".join((*_MANIFESTS, "application/json"))}
-        client = httpx.Client(headers=headers, timeout=self.timeout, verify=trusted_authorities())
+        client = httpx.Client(headers=headers, timeout=self.timeout, verify=trusted_cas())
         try:
             with client:
                 answer = client.request(method, url)

@@ -12,7 +12,7 @@ from honeydue import health
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAMESPACE, SYSTEM, TRAEFIK_PODS, path
 from honeydue.clients.objects import is_true, name_of
-from honeydue.config.services import Table, row_of
+from honeydue.config.services import Services, service_for
 from honeydue.health import Request
 
 MOST: Final = 10_000
@@ -43,12 +43,12 @@ def served_by(pods: Iterable[Pod], logged: Iterable[Request]) -> list[Request]:
     return health.served_by([pod.to_dict() for pod in pods], logged)
 
 
-def by_row(logged: Iterable[Request], table: Table) -> dict[str, list[Request]]:
+def by_service(logged: Iterable[Request], table: Services) -> dict[str, list[Request]]:
     """Each row with a host → its requests, also those that Traefik has answered in its place."""
     rows: dict[str, list[Request]] = {name: [] for name in table if table[name].hosts}
     backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in rows}
     for request in logged:
-        if row := backends.get(request.backend) or row_of(table, request.host, request.path):
+        if row := backends.get(request.backend) or service_for(table, request.host, request.path):
             rows[row].append(request)
     return rows
 

@@ -18,34 +18,34 @@ from typing import Final
 import httpx
 
 from honeydue import health
-from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_authorities
+from honeydue.clients.https import HEADERS, stopped_by_cloudflare, trusted_cas
 from honeydue.clients.waiting import waiting_for
 
 TIMEOUT_SECONDS: Final = 30.0
 """How long DNS, Cloudflare and Traefik may lag behind a rollout."""
 _PAUSE: Final = 3.0
-ANSWER_SECONDS: Final = 10
+RESPONSE_SECONDS: Final = 10
 
 
 @dataclass(frozen=True)
 class UrlCheck:
     """A URL of a row. `expected`: the statuses that its middlewares are meant to cause."""
 
-    row: str
+    service_name: str
     url: str
     expected: Collection[int] = ()
     needs_a_password: bool = False
 
 
 @dataclass(frozen=True)
-class UrlAnswer:
-    """The result of one GET. `wrong`: why it counts as an error, or ""."""
+class UrlResult:
+    """The result of one GET. `error`: why it counts as an error, or ""."""
 
-    row: str
+    service_name: str
     url: str
     status: int  # 0 without an answer
     seconds: float
-    wrong: str = ""
+    error: str = ""
     blocked: str = ""
     """Why Cloudflare has stopped this request. That says nothing about production."""
     by_middleware: bool = False  # then its status is meant
@@ -58,27 +58,27 @@ class UrlAnswer:
 
 
 @waiting_for("the public URLs")
-def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlAnswer]:
+def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlResult]:
     """Ask all at once. One that fails is asked again, for at most `timeout` seconds."""
     limit = time.monotonic() + timeout
 
-    def ask_until_well(one: UrlCheck) -> UrlAnswer:
-        while (answer := _ask(one)).wrong and time.monotonic() < limit:
+    def ask_until_well(one: UrlCheck) -> UrlResult:
+        while (answer := _ask(one)).error and time.monotonic() < limit:
             time.sleep(_PAUSE)
         return answer
 
     with ThreadPoolExecutor(len(checks) or 1) as pool:
-        return sorted(pool.map(ask_until_well, checks), key=lambda answer: answer.row)
+        return sorted(pool.map(ask_until_well, checks), key=lambda answer: answer.service_name)
 
 
 def client() -> httpx.Client:
     """Follows redirects, and connects by IPv4."""
     return httpx.Client(
-        transport=_Transport(), headers=HEADERS, timeout=ANSWER_SECONDS, follow_redirects=True
+        transport=_Transport(), headers=HEADERS, timeout=RESPONSE_SECONDS, follow_redirects=True
     )
 
 
-def _ask(one: UrlCheck) -> UrlAnswer:
+def _ask(one: UrlCheck) -> UrlResult:
     began = time.monotonic()
     responses: list[httpx.Response] = []
     try:
@@ -89,14 +89,16 @@ def _ask(one: UrlCheck) -> UrlAnswer:
         is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
         connected = bool(responses) or not is_unreachable
         cause = _cause(error, is_redirected=bool(responses))
-        return UrlAnswer(one.row, one.url, 0, time.monotonic() - began, cause, connected=connected)
-    answer = UrlAnswer(one.row, one.url, response.status_code, time.monotonic() - began)
+        return UrlResult(
+            one.service_name, one.url, 0, time.monotonic() - began, cause, connected=connected
+        )
+    answer = UrlResult(one.service_name, one.url, response.status_code, time.monotonic() - began)
     first = responses[0].status_code
     if blocked := stopped_by_cloudflare(response):
         return replace(answer, blocked=blocked)
-    wrong = health.url_failure(first, answer.status, one.expected, one.needs_a_password)
-    if wrong or response.is_success:
-        return replace(answer, wrong=wrong)
+    failure = health.url_failure(first, answer.status, one.expected, one.needs_a_password)
+    if failure or response.is_success:
+        return replace(answer, error=failure)
     return replace(answer, status=first, by_middleware=True)
 
 
@@ -104,7 +106,7 @@ def _cause(error: httpx.HTTPError, *, is_redirected: bool) -> str:
     if isinstance(error, httpx.TooManyRedirects):
         return "its redirects go in a loop"
     if isinstance(error, httpx.ReadTimeout):
-        return f"it hangs: no answer came within {ANSWER_SECONDS} seconds"
+        return f"it hangs: no answer came within {RESPONSE_SECONDS} seconds"
     cause = str(error) or "no answer"
     return f"it leads to {error.request.url.host}: {cause}" if is_redirected else cause
 
@@ -114,7 +116,7 @@ class _Transport(httpx.HTTPTransport):
 
     def __init__(self) -> None:
         self._edge, _, authority = os.environ.get("HONEYDUE_EDGE", "").partition(",")
-        trust = ssl.create_default_context(cafile=authority) if authority else trusted_authorities()
+        trust = ssl.create_default_context(cafile=authority) if authority else trusted_cas()
         super().__init__(verify=trust, local_address="0.0.0.0")
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:

@@ -13,7 +13,7 @@ from typing import Any
 import pulumi
 
 from honeydue.clients import state
-from honeydue.clients.cloudflare import CONSOLE, MADE_BY, Cloudflare, Record
+from honeydue.clients.cloudflare import CONSOLE, CREATED_BY, Cloudflare, Record
 from honeydue.config import stacks
 from honeydue.config.dns import DnsSettings
 from honeydue.errors import OpsError
@@ -99,5 +99,5 @@ def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
 
 def _owner(record: Record) -> tuple[str, str] | None:
     """The cluster and the stack that made the record. None when this program did not."""
-    match = re.fullmatch(rf"(.+)-\d+{MADE_BY}(.+)", record.get("comment") or "")
+    match = re.fullmatch(rf"(.+)-\d+{CREATED_BY}(.+)", record.get("comment") or "")
     return (match[1], match[2]) if match else None

@@ -13,7 +13,7 @@ import pulumi
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, is_ours
 from honeydue.config.mode import is_rollback
-from honeydue.errors import NoAnswerError, OpsError, RefusedError
+from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 LEFT: Final = "exists at Cloudflare already, probably from an interrupted run\n  fix: ops repair"
 
@@ -119,5 +119,5 @@ def _ask(zone: ZoneAccess, path: str) -> tuple[Any, str]:
     except RefusedError as error:
         lacks = f"needs one more permission of the Cloudflare token\n  fix: {error.fix}"
         return None, lacks if error.code == "forbidden" else ""
-    except NoAnswerError:
+    except UnreachableError:
         return None, ""

@@ -18,7 +18,7 @@ import httpx
 import pulumi
 
 from honeydue.clients import state
-from honeydue.clients.https import HEADERS, trusted_authorities
+from honeydue.clients.https import HEADERS, trusted_cas
 from honeydue.config.mode import is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 
@@ -120,9 +120,7 @@ def _last_known() -> list[str]:
 def published() -> list[str]:
     """Needs no token. Importing Cloudflare's client for this would slow every preview."""
     url = f"{os.environ.get('CLOUDFLARE_BASE_URL', API).rstrip('/')}/ips"
-    response = httpx.get(
-        url, headers=HEADERS, timeout=OPTIONAL_SECONDS, verify=trusted_authorities()
-    )
+    response = httpx.get(url, headers=HEADERS, timeout=OPTIONAL_SECONDS, verify=trusted_cas())
     response.raise_for_status()
     result = response.json()["result"]
     return [*result["ipv4_cidrs"], *result["ipv6_cidrs"]]

@@ -9,7 +9,7 @@ import pulumi
 import pulumi_cloudflare as cloudflare
 
 from honeydue.clients import state
-from honeydue.clients.cloudflare import MADE_BY
+from honeydue.clients.cloudflare import CREATED_BY
 from honeydue.config.mode import is_rollback
 from honeydue.hetzner.addresses import NodeAddress
 
@@ -61,7 +61,7 @@ class Dns(pulumi.ComponentResource):
                         content=content,
                         proxied=True,  # the nodes' firewall lets only Cloudflare in
                         ttl=1,  # "automatic", the only value that a proxied record may have
-                        comment=f"{node.name}{MADE_BY}{args.stack}",
+                        comment=f"{node.name}{CREATED_BY}{args.stack}",
                         opts=pulumi.ResourceOptions(
                             parent=self,
                             depends_on=after,

@@ -5,15 +5,15 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from honeydue.config import preset, services, table, variables
+from honeydue.config import preset, service_parsing, services, variables
 from honeydue.config.base import REMOVE, Advice, Error
 from honeydue.config.database import PARTS
 from honeydue.config.dns import DnsSettings
-from honeydue.config.services import Service, Table
+from honeydue.config.services import Service, Services
 from honeydue.config.settings import Settings
 
 
-def admin_host_errors(dns: DnsSettings, rows: Table) -> Iterator[Error]:
+def admin_host_errors(dns: DnsSettings, rows: Services) -> Iterator[Error]:
     """A misspelt host would leave the panel open."""
     place = ("dns", "adminHosts")
     if dns.admin_emails and not dns.admin_hosts:
@@ -26,7 +26,7 @@ def admin_host_errors(dns: DnsSettings, rows: Table) -> Iterator[Error]:
 
 
 def variable_errors(
-    section: str, values: Mapping[str, object], rows: Table, inherited: str
+    section: str, values: Mapping[str, object], rows: Services, inherited: str
 ) -> list[Error]:
     """Check `environment` or `secrets`. `inherited`: the value of honeydue:inherited."""
     errors = [*variables.errors(values, rows)]
@@ -67,7 +67,11 @@ def _variables_said_twice(settings: Settings) -> Iterator[Error]:
     for pod in settings.services.values():
         for name in pod.database.keys() & others:
             place = ("secrets" if name in settings.secrets else "environment", name)
-            yield place, f"is said already: {pod.row} gets it from honeydue:database", REMOVE
+            yield (
+                place,
+                f"is said already: {pod.service_name} gets it from honeydue:database",
+                REMOVE,
+            )
 
 
 def _new(errors: Iterable[Error], values: Mapping[Any, object], inherited: str) -> list[Error]:
@@ -79,12 +83,12 @@ def _new(errors: Iterable[Error], values: Mapping[Any, object], inherited: str) 
     ]
 
 
-def doubts(settings: Settings) -> Iterator[Error]:
+def warnings(settings: Settings) -> Iterator[Error]:
     """Yield the settings that are allowed, and usually wrong."""
     rows = settings.services
     if preset.is_honeydue(rows):
         share = preset.connections_of_a_pod(settings.database, rows)
-        yield from preset.doubts(settings.environment, settings.secrets, share)
+        yield from preset.warnings(settings.environment, settings.secrets, share)
     elif settings.preset:
         fix = Advice("give honeyDue's API its build.target again; or delete this line")
         yield ("preset",), "gives no defaults and opens no port: no row builds its stage", fix
@@ -93,7 +97,7 @@ def doubts(settings: Settings) -> Iterator[Error]:
         yield from _own_database_host(service)
     for service in rows.values():
         own = [*service.environment.values(), *service.command]
-        yield from table.doubtful_addresses(
+        yield from service_parsing.address_warnings(
             service, rows, own, settings.variables_of(service).values()
         )
 
@@ -106,14 +110,16 @@ def _own_database_host(service: Service) -> Iterator[Error]:
     overridden = service.pre_deploy.environment if service.pre_deploy else {}
     for name in sorted(names & overridden.keys()):
         cause = "will not follow a switch of the database. Set honeydue:database.directHost instead"
-        yield ("services", service.row, "preDeploy", "environment", name), cause, REMOVE
+        yield ("services", service.service_name, "preDeploy", "environment", name), cause, REMOVE
 
 
 def _unknown_references(settings: Settings, service: Service) -> Iterator[Error]:
     known = {*settings.variables_of(service), *settings.secret_variables_of(service)}
     known |= {*service.environment, *(["PORT"] if service.port else ())}
-    named = {name for text in service.environment.values() for name in table.references(text)}
+    named = {
+        name for text in service.environment.values() for name in service_parsing.references(text)
+    }
     for name in sorted(named - known):
         cause = f"names $({name}), which is no variable of this row, and stays as it is"
         fix = Advice(f"give the row {name}, or write $$({name})")
-        yield ("services", service.row, "environment"), cause, fix
+        yield ("services", service.service_name, "environment"), cause, fix

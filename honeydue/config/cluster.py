@@ -103,7 +103,7 @@ class ClusterSettings(Section):
         return tuple(node for node in self.nodes if node.role == "manager")
 
     @property
-    def founder(self) -> NodeSettings:
+    def bootstrap_node(self) -> NodeSettings:
         """The one node that may found the cluster, when no peer answers it."""
         return self.managers[0]
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from honeydue.config import services
 from honeydue.config.base import Advice, Error
-from honeydue.config.services import Middleware, Route, Service, Table
+from honeydue.config.services import Middleware, Route, Service, Services
 
 CORRECT_IT: Final = Advice(
     "correct it in Pulumi.{stack}.yaml (docs/book/05-traefik.md#middlewares)"
@@ -27,31 +27,31 @@ _USERS: Final = {
 """Kind → a line of its list of users, and what makes one."""
 
 
-def chains(table: Table) -> dict[Route, list[Middleware]]:
+def chains(table: Services) -> dict[Route, list[Middleware]]:
     """Each route with its middlewares, in their order. One with a `path` adds a route."""
     routes = services.routes(table.values())
     for service in table.values():
         routes += [route for entry in service.middlewares for route in _own(entry, service, table)]
     applied = {route: passed_by(route, table) for route in routes}
-    guarded = {(route.host, route.row) for route in applied if applied[route]}
+    guarded = {(route.host, route.service_name) for route in applied if applied[route]}
     return {
-        route: chain or ([NO_OP] if (route.host, route.row) in guarded else [])
+        route: chain or ([NO_OP] if (route.host, route.service_name) in guarded else [])
         for route, chain in applied.items()
     }
 
 
-def passed_by(route: Route, table: Table) -> list[Middleware]:
+def passed_by(route: Route, table: Services) -> list[Middleware]:
     """Return the middlewares that a request for this host and path passes."""
-    return [entry for entry in table[route.row].middlewares if _applies(entry, route)]
+    return [entry for entry in table[route.service_name].middlewares if _applies(entry, route)]
 
 
-def _own(middleware: Middleware, service: Service, table: Table) -> list[Route]:
+def _own(middleware: Middleware, service: Service, table: Services) -> list[Route]:
     """The routes to its path, on each host where its row answers that path."""
     return [
         route
         for host in services.hosts([service])
         if _applies(middleware, route := Route(host, middleware.path, service.name))
-        and services.row_of(table, host, middleware.path) == service.name
+        and services.service_for(table, host, middleware.path) == service.name
     ]
 
 
@@ -59,7 +59,7 @@ def _applies(middleware: Middleware, route: Route) -> bool:
     return middleware.host in (None, route.host) and services.is_under(route.path, middleware.path)
 
 
-def errors(service: Service, table: Table) -> Iterator[Error]:
+def errors(service: Service, table: Services) -> Iterator[Error]:
     """A middleware that no request passes would protect nothing, and nobody would notice."""
     for index, entry in enumerate(service.middlewares):
         place = ("middlewares", index)
@@ -77,7 +77,7 @@ def errors(service: Service, table: Table) -> Iterator[Error]:
             yield place, f"would get no request. The hosts of this row: {hosts}", CORRECT_IT
 
 
-def _gets_requests(middleware: Middleware, service: Service, table: Table) -> bool:
+def _gets_requests(middleware: Middleware, service: Service, table: Services) -> bool:
     routes = [*_own(middleware, service, table), *service.routes]
     return any(_applies(middleware, route) for route in routes)
 

@@ -8,12 +8,12 @@ from graphlib import TopologicalSorter
 
 from honeydue.config import services
 from honeydue.config.base import Advice, Error
-from honeydue.config.services import PRE_DEPLOY, Table
+from honeydue.config.services import PRE_DEPLOY, Services
 
 Graph = dict[str, set[str]]
 
 
-def predecessors(table: Table) -> Graph:
+def predecessors(table: Services) -> Graph:
     """Return each row and `preDeploy` with all that comes before it, in a valid order.
 
     A callee comes before its caller, and rows that call each other start together. As far as that
@@ -29,7 +29,7 @@ def predecessors(table: Table) -> Graph:
     return {name: {*before[name]} for name in TopologicalSorter(before).static_order()}
 
 
-def errors(table: Table) -> Iterator[Error]:
+def errors(table: Services) -> Iterator[Error]:
     """Refuse a migration that needs its own row. Places begin with the row."""
     graph = _needs(table)
     for job in services.pre_deploy_jobs(table):
@@ -40,10 +40,10 @@ def errors(table: Table) -> Iterator[Error]:
             )
             others = ", ".join(name for name in job.calls if name not in circle)
             fix = Advice(f"say what it needs: preDeploy: {{ command: […], calls: [{others}] }}")
-            yield (job.row, "preDeploy"), cause, fix
+            yield (job.service_name, "preDeploy"), cause, fix
 
 
-def _needs(table: Table) -> Graph:
+def _needs(table: Services) -> Graph:
     graph = {pod.name: table.keys() & pod.calls for pod in services.with_pre_deploy_jobs(table)}
     for row in table.values():
         if row.pre_deploy:

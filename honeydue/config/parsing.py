@@ -11,13 +11,13 @@ from typing import Any, Final, TypeVar
 
 from pydantic import ValidationError
 
-from honeydue.config import checks, preset, services, sides, stacks, table, validators
+from honeydue.config import checks, preset, service_parsing, services, sides, stacks, validators
 from honeydue.config.base import REMOVE, Advice, Error, Place, Section, errors_of, names_in
 from honeydue.config.database import DatabaseSettings
 from honeydue.config.dns import DnsSettings
 from honeydue.config.images import App
 from honeydue.config.messages import SettingsError, explain, fields, is_secret
-from honeydue.config.services import Service, Table
+from honeydue.config.services import Service, Services
 from honeydue.config.settings import Settings
 
 _NO_ZONE: Final = "zone.invalid"
@@ -40,8 +40,8 @@ def parse(
     given: dict[str, Any] = {
         _short(key): _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"
     }
-    rows, in_rows = read_table(stack, given)
-    wrong = [*wrongly_encrypted(written or {}), *_misread(spelled or {}, given)]
+    rows, in_rows = read_services(stack, given)
+    wrong = [*encryption_errors(written or {}), *_misread(spelled or {}, given)]
     wrong += [(("services", *place), cause, right) for place, cause, right in in_rows]
     settings, in_sections = _read_sections(stack, given, rows)
     wrong += checks.errors(settings) if settings else in_sections
@@ -59,7 +59,7 @@ def _report(stack: str, errors: Iterable[Error]) -> SettingsError:
 
 
 def _read_sections(
-    stack: str, given: Mapping[str, Any], rows: Table
+    stack: str, given: Mapping[str, Any], rows: Services
 ) -> tuple[Settings | None, list[Error]]:
     """Return the settings, or the errors of their sections."""
     sections = _with_names(stack, _with_needed_sections(given, rows))
@@ -91,7 +91,7 @@ def _if_right(kind: type[OneSection], given: object) -> OneSection | None:
     return None
 
 
-def _read_variables(sections: dict[str, Any], rows: Table, names: dict[str, str]) -> list[Error]:
+def _read_variables(sections: dict[str, Any], rows: Services, names: dict[str, str]) -> list[Error]:
     """Leave only the right variables in `environment` and `secrets`. Return the others' errors."""
     errors: list[Error] = []
     inherited = str(sections.get("inherited") or "")
@@ -111,7 +111,7 @@ def _read_variables(sections: dict[str, Any], rows: Table, names: dict[str, str]
     return errors
 
 
-def read_table(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:
+def read_services(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:
     """The table of these settings as far as it is right, and its errors. This needs no secret and
     no other setting to be right, so it also reads the settings of earlier releases."""
     given = {_short(key): value for key, value in config.items()}
@@ -123,7 +123,7 @@ def read_table(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service
     except ValueError:
         zone = _NO_ZONE  # The zone has its own error, and may be a secret in the wrong place.
     right_suffix = isinstance(suffix, str) and re.fullmatch("[a-z0-9-]*", suffix)
-    rows, errors = table.read(
+    rows, errors = service_parsing.read(
         given.get("services"), zone, str(suffix) if right_suffix else stacks.suffix(stack)
     )
     if given.get("preset"):
@@ -131,11 +131,11 @@ def read_table(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service
     return rows, [error for error in errors if f"zone {_NO_ZONE}" not in error[1]]
 
 
-def _builds_the_application(rows: Table) -> bool:
+def _builds_the_application(rows: Services) -> bool:
     return any(service.repository == "" for service in rows.values())
 
 
-def _with_needed_sections(config: Mapping[str, Any], rows: Table) -> dict[str, Any]:
+def _with_needed_sections(config: Mapping[str, Any], rows: Services) -> dict[str, Any]:
     """Add the sections that the table needs, so that each missing line of one is named."""
     given = {**config, "services": rows}
     always = ("operator", "cluster", "dns", "database", "secrets", "environment")
@@ -166,7 +166,7 @@ def _with_names(stack: str, sections: Mapping[str, Any]) -> dict[str, Any]:
     return named
 
 
-def wrongly_encrypted(written: Mapping[str, object]) -> Iterator[Error]:
+def encryption_errors(written: Mapping[str, object]) -> Iterator[Error]:
     """Secrets that anybody can read in the settings file, and encrypted plain values."""
     secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
     for place, value in _values({_short(key): section for key, section in written.items()}):

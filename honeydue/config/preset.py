@@ -17,7 +17,7 @@ from typing import Final, Literal
 from honeydue.config import services, validators
 from honeydue.config.base import REMOVE, Advice, Error, as_text
 from honeydue.config.database import DatabaseSettings
-from honeydue.config.services import ALL, Service, Table
+from honeydue.config.services import ALL, Service, Services
 from honeydue.config.validators import Check, matching, number, one_of
 from honeydue.config.variables import build_arguments, checked
 
@@ -142,7 +142,7 @@ _DOUBTFUL: Final = (
 # Whose variables they are
 
 
-def with_stages(table: Table) -> dict[str, Service]:
+def with_stages(table: Services) -> dict[str, Service]:
     """Mark the rows that are built from honeyDue's stages. Without its API, none is."""
     stages = {n: row.build.target for n, row in table.items() if row.build and not row.repository}
     known = TARGETS if "api" in stages.values() else ()
@@ -157,7 +157,7 @@ def has_pages(service: Service) -> bool:
     return service.stage == "admin"
 
 
-def database_place(part: str, table: Table) -> tuple[str, str]:
+def database_place(part: str, table: Services) -> tuple[str, str]:
     """Return the one setting that says this part of the database."""
     return DATABASE[part] if is_honeydue(table) else ("database", part)
 
@@ -169,15 +169,15 @@ def egress(service: Service, values: Mapping[str, str]) -> set[int]:
     return apple | {int(port) for port in ports if port.isdecimal()}
 
 
-def is_honeydue(table: Table) -> bool:
+def is_honeydue(table: Services) -> bool:
     return any(service.stage for service in table.values())
 
 
-def hosts_of(target: Target, table: Table) -> list[str]:
+def hosts_of(target: Target, table: Services) -> list[str]:
     return services.hosts(row for row in table.values() if row.stage == target)
 
 
-def complete(given: Mapping[str, object], table: Table, **names: str) -> dict[str, object]:
+def complete(given: Mapping[str, object], table: Services, **names: str) -> dict[str, object]:
     """`given`, and for honeyDue the default of each variable that it lacks. `names`: `zone`,
     `database` and `connections`. A default whose names are not all known is left out."""
     values = {name: as_text(value) for name, value in given.items() if value is not None}
@@ -230,7 +230,7 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
                 yield (name,), f"is missing: {variable.meaning}", ""
 
 
-def connections_of_a_pod(database: DatabaseSettings, rows: Table) -> int:
+def connections_of_a_pod(database: DatabaseSettings, rows: Services) -> int:
     """Return a pod's share of the database. PostgreSQL keeps three for its superuser."""
     pods = [pod for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL]
     # In a rolling update, the old pods still terminate while all new ones run.
@@ -247,7 +247,9 @@ def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
         yield (setting, name), f"is missing, and needed by {', '.join(sorted(given))}", ""
 
 
-def doubts(environment: Mapping[str, str], secrets: Collection[str], share: int) -> Iterator[Error]:
+def warnings(
+    environment: Mapping[str, str], secrets: Collection[str], share: int
+) -> Iterator[Error]:
     """Warnings about honeyDue's variables: values that are usually wrong, and misspelt names.
 
     `share`: the result of `connections_of_a_pod`.

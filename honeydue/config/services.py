@@ -1,6 +1,6 @@
 """A row of the table `honeydue:services`: its fields, with their defaults.
 
-docs/book/06-services.md explains them. table.py reads the rows, and checks them together.
+docs/book/06-services.md explains them. service_parsing.py reads the rows, and checks them together.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ PRE_DEPLOY: Final = "-pre-deploy"
 """Ends the name of the pods that run a row's `preDeploy`."""
 RUN: Final = ".run"
 """Ends the name of the pods of `ops run`. No Service selects them."""
-ROW_NAME: Final = r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?"
+SERVICE_NAME: Final = r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?"
 """With PRE_DEPLOY and a hash, it fits into the 63 characters of a label."""
 IMAGE: Final = r"[a-z0-9][\w.:/-]*@sha256:[0-9a-f]{64}"
 ALL: Final = "all"
 SERVICE_URL: Final = (
-    rf"\w+://(?P<name>{ROW_NAME})(?P<namespace>\.honeydue(\.svc(\.cluster\.local\.?)?)?)?"
+    rf"\w+://(?P<name>{SERVICE_NAME})(?P<namespace>\.honeydue(\.svc(\.cluster\.local\.?)?)?)?"
     r"(:(?P<port>\d+))?(?![\w.:@-])"
 )
 
@@ -54,7 +54,7 @@ Ports = tuple[Annotated[WholeNumber, Field(ge=1, le=65535)], ...]
 DatabaseForm = Annotated[
     str, text(database.FORM, f"{', '.join(database.PARTS)}, url, or a scheme such as ecto://")
 ]
-RowName = Annotated[str, text(ROW_NAME, "the name of a row")]
+ServiceName = Annotated[str, text(SERVICE_NAME, "the name of a row")]
 VariableName = Annotated[str, text(validators.VARIABLE, "the name of a variable")]
 Variables = dict[Annotated[str, text(r"[A-Za-z_][\w.-]*", "the name of a variable")], Text]
 Image = Annotated[str, text(IMAGE, "<name>:<tag>@sha256:<digest>: anybody may move a tag")]
@@ -109,7 +109,7 @@ class PreDeploy(Section):
     command: Annotated[Words, Field(min_length=1)]
     entrypoint: Words = ()
     environment: Variables = {}
-    calls: tuple[RowName, ...] | None = None  # None: all that its row calls
+    calls: tuple[ServiceName, ...] | None = None  # None: all that its row calls
 
     @model_validator(mode="before")
     @classmethod
@@ -176,7 +176,7 @@ class Row(Section):
     # Its image: one of these three.
     build: Build | None = None
     image: Image | None = None
-    extends: RowName | None = None
+    extends: ServiceName | None = None
     # What it runs, and when.
     entrypoint: Words = ()
     command: Words = ()
@@ -194,7 +194,7 @@ class Row(Section):
     smoke_test: tuple[Annotated[str, text(r"/\S*", "a path that begins with /")], ...] = ()
     hosts: tuple[HostAndPath, ...] = ()
     middlewares: tuple[Middleware, ...] = ()
-    calls: tuple[RowName, ...] = ()
+    calls: tuple[ServiceName, ...] = ()
     egress: Ports = ()  # outside of the cluster, besides 443 and the database
     reads_pods: YesOrNo = False
     # What it gets.
@@ -254,7 +254,7 @@ class Route(NamedTuple):
 
     host: str
     path: str
-    row: str
+    service_name: str
 
 
 class Service(Row):
@@ -262,9 +262,9 @@ class Service(Row):
 
     name: str
     """Of its Deployment, CronJob or Job, and in the label of its pods."""
-    row: str
+    service_name: str
     """The row that declares it. Only the Job of a `preDeploy` has another name."""
-    image_row: str
+    image_service: str
     """The row that declares its image."""
     stage: str = ""
     """Which of the preset's stages it is built from, if any."""
@@ -322,25 +322,25 @@ class Service(Row):
         )
 
 
-Table = Mapping[str, Service]
+Services = Mapping[str, Service]
 """The rows by their names. The primary comes first, and the others in alphabetical order."""
 
 
-def pre_deploy_jobs(table: Table) -> list[Service]:
+def pre_deploy_jobs(table: Services) -> list[Service]:
     """The Job of each row with a `preDeploy`, in the order in which they run."""
     return [
         pre_deploy_job for service in table.values() if (pre_deploy_job := service.pre_deploy_job)
     ]
 
 
-def with_pre_deploy_jobs(table: Table) -> list[Service]:
+def with_pre_deploy_jobs(table: Services) -> list[Service]:
     """Everything that has pods."""
     return [*table.values(), *pre_deploy_jobs(table)]
 
 
-def built(table: Table) -> list[Service]:
+def built(table: Services) -> list[Service]:
     """The rows that have an image built for them."""
-    return [row for row in table.values() if row.build and row.image_row == row.name]
+    return [row for row in table.values() if row.build and row.image_service == row.name]
 
 
 def routes(services: Iterable[Service]) -> list[Route]:
@@ -352,7 +352,7 @@ def hosts(services: Iterable[Service]) -> list[str]:
     return list(dict.fromkeys(route.host for route in routes(services)))
 
 
-def has_redis(table: Table) -> bool:
+def has_redis(table: Services) -> bool:
     return any(REDIS in service.calls for service in table.values())
 
 
@@ -361,7 +361,7 @@ def is_under(path: str, prefix: str) -> bool:
     return f"{path.partition('?')[0]}/".startswith(f"{prefix.rstrip('/')}/")
 
 
-def row_of(table: Table, host: str, path: str) -> str:
+def service_for(table: Services, host: str, path: str) -> str:
     """The row that answers this request, by the longest path that fits. Empty when none does."""
     fitting = [r for r in routes(table.values()) if r.host == host and is_under(path, r.path)]
-    return max(fitting, key=lambda route: len(route.path)).row if fitting else ""
+    return max(fitting, key=lambda route: len(route.path)).service_name if fitting else ""

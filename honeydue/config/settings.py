@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final, Literal
 
 from pydantic import Field, SecretStr, field_validator
 
-from honeydue.config import preset, services, table, variables, versions
+from honeydue.config import preset, service_parsing, services, variables, versions
 from honeydue.config.alerts import Alerts
 from honeydue.config.base import MAY_BE_OFF, Commit, Section, WholeNumber, YesOrNo, text
 from honeydue.config.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
@@ -115,7 +115,7 @@ class Settings(Section):
 
     def connection_of(self, service: Service) -> Connection:
         """Return the direct connection for a migration, and the usual one for everything else."""
-        return self.direct_connection if service.name != service.row else self.connection
+        return self.direct_connection if service.name != service.service_name else self.connection
 
     def database_ca_of(self, service: Service) -> str | None:
         """Return the CA bundle that is mounted into the service's pods, if any."""
@@ -143,7 +143,7 @@ class Settings(Section):
         """The shared variables of a row. Its own `environment` comes on top."""
         shared = preset.shared_with(service, self.environment)
         written = self._config.get("honeydue:environment") or {}
-        if service.name != service.row and written.get(preset.CONNECTIONS) is None:
+        if service.name != service.service_name and written.get(preset.CONNECTIONS) is None:
             shared.pop(preset.CONNECTIONS, None)  # The default depends on the number of replicas.
         if preset.is_honeydue(self.services):
             for part, value in self.connection_of(service).items():
@@ -163,7 +163,11 @@ class Settings(Section):
         files = {file.secret for file in service.files.values()}
         if any(file.secrets for file in service.files.values()):
             files.update(self.secrets)
-        named = {name for text in service.environment.values() for name in table.references(text)}
+        named = {
+            name
+            for text in service.environment.values()
+            for name in service_parsing.references(text)
+        }
         return [name for name in self.secrets_of(service) if name in named or name not in files]
 
     def values_of(self, service: Service) -> dict[str, str]:

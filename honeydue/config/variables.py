@@ -9,7 +9,7 @@ from typing import Final
 from honeydue.config import middlewares, services, validators
 from honeydue.config.base import REMOVE, Error
 from honeydue.config.hashing import content_hash
-from honeydue.config.services import Table
+from honeydue.config.services import Services
 
 OF_REDIS: Final = ("REDIS_URL", "REDIS_PASSWORD")
 """The secrets that a row gets with `calls: [redis]`."""
@@ -27,7 +27,7 @@ def fingerprint(name: object, value: object) -> str:
     return content_hash({"variable": ascii((name, value))})
 
 
-def errors(values: Mapping[str, object], table: Table) -> Iterator[Error]:
+def errors(values: Mapping[str, object], table: Services) -> Iterator[Error]:
     """Check the names and the types. Places begin with the variable."""
     for key, value in values.items():
         name = str(key)
@@ -49,7 +49,7 @@ def checked(name: str, value: str, check: validators.Check) -> Iterator[Error]:
         yield (name,), str(error), ""
 
 
-def missing_secrets(values: Mapping[str, object], table: Table) -> Iterator[Error]:
+def missing_secrets(values: Mapping[str, object], table: Services) -> Iterator[Error]:
     """Check that the rows get the secrets that they name."""
     for service in sorted(table.values(), key=lambda row: bool(row.extends)):
         generated = OF_REDIS if services.REDIS in service.calls else ()

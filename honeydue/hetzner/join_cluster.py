@@ -37,7 +37,7 @@ def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
         return False
     if project is None:
         return True
-    return bool(project.managers.keys() - {cluster.founder.name})
+    return bool(project.managers.keys() - {cluster.bootstrap_node.name})
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:

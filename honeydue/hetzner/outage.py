@@ -17,7 +17,7 @@ from honeydue.clients.cloudflare import is_parked, node_of_record
 from honeydue.clients.cluster import Cluster
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rebuild
-from honeydue.errors import NoAnswerError, NodeError
+from honeydue.errors import NodeError, UnreachableError
 
 NODES: Final = "honeydue:hetzner:Nodes"
 DISCARDED: Final = "discarded"
@@ -73,7 +73,7 @@ def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:
     records = filter(is_parked, state.of_type(":DnsRecord"))
     parked = {*map(node_of_record, records)} - _without_server(cluster)
     if parked:
-        with suppress(NoAnswerError):
+        with suppress(UnreachableError):
             parked -= {name for name, node in Cluster(kubeconfig).nodes().items() if node.ready}
     if is_rebuild():  # It waits for new servers before it updates DNS.
         parked -= _not_joined()

@@ -179,7 +179,7 @@ def _boot(
         name=node.name,
         k3s=args.k3s,
         agent=node.role == "agent",
-        founder=node == cluster.founder and not cluster_exists,
+        bootstrap=node == cluster.bootstrap_node and not cluster_exists,
         private_ip=cluster.private_ip(node),
         public_ipv4=ipv4,
         peers=tuple(ip for name, ip in managers.items() if name != node.name),

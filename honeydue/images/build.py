@@ -1,6 +1,6 @@
 """The images of one commit: found in the registry, or built, pushed and scanned.
 
-    python -m honeydue.images.build '{"commit": "237c6b8", "images": [{"row": "web", …}], …}'
+    python -m honeydue.images.build '{"commit": "237c6b8", "images": [{"service": …, …}], …}'
 
 honeydue/images/images.py runs it with a `BuildRequest` as JSON. An image without a known digest is
 built. A tag is never trusted: whoever may write to the registry can push anything under the next
@@ -106,7 +106,7 @@ CAUSES: Final = (
 class Image:
     """The image of one row."""
 
-    row: str
+    service: str
     target: str | None = None
     context: str = "."
     dockerfile: str = "Dockerfile"
@@ -144,7 +144,7 @@ class BuildRequest:
         return BuildRequest(**fields | {"images": [Image(**image) for image in fields["images"]]})
 
     def name(self, image: Image) -> str:
-        return f"{self.prefix}-{image.row}"
+        return f"{self.prefix}-{image.service}"
 
 
 def credentials(
@@ -182,25 +182,25 @@ def main(request: BuildRequest) -> dict[str, Any]:
     rows whose images were built now. `built`: when, in Unix time, or 0. After a build,
     `warnings` lists the scan findings that do not block it. Raises BuildError.
     """
-    names = {image.row: f"{request.name(image)}@{image.digest}" for image in request.images}
-    known = [names[image.row] for image in request.images if image.digest]
+    names = {image.service: f"{request.name(image)}@{image.digest}" for image in request.images}
+    known = [names[image.service] for image in request.images if image.digest]
     available = in_registry(known)
-    missing = [image for image in request.images if names[image.row] not in available]
+    missing = [image for image in request.images if names[image.service] not in available]
     if not missing:
         return {"images": names, "pushed": [], "built": 0}
     if is_rollback():
         raise BuildError(
-            f"the registry has lost the image of {missing[0].row}, and a rollback builds nothing",
+            f"the registry has lost the image of {missing[0].service}, and a rollback builds nothing",
             f"ops deploy {request.commit}",
         )
     if request.commit == INHERITED:
         raise BuildError(
-            f"the old cluster's images name no commit, so that of {missing[0].row} cannot be "
+            f"the old cluster's images name no commit, so that of {missing[0].service} cannot be "
             "built. The registry has lost it, or the row's build has changed",
             "release a commit: ops deploy",
         )
     with explained(request):
-        rows = ", ".join(image.row for image in missing)
+        rows = ", ".join(image.service for image in missing)
         warnings = left_out(request.checkout)
         print(f"building {rows} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
         with build_lock():
@@ -236,7 +236,7 @@ def naming_the_step(image: Image) -> Iterator[None]:
         if not (step := re.search(FAILED_STEP, failed.output)):
             raise
         raise BuildError(
-            f"the build of {image.row} failed in {image.dockerfile}, at {shorten(step[1], 200)}",
+            f"the build of {image.service} failed in {image.dockerfile}, at {shorten(step[1], 200)}",
             "correct what that step says above, and deploy again: "
             "docs/book/08-registry-and-images.md",
             step[2] + failed.last_error.partition("\n")[0],
@@ -265,7 +265,7 @@ def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
         tags = [f"{request.name(image)}:{request.commit}" for image in images]
         digests = list(pool.map(partial(build, context), images, tags))
     return {
-        image.row: f"{request.name(image)}@{digest}"
+        image.service: f"{request.name(image)}@{digest}"
         for image, digest in zip(images, digests, strict=True)
     }
 
@@ -382,8 +382,8 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
     for image in request.images:
         if not (context / image.dockerfile).is_file():
             raise BuildError(
-                f"the commit has no file {image.dockerfile}, from which {image.row} is built",
-                f"pulumi config set --path honeydue:services.{image.row}.build.dockerfile FILE",
+                f"the commit has no file {image.dockerfile}, from which {image.service} is built",
+                f"pulumi config set --path honeydue:services.{image.service}.build.dockerfile FILE",
             )
     with_pages = [image for image in request.images if image.has_pages]
     for image in missing:
@@ -394,11 +394,11 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
 def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> None:
     """`others`: the other images with pages. A shared argument may be meant for one of them."""
     stage = f"the stage {image.target}" if image.target else "the last stage"
-    cause = f"does not reach {stage} of {image.dockerfile}, from which {image.row} is built"
+    cause = f"does not reach {stage} of {image.dockerfile}, from which {image.service} is built"
     for name in dropped_arguments(context, image):
         fix = f"write `ARG {name}` in the stage that uses it, after FROM; deploy that commit"
         if name not in image.shared:
-            setting = f"honeydue:services.{image.row}.build.args"
+            setting = f"honeydue:services.{image.service}.build.args"
             raise BuildError(
                 f"{name} of {setting} {cause}",
                 f"{fix}. If nothing uses it: pulumi config rm --path '{setting}[\"{name}\"]'",
@@ -417,7 +417,8 @@ def dropped_arguments(context: Path, image: Image) -> list[str]:
     except BuildError as failed:  # If the Dockerfile is wrong, the build says so.
         why = shorten(failed.last_error, 200)
         print(
-            f"warning: the build arguments of {image.row} are not checked: {why}", file=sys.stderr
+            f"warning: the build arguments of {image.service} are not checked: {why}",
+            file=sys.stderr,
         )
         return []
     used = {argument["name"] for argument in outline.get("args") or ()}
@@ -460,7 +461,7 @@ def build_command(image: Image, context: Path) -> list[str]:
 
 def export_image(image: Image, context: Path, output: str) -> str:
     """Its digest. What is built already comes from the builder's cache."""
-    metadata = context.parent / f"{image.row}.json"
+    metadata = context.parent / f"{image.service}.json"
     buildx(
         *build_command(image, context),
         *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),

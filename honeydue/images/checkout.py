@@ -20,8 +20,8 @@ class Checkout:
         self._setting = "honeydue:app.path"
         self.commit_setting = RELEASE
         if row and row.repository:
-            self._setting = f"{SERVICES}.{row.image_row}.build.path"
-            self.commit_setting = f"{SERVICES}.{row.image_row}.build.commit"
+            self._setting = f"{SERVICES}.{row.image_service}.build.path"
+            self.commit_setting = f"{SERVICES}.{row.image_service}.build.commit"
         self.folder: Path = project / (value(config, self._setting) or "missing")
 
     def short(self, commit: str) -> str:

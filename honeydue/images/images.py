@@ -121,7 +121,7 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
     """`builds`: those of one command."""
     first, source = next(iter(builds.items()))
     own = f"services.{first}.build" if settings.services[first].repository else "app"
-    with_hosts = {service.image_row for service in settings.services.values() if service.hosts}
+    with_hosts = {service.image_service for service in settings.services.values() if service.hosts}
     return build.BuildRequest(
         commit=str(source.commit),
         prefix=settings.image_prefix,
@@ -129,7 +129,7 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
         setting=f"honeydue:{own}.path",
         images=[
             build.Image(
-                row=row,
+                service=row,
                 target=source.target,
                 context=source.context,
                 dockerfile=posixpath.normpath(f"{source.context}/{source.dockerfile}"),

@@ -51,7 +51,7 @@ class NodeBoot:
     name: str
     k3s: K3s
     agent: bool = False
-    founder: bool  # of a new cluster; a first node that is replaced joins like the others
+    bootstrap: bool  # of a new cluster; a first node that is replaced joins like the others
     private_ip: IPv4Address
     public_ipv4: str
     peers: tuple[IPv4Address, ...]
@@ -150,7 +150,7 @@ def node_env(node: NodeBoot) -> str:
     values = {
         "NODE_NAME": node.name,
         "AGENT": "true" if node.agent else "false",
-        "FOUNDER": "true" if node.founder else "false",
+        "FOUNDER": "true" if node.bootstrap else "false",
         "PRIVATE_IP": str(node.private_ip),
         "PEERS": " ".join(str(peer) for peer in node.peers),
         "K3S_VERSION": node.k3s.version,
@@ -221,7 +221,7 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
             f"node-monitor-grace-period={LOST_SECONDS}s",
         ],
     }
-    if node.founder:
+    if node.bootstrap:
         config["cluster-init"] = True
     return config
 

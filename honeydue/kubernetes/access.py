@@ -13,7 +13,7 @@ import pulumi
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.config.cluster import ClusterSettings
-from honeydue.errors import NoAnswerError
+from honeydue.errors import UnreachableError
 from honeydue.hetzner.addresses import NodeAddress
 from honeydue.k3s.kubeconfig import kubeconfig
 from honeydue.k3s.pki import Pki
@@ -84,7 +84,7 @@ async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi
 async def _nodes_or_none(cluster: Cluster) -> Mapping[str, Node]:
     try:
         return await asyncio.to_thread(cluster.nodes)
-    except NoAnswerError:
+    except UnreachableError:
         return {}
 
 

@@ -16,9 +16,9 @@ from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes import Kubernetes, Manifest, name_in
 from honeydue.config.mode import is_rollback
-from honeydue.config.services import Service, Table
+from honeydue.config.services import Service, Services
 from honeydue.config.settings import Move, Settings
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.moving.records import parked, side_of, users_of
 from honeydue.release.standby import Standby
 
@@ -29,7 +29,7 @@ PROGRESS: Final = "move"
 class Scaling:
     """`ops move` starts and stops workers before Pulumi's state knows. That is no drift."""
 
-    def __init__(self, move: Move | None, table: Table, written: Mapping[str, Any]) -> None:
+    def __init__(self, move: Move | None, table: Services, written: Mapping[str, Any]) -> None:
         rows = workers(move, table) if move else []
         self._replicas = {row.name: row.replicas for row in rows}
         expected = {"users": move.users, "worker": move.worker, **written} if move else {}
@@ -81,7 +81,7 @@ def read(settings: Settings) -> Standby:
     )
 
 
-def workers(move: Move, table: Table) -> list[Service]:
+def workers(move: Move, table: Services) -> list[Service]:
     """The rows that work without being asked, and so run in only one of the two clusters."""
     return [
         row
@@ -94,7 +94,7 @@ def progress(cluster: Kubernetes) -> Mapping[str, Any]:
     """What `ops move` has written last. Empty before the first one, and without an answer."""
     try:
         written = cluster.find(ConfigMap, PROGRESS)
-    except NoAnswerError:
+    except UnreachableError:
         return {}
     return (written.data if written else None) or {}
 
@@ -142,6 +142,6 @@ def _records(settings: Settings) -> list[Record] | None:
     token = settings.cloudflare_token.get_secret_value()
     try:
         return Cloudflare(token, settings.dns.zone_id, optional=True).records()
-    except NoAnswerError as error:
+    except UnreachableError as error:
         pulumi.log.warn(f"could not check where users are: {error.what}")
         return None

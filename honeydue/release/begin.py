@@ -21,7 +21,7 @@ from honeydue.clients.objects import filled, name_of
 from honeydue.config import alerts, checks, mode, overrides, parsing, services
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.images.checkout import Checkout
 from honeydue.release import drift, revert, rollback, store, upgrade
 from honeydue.release.dangers import dangers
@@ -70,7 +70,7 @@ def read_plan() -> Plan:
 def _read_history() -> History:
     history = store.read_history(state.resources())
     if history.unfinished and (cluster := _connect()):
-        with suppress(NoAnswerError):  # `inspect_cluster` reports it.
+        with suppress(UnreachableError):  # `inspect_cluster` reports it.
             return with_live_revisions(history, cluster)
     return history
 
@@ -102,7 +102,7 @@ def load_settings() -> Settings:
     except SettingsError as error:
         problem = str(error)
     else:
-        for doubt in checks.doubts(settings):
+        for doubt in checks.warnings(settings):
             pulumi.log.warn(str(explain(doubt, fields(Settings), stack)).strip())
         return settings
     # Outside the except block: no chain of causes that could be printed with its values.
@@ -158,7 +158,7 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
         deployments = cluster.all(Deployment) if plan.rollback_to else []
         down = [name_of(one) for one in deployments if not filled(one.status).availableReplicas]
         return Inspection(drift.compare(cluster, state.objects(), expected), down, generations)
-    except NoAnswerError as error:
+    except UnreachableError as error:
         pulumi.log.warn(
             f"could not compare the cluster with the state: {error.what}\n"
             "  fix: if this machine has a new IP address: ops allow-ip; otherwise: ops status"

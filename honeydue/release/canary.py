@@ -18,7 +18,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import CLIENT_NAME, JSON_PATCH, NAME, path
 from honeydue.clients.objects import filled, is_true, metadata, name_of, status_of
 from honeydue.clients.waiting import Report, wait_until
-from honeydue.errors import NoAnswerError
+from honeydue.errors import UnreachableError
 from honeydue.health import Counts
 from honeydue.release import evidence
 
@@ -86,7 +86,7 @@ def _compare(
         time.sleep(POLL_SECONDS)
         check()
         now = time.monotonic()
-        with suppress(NoAnswerError):
+        with suppress(UnreachableError):
             log = traffic.read(cluster, now - read_at + 5)  # The set drops the overlap.
             logged.update(one for one in log.requests if not since or one.at >= since)
             read_at = now if log.is_complete else read_at

@@ -140,7 +140,9 @@ def _lost_protections(old: Release, new: Release) -> Iterator[str]:
     for address in sorted(f"{host}/{path}" for host in new.hosts for path in paths):
         if route := longest_prefix(address, new.routes):
             after = new.routes[route]
-            for lost in sorted(_protections(old, address, after.row) - {*after.protections}):
+            for lost in sorted(
+                _protections(old, address, after.service_name) - {*after.protections}
+            ):
                 if (route, lost) not in named:
                     named.add((route, lost))
                     yield f"{address} will lose {lost}"
@@ -153,5 +155,5 @@ def _protections(release: Release, address: str, row: str) -> set[str]:
     path = address.partition("/")[2]
     routes = [longest_prefix(f"{host}/{path}", release.routes) for host in release.hosts]
     exposures = [release.routes[route] for route in routes if route]
-    own = [{*exposure.protections} for exposure in exposures if exposure.row == row]
+    own = [{*exposure.protections} for exposure in exposures if exposure.service_name == row]
     return set.intersection(*own) if own else set()

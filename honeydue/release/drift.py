@@ -28,8 +28,8 @@ from honeydue.clients.kubernetes import (
     APPLY,
     CLIENT_NAME,
     FIELD_OWNER,
-    Answer,
     Manifest,
+    Response,
     name_in,
     path,
 )
@@ -215,7 +215,7 @@ def _compare_one(
     return Drift(kind, where, manifest, live, fields, is_whole, entry["urn"]) if fields else None
 
 
-def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool) -> Answer:
+def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool) -> Response:
     """Ask the API server what it would make of the manifest."""
     url = f"{where}?dryRun=All&{AS_PULUMI}"
     if is_whole:

@@ -9,8 +9,8 @@ from typing import Any
 
 from honeydue.config import changes, services, sides
 from honeydue.config.images import Digests
-from honeydue.config.parsing import read_table
-from honeydue.config.services import Service, Table
+from honeydue.config.parsing import read_services
+from honeydue.config.services import Service, Services
 from honeydue.config.settings import Settings
 from honeydue.health import Counts
 from honeydue.release.drift import Drift
@@ -54,8 +54,8 @@ class Plan:
         return self.changes_the_release or bool(self.history.unfinished)
 
     @cached_property
-    def deployed_services(self) -> Table:
-        return read_table(self.settings.stack, self.history.config)[0]
+    def deployed_services(self) -> Services:
+        return read_services(self.settings.stack, self.history.config)[0]
 
     @cached_property
     def _running(self) -> list[Release]:
@@ -223,4 +223,4 @@ class Plan:
 
 
 def _migration(release: Release, job: Service) -> tuple[object, ...]:
-    return job.name, release.images[job.row], job.entrypoint, job.command, release.database
+    return job.name, release.images[job.service_name], job.entrypoint, job.command, release.database

@@ -16,7 +16,7 @@ from honeydue.config.services import REDIS, Service
 from honeydue.config.settings import Settings
 
 _NOT_IN_A_POD: Final = {
-    *("build", "image", "image_row", "extends", "pre_deploy", "schedule", "smoke_test"),
+    *("build", "image", "image_service", "extends", "pre_deploy", "schedule", "smoke_test"),
     *("replicas", "singleton", "hosts", "middlewares", "calls", "egress", "expose", "stage"),
 }
 _PROTECTIONS: Final = {
@@ -36,7 +36,7 @@ class Stored(BaseModel):
 class Exposure(Stored):
     """The row that answers a public route, and what stands before it."""
 
-    row: str
+    service_name: str = Field(alias="row")  # its key in existing states
     protections: list[str]
 
 
@@ -80,7 +80,7 @@ class Release(Stored):
             settings=sides.release_of(settings.config),
             commits={row: str(build.commit) for row, build in builds.items()},
             digests={key: known[key] for key in keys.values() if key in known},
-            images={row.name: row.image or built[row.image_row] for row in table.values()},
+            images={row.name: row.image or built[row.image_service] for row in table.values()},
             pods=pods,
             routes=_routes(settings),
             admin_emails=[*settings.dns.admin_emails],
@@ -125,7 +125,7 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
         "authority": settings.database_ca_of(pod),
         "probed host": services.hosts([pod])[:1],
         "registry": settings.image_prefix if pod.build else None,
-        "waits for": sorted({*pod.calls} - {pod.name}) if pod.name == pod.row else None,
+        "waits for": sorted({*pod.calls} - {pod.name}) if pod.name == pod.service_name else None,
         "is spread": pod.replicas > 1,
     }
     return content_hash({"pod": json.dumps(parts, sort_keys=True)})
@@ -144,7 +144,7 @@ def _routes(settings: Settings) -> dict[str, Exposure]:
             protections = {_PROTECTIONS[kind] for kind in kinds & _PROTECTIONS.keys()}
             if address.startswith(behind_access):
                 protections.add("Cloudflare Access")
-            routes[address] = Exposure(row=route.row, protections=sorted(protections))
+            routes[address] = Exposure(row=route.service_name, protections=sorted(protections))
     return routes
 
 

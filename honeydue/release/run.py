@@ -151,7 +151,7 @@ class ReleaseRun:
             elif self._plan.takes_a_backup or self._plan.migrations:
                 raise OpsError(_UNPREPARED, f"only if you want to deploy it too, {_FULL_RUN}")
             backup = await self._steps.run(self._take_backup) if self._plan.deploys else ""
-            migrations = tuple(job.row for job in self._built.migrations)
+            migrations = tuple(job.service_name for job in self._built.migrations)
             await self._recorder.prepare(
                 self._built.release,
                 backup=backup,
@@ -308,7 +308,7 @@ class ReleaseRun:
         notes = smoke_test.judge(responses, self._failing_before)
         for note in notes:
             pulumi.log.warn(note)
-        failing = tuple(response.url for response in responses if response.wrong)
+        failing = tuple(response.url for response in responses if response.error)
         return {"failing_urls": failing, "notes": tuple(notes)}
 
     async def _record_failure(self, error: OpsError) -> OpsError:

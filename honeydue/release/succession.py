@@ -32,8 +32,8 @@ from honeydue.clients.objects import (
 )
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.config import order
-from honeydue.config.services import RUN, Service, Table
-from honeydue.config.table import RESERVED
+from honeydue.config.service_parsing import RESERVED
+from honeydue.config.services import RUN, Service, Services
 from honeydue.errors import OpsError
 
 JOB_SECONDS: Final = 600
@@ -45,7 +45,7 @@ _OURS: Final[LabelSelector] = {
 _USED_BY_PODS: Final = {"NetworkPolicy", "Service", "Deployment", "RoleBinding"}
 
 
-def predecessors(cluster: Cluster, row: Service, table: Table) -> list[str]:
+def predecessors(cluster: Cluster, row: Service, table: Services) -> list[str]:
     """Return the workloads that may be this singleton or scheduled row under an older name.
 
     Nothing says which row was renamed, so each one counts that the table no longer runs.
@@ -86,7 +86,9 @@ def make_room(cluster: Cluster, row: Service, old: Iterable[str], report: Report
         cluster.patch(CronJobStatus, row.name, status=now)
 
 
-def retire(cluster: Cluster, going: Sequence[Manifest], old_table: Table, report: Report) -> None:
+def retire(
+    cluster: Cluster, going: Sequence[Manifest], old_table: Services, report: Report
+) -> None:
     """Return when no pod needs the objects that Pulumi is about to delete. Raises OpsError."""
     going = [item for item in going if item.get("metadata", {}).get("namespace") == NAMESPACE]
     if not any(item["kind"] in _USED_BY_PODS for item in going):

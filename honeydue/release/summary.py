@@ -108,7 +108,7 @@ def _migrations(plan: Plan) -> Iterator[Line]:
         when = f", after the rollout of {earlier}" if earlier else ""
         is_certain = job in replace(plan, built=same_images | plan.release.digests).migrations
         condition = "" if is_certain else " if the build changes its image"
-        yield "migration", f"preDeploy of {job.row} will run{condition}{when}"
+        yield "migration", f"preDeploy of {job.service_name} will run{condition}{when}"
 
 
 def _verification(plan: Plan) -> Iterator[Line]:

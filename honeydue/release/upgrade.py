@@ -80,6 +80,6 @@ def _closing_ports(
         ports = {entry["port"] for entry in spec["egress"][0]["ports"]}
         for name in pods.keys() & spec["podSelector"]["matchExpressions"][0]["values"]:
             closed = ports.difference(settings.egress_of(pods[name]))
-            if closed and "egress" not in written[pods[name].row]:
-                closing.setdefault(pods[name].row, {*pods[name].egress}).update(closed)
+            if closed and "egress" not in written[pods[name].service_name]:
+                closing.setdefault(pods[name].service_name, {*pods[name].egress}).update(closed)
     return closing

@@ -27,7 +27,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import is_in_canary
 from honeydue.clients.objects import filled, has_ended, is_terminating, is_true, label, uid_of
 from honeydue.clients.waiting import Report
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.health import Counts
 from honeydue.release import canary, evidence
 from honeydue.release.plan import Plan
@@ -121,7 +121,7 @@ class Verification:
 
     def _check_regularly(self) -> None:
         """Check all observed services. The concurrent rollouts share this work."""
-        with self._lock, suppress(NoAnswerError):
+        with self._lock, suppress(UnreachableError):
             if time.monotonic() - self._checked_at >= POLL_SECONDS:
                 self._check_pods()
                 self._checked_at = time.monotonic()

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.release import drift
 from honeydue.release.begin import with_live_revisions
 from honeydue.release.dangers import Danger
@@ -37,7 +37,7 @@ class Live:
         try:
             drifts = drift.compare(cluster, stack.backend.state()["resources"], expected)
             return Live(with_live_revisions(history, cluster), drifts)
-        except NoAnswerError:
+        except UnreachableError:
             return Live(history)
 
     def plan(self, stack: Stack, command: Action | None = None) -> Plan:

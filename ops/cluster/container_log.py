@@ -11,7 +11,7 @@ from lightkube.resources.core_v1 import Pod
 
 from honeydue.clients.kubernetes import Kubernetes, path
 from honeydue.clients.objects import name_of, namespace_of
-from honeydue.errors import NoAnswerError
+from honeydue.errors import UnreachableError
 
 _SILENCE: Final = 30.0  # seconds, after which a connection may be dead, and is made again
 
@@ -35,7 +35,7 @@ class ContainerLog:
 
     def read(self, **options: object) -> Iterator[LogLine]:
         """The lines that no earlier call has returned. `options` are Kubernetes' own.
-        Raises NoAnswerError when it breaks off, and OpsError when there is no such log."""
+        Raises UnreachableError when it breaks off, and OpsError when there is no such log."""
         options |= {"container": self._container, "timestamps": "true"}
         if self._since:
             options["sinceTime"] = f"{self._since.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
@@ -45,7 +45,7 @@ class ContainerLog:
             try:
                 at = datetime.fromisoformat(time.decode())
             except ValueError:  # The kubelet writes its own errors into the answer.
-                raise NoAnswerError(line.decode(errors="replace").strip()) from None
+                raise UnreachableError(line.decode(errors="replace").strip()) from None
             if not self._since or at.replace(microsecond=0) > self._since:
                 self._since = at.replace(microsecond=0)
                 self._seen = set()

@@ -38,7 +38,7 @@ def started_kubectl(
     with tempfile.NamedTemporaryFile("w") as file:
         json.dump({**cluster.config, "users": [{**user, "user": {"exec": plugin}}]}, file)
         file.flush()
-        options = (f"--kubeconfig={file.name}", f"--cluster={cluster.answering}")
+        options = (f"--kubeconfig={file.name}", f"--cluster={cluster.current_manager}")
         login = {"LOGIN": credential}
         with started(
             "kubectl", *options, *words, variables=login, stderr=subprocess.PIPE, **streams

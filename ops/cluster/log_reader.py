@@ -22,7 +22,7 @@ from honeydue.clients.log_lines import masking
 from honeydue.clients.objects import container_statuses, has_ended, label, name_of, state_of
 from honeydue.clients.waiting import hiding_waits, waiting_for
 from honeydue.config.services import PRE_DEPLOY
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from ops.cluster.container_log import ContainerLog, LogLine
 from ops.terminal import note, paint
 
@@ -130,7 +130,7 @@ class Reader:
                     self._mask = masking(self._cluster)  # A new pod may have a new secret.
                     containers = self.new_containers()
                     is_silent = False
-                except NoAnswerError:
+                except UnreachableError:
                     if not is_silent:
                         note("The cluster does not answer. The lines come when it does.")
                     is_silent = True

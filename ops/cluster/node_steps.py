@@ -17,7 +17,7 @@ from honeydue.clients.kubernetes import SYSTEM, TRAEFIK_PODS
 from honeydue.clients.objects import annotation, label, node_of
 from honeydue.clients.waiting import wait_until, waiting_for
 from honeydue.config.versions import NODE_IMAGE
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner.join_cluster import BOOT_SECONDS
 from honeydue.k3s.releases import numbers
 from ops.cluster.maintenance import delete_plan
@@ -182,7 +182,7 @@ def _wait_for_node(problems: Callable[[], list[str]]) -> None:
     def check() -> list[str]:
         try:
             return problems()
-        except NoAnswerError:  # etcd may choose another leader just now
+        except UnreachableError:  # etcd may choose another leader just now
             return ["the cluster does not answer"]
 
     if left := wait_until(check, BOOT_SECONDS):

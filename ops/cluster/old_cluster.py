@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Fact, Finding
-from honeydue.config.services import Table
+from honeydue.config.services import Services
 from honeydue.errors import OpsError
 from honeydue.release.drift import Expected, as_declared
 from ops.pulumi.stack import Stack
@@ -35,7 +35,7 @@ class OldCluster:
         return as_declared
 
     def check(
-        self, stack: Stack, cluster: Cluster | None, table: Table
+        self, stack: Stack, cluster: Cluster | None, table: Services
     ) -> Iterable[Fact | Finding]:
         """Return the lines of `status` about the move."""
         return ()

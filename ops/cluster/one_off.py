@@ -30,7 +30,7 @@ from honeydue.clients.objects import filled, is_terminating, main_state, name_of
 from honeydue.clients.processes import require
 from honeydue.clients.waiting import hiding_waits
 from honeydue.config.services import RUN
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from ops.cluster.container_log import ContainerLog
 from ops.cluster.kubectl import started_kubectl
 from ops.terminal import QUIET_SECONDS, note
@@ -217,7 +217,7 @@ class OneOff:
             try:
                 pod = self._cluster.find(Pod, self._name)
                 break
-            except NoAnswerError:
+            except UnreachableError:
                 self._note_once(f"The cluster does not answer. {self._name} goes on; so does this.")
                 time.sleep(1)
         if pod and main_state(pod).terminated:

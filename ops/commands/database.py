@@ -149,7 +149,7 @@ def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
     print("\nNothing uses the restored database yet. To switch to it:")
     for command in (*commands, "pulumi up"):
         print(f"  {stack.addressed(command)}")
-    if has_redis(stack.settings.table):
+    if has_redis(stack.settings.services):
         print("", *AFTER_A_DATABASE_SWITCH, sep="\n")
 
 

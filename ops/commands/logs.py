@@ -96,7 +96,7 @@ def logs(
 
 
 def _require_service(stack: Stack, service: str) -> None:
-    names = [*stack.settings.table, REDIS, DATABASE, TRAEFIK]
+    names = [*stack.settings.services, REDIS, DATABASE, TRAEFIK]
     if service and service not in names:
         raise OpsError(f"there is no service {service}", f"take one of {', '.join(names)}")
 

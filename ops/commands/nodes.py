@@ -21,7 +21,7 @@ import typer
 from honeydue.clients.cluster import Node
 from honeydue.clients.durations import ago
 from honeydue.config.versions import K3S_PATTERN
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.k3s.releases import K3s, check_step, minor, numbers
 from ops.cluster.lock import acquire_lock, break_cluster_lock
 from ops.cluster.losses import Losses
@@ -210,7 +210,7 @@ def _check_rebuilt_nodes(
             k3s.verify(maintenance.k3s)
             if gone := images.missing(stack, maintenance.cluster):
                 raise OpsError(f"a new node could not pull {gone[0]}", "ops status")
-        except NoAnswerError as error:
+        except UnreachableError as error:
             what = f"no server was reinstalled, because it might not start: {error.what}"
             raise OpsError(what, "rerun the command later") from None
     return rebuilt

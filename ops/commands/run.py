@@ -51,7 +51,7 @@ def _declared(stack: Stack, service: str) -> Manifest:
     }
     if service in specs:
         return dict(specs[service]["spec"]["template"]["spec"])
-    if service in stack.settings.table:
+    if service in stack.settings.services:
         raise OpsError(f"{service} has not been deployed yet", "ops deploy")
     raise OpsError(f"there is no service {service}", f"take one of {', '.join(sorted(specs))}")
 

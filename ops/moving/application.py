@@ -13,8 +13,8 @@ from typing import Final
 from urllib.parse import unquote
 
 from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.config.service_parsing import RESERVED
 from honeydue.config.services import REDIS
-from honeydue.config.table import RESERVED
 from honeydue.errors import OpsError
 from ops.moving import routes, workloads
 from ops.moving.json_cluster import Cluster, Object, dig, name_of

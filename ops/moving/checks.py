@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Fact, Finding
-from honeydue.config.services import Table
+from honeydue.config.services import Services
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from ops.moving import progress
@@ -14,7 +14,7 @@ from ops.moving.sides import ClusterSide, NewSide, OldSide
 from ops.pulumi.stack import Stack
 
 
-def check(stack: Stack, cluster: Cluster | None, table: Table) -> Iterator[Fact | Finding]:
+def check(stack: Stack, cluster: Cluster | None, table: Services) -> Iterator[Fact | Finding]:
     if not (move := progress.of(stack)):
         return
     written = standby.progress(cluster) if cluster else {}

@@ -154,7 +154,7 @@ class Mover:
         }
         answers = urls.check([urls.UrlCheck(host, f"https://{host}") for host in hosts])
         return [
-            f"{a.url}: {a.blocked or a.wrong}"
+            f"{a.url}: {a.blocked or a.error}"
             for a in answers
             if a.blocked or not 0 < a.status < 500
         ]
@@ -295,7 +295,7 @@ class Mover:
                 differences = behaviour.compare(
                     self._replies, behaviour.as_a_user, self._accepted, seconds=urls.TIMEOUT_SECONDS
                 )
-        table = self._stack.table_of(self._stack.releases())
+        table = self._stack.services_of(self._stack.releases())
         answers = smoke_test.check_urls(table, timeout=urls.TIMEOUT_SECONDS)
         print(f"\n{url_table(answers)}\n")
         left_out = self._redis.left_out if self._redis else {}
@@ -325,4 +325,4 @@ class Mover:
                 "sessions and waiting tasks were not copied",
                 "when both clusters answer, run this again",
             )
-        return Outcome.FAILED if any(answer.wrong for answer in answers) else Outcome.DONE
+        return Outcome.FAILED if any(answer.error for answer in answers) else Outcome.DONE

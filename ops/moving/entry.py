@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Fact, Finding
-from honeydue.config.services import Table
+from honeydue.config.services import Services
 from honeydue.release.drift import Expected
 from ops.cluster import old_cluster
 from ops.moving import checks, progress, set_up
@@ -30,7 +30,7 @@ class _OldCluster(old_cluster.OldCluster):
         return progress.scaling(stack, cluster).expected
 
     def check(
-        self, stack: Stack, cluster: Cluster | None, table: Table
+        self, stack: Stack, cluster: Cluster | None, table: Services
     ) -> Iterable[Fact | Finding]:
         return checks.check(stack, cluster, table)
 

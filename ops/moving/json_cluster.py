@@ -20,7 +20,7 @@ Object = Any  # a Kubernetes object as JSON
 
 
 class Cluster:
-    """Methods raise NoAnswerError when no manager answers, and OpsError for a refusal."""
+    """Methods raise UnreachableError when no manager answers, and OpsError for a refusal."""
 
     def __init__(self, client: Kubernetes) -> None:
         self.client = client

@@ -41,4 +41,4 @@ def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replie
 
 def scaling(stack: Stack, cluster: Kubernetes) -> standby.Scaling:
     move = of(stack)
-    return standby.Scaling(move, stack.settings.table, standby.progress(cluster) if move else {})
+    return standby.Scaling(move, stack.settings.services, standby.progress(cluster) if move else {})

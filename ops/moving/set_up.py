@@ -114,7 +114,10 @@ def report(settings: Settings, kubeconfig: str) -> str:
         ("In both clusters", ", ".join(others)),
         ("In one at a time", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
         *(
-            ("Before the first pod", f"{pre_deploy_job.row}: {shlex.join(pre_deploy_job.command)}")
+            (
+                "Before the first pod",
+                f"{pre_deploy_job.service_name}: {shlex.join(pre_deploy_job.command)}",
+            )
             for pre_deploy_job in pre_deploy_jobs(table)
         ),
     ]

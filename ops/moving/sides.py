@@ -10,7 +10,7 @@ from pathlib import Path
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.waiting import wait_until
 from honeydue.config import services
-from honeydue.config.services import REDIS, Service, Table
+from honeydue.config.services import REDIS, Service, Services
 from honeydue.config.settings import Move
 from honeydue.errors import OpsError
 from honeydue.moving import records, standby
@@ -27,7 +27,7 @@ class ClusterSide:
     name: records.Side
     cluster: Cluster
 
-    def __init__(self, move: Move, table: Table, names: Mapping[str, str]) -> None:
+    def __init__(self, move: Move, table: Services, names: Mapping[str, str]) -> None:
         """`names`: row → its Deployment or CronJob in this cluster."""
         self.workers = {
             names[row.name]: row for row in standby.workers(move, table) if row.name in names
@@ -123,7 +123,7 @@ class ClusterSide:
 class OldSide(ClusterSide):
     name = "old"
 
-    def __init__(self, stack: Stack, move: Move, table: Table, kubeconfig: str = "") -> None:
+    def __init__(self, stack: Stack, move: Move, table: Services, kubeconfig: str = "") -> None:
         super().__init__(move, table, move.workers)
         self.kubeconfig = kubeconfig or str(stack.folder / Path(move.kubeconfig).expanduser())
         self.application: OldApplication | None = None
@@ -139,7 +139,7 @@ class OldSide(ClusterSide):
 class NewSide(ClusterSide):
     name = "new"
 
-    def __init__(self, stack: Stack, move: Move, table: Table) -> None:
+    def __init__(self, stack: Stack, move: Move, table: Services) -> None:
         super().__init__(move, table, {name: name for name in table})
         with self._looking():
             self.cluster = Cluster(stack.connect())

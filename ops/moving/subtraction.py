@@ -122,7 +122,7 @@ class Subtraction:
         own = (
             g
             for g in pre_deploy_jobs
-            if g.row == name or g.command[-1] == last or "$(" in g.command[-1]
+            if g.service_name == name or g.command[-1] == last or "$(" in g.command[-1]
         )
         return next(own, None)
 
@@ -352,7 +352,7 @@ class Subtraction:
 
     def _rule(self, rule: IngressRule) -> Iterator[str]:
         title = f"the route {rule.host or 'of every host to '}{rule.path}"
-        row = services.row_of(self._table, rule.host, rule.path)
+        row = services.service_for(self._table, rule.host, rule.path)
         is_in_force = rule in self._old.rules_for(rule.host)
         if rule.condition:
             yield f"{title} with {rule.condition}"
@@ -371,7 +371,7 @@ class Subtraction:
         matching = [
             r
             for r in chains
-            if (r.host, r.row) == (rule.host, row) and rule.path.startswith(r.path)
+            if (r.host, r.service_name) == (rule.host, row) and rule.path.startswith(r.path)
         ]
         new = [
             {

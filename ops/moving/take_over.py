@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from honeydue.config import preset, stacks, variables
 from honeydue.config.changes import SERVICES, Config
-from honeydue.config.parsing import read_table
+from honeydue.config.parsing import read_services
 from honeydue.config.preset import SECRETS
 from honeydue.config.services import ALL, REDIS, Build, Row
 from honeydue.config.validators import VARIABLE
@@ -245,7 +245,7 @@ class TakeOver:
             }
             for row, fields in self.table.items()
         }
-        table = read_table(stack, {**self._config, SERVICES: rows})[0]
+        table = read_services(stack, {**self._config, SERVICES: rows})[0]
         shared = {
             name: text
             for name, text in self._values[self._primary].plain.items()

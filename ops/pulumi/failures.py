@@ -11,7 +11,7 @@ from pulumi.automation import errors
 from semver import VersionInfo
 
 from honeydue.clients.tools import install
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from ops.pulumi import passphrase
 
 # Older ones lack the resource hooks and options of this program, or could replace a server.
@@ -89,7 +89,7 @@ def explain(stack: str, stderr: str) -> OpsError:
     message = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no reason"
     if re.search(r"dial tcp|timeout|EOF|unable to open (bucket|state)|\b50[0234]\b", stderr):
         what = f"Pulumi's backend does not answer: {message}"
-        return NoAnswerError(what, "check your network, then: pulumi whoami --verbose")
+        return UnreachableError(what, "check your network, then: pulumi whoami --verbose")
     return OpsError(f"Pulumi failed: {message}", f"try it by hand: pulumi stack --stack {stack}")
 
 

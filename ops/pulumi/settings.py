@@ -15,9 +15,9 @@ from honeydue.config.changes import INHERITED_VALUES, value
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.database import DatabaseBackups
 from honeydue.config.messages import SettingsError
-from honeydue.config.parsing import parse, read_table
+from honeydue.config.parsing import parse, read_services
 from honeydue.config.redis import RedisSettings
-from honeydue.config.services import Table
+from honeydue.config.services import Services
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.k3s.releases import K3s
@@ -120,9 +120,9 @@ class StackSettings(SettingsFile):
         return self.get("honeydue:app.path") or ""
 
     @property
-    def table(self) -> Table:
+    def services(self) -> Services:
         """The rows of honeydue:services, as far as they are right."""
-        return read_table(self._cli.stack, self.written())[0]
+        return read_services(self._cli.stack, self.written())[0]
 
     @property
     def inherited(self) -> str:
@@ -131,7 +131,7 @@ class StackSettings(SettingsFile):
 
     def database_path(self, part: str) -> str:
         """Return the path of the one setting that says this part of the database."""
-        return f"honeydue:{'.'.join(preset.database_place(part, self.table))}"
+        return f"honeydue:{'.'.join(preset.database_place(part, self.services))}"
 
     @property
     def backups(self) -> DatabaseBackups | None:

@@ -1,7 +1,7 @@
 """A Pulumi stack. Everything in ops that needs Pulumi begins here.
 
 stack = Stack.open()        # --stack, PULUMI_STACK, the selected one, or prod
-stack.settings.table        # Pulumi.<stack>.yaml
+stack.settings.services        # Pulumi.<stack>.yaml
 stack.backend.state()       # the state, the history and Pulumi's lock
 stack.engine.preview()      # the runs
 """
@@ -23,8 +23,8 @@ from typing import Any, Final
 
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.state import ROOT
-from honeydue.config.parsing import read_table
-from honeydue.config.services import Table
+from honeydue.config.parsing import read_services
+from honeydue.config.services import Services
 from honeydue.errors import OpsError
 from honeydue.release.history import History
 from honeydue.release.store import read_history
@@ -80,9 +80,9 @@ class Stack:
     def releases(self) -> History:
         return read_history(self.backend.state()["resources"])
 
-    def table_of(self, history: History) -> Table:
+    def services_of(self, history: History) -> Services:
         """Return the table of the last release, or else that of the settings."""
-        return read_table(self.name, history.config or self.settings.written())[0]
+        return read_services(self.name, history.config or self.settings.written())[0]
 
     def connect(self) -> Cluster:
         """Return the client of its cluster, with the program's own certificate."""

@@ -11,7 +11,7 @@ from dataclasses import replace
 from honeydue.clients import processes, registry
 from honeydue.clients.tools import install
 from honeydue.config.images import Digests
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.images import build
 from honeydue.images.images import by_command, credentials, request
 from ops.pulumi.engine import variables
@@ -37,7 +37,7 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
         yield OpsError(f"{reader.server} rejects the pull token", fix)
     except registry.RegistryError as error:
         fix = "wait, or switch registries: docs/book/08-registry-and-images.md#the-registry-is-lost"
-        yield NoAnswerError(f"{reader.server} is unreachable: {error}", fix)
+        yield UnreachableError(f"{reader.server} is unreachable: {error}", fix)
     if rebuild.to_build:
         yield from _check_checkouts(rebuild)
         yield from _check_builder(rebuild, reader)

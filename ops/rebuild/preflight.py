@@ -12,7 +12,7 @@ from honeydue.clients.hetzner import CONSOLE
 from honeydue.config import changes
 from honeydue.config.cluster import SERVER_TYPES, ZONES
 from honeydue.config.validators import one_of
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.hetzner import stock
 from honeydue.hetzner.check_plan import Project, refuse_changed
 from honeydue.hetzner.stock import Offer, Placement
@@ -54,7 +54,7 @@ def run(rebuild: Rebuild) -> list[Result]:
 
 def _blocks(rebuild: Rebuild, check: str, problem: OpsError | None) -> bool:
     """Replacing one node risks nothing, so an unreachable dependency does not prevent trying."""
-    if isinstance(problem, NoAnswerError) and check in ("Cloudflare", "downloads", "images"):
+    if isinstance(problem, UnreachableError) and check in ("Cloudflare", "downloads", "images"):
         is_a_drill = rebuild.options.dry_run and not rebuild.to_order
         return bool(rebuild.to_reinstall or rebuild.relocated) or is_a_drill
     return not isinstance(problem, _Advisory | None)
@@ -130,7 +130,7 @@ def check_cluster(rebuild: Rebuild) -> None:
         return
     try:
         nodes = rebuild.stack.connect().nodes()
-    except NoAnswerError as error:
+    except UnreachableError as error:
         if losses.off:
             return
         if not rebuild.knows_own_address:

@@ -304,7 +304,7 @@ def _require_healthy(plan: Rebuild) -> None:
     say(url_table(responses))
     problems = plan.stack.connect().join_problems(plan.stack.outputs()["nodes"])
     fix = f"ops nodes replace {plan.unready[0]}" if problems and plan.unready else "ops status"
-    problems += [f"{one.url}: {one.wrong}" for one in responses if one.wrong]
+    problems += [f"{one.url}: {one.error}" for one in responses if one.error]
     if problems:
         raise OpsError("; ".join(problems), fix)
 

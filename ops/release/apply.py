@@ -121,4 +121,4 @@ def _failing_urls(stack: Stack, before: History, after: History) -> Sequence[str
     """Take them from the new revision. A run that changed nothing has none, so check again."""
     if after.next_number != before.next_number:
         return after.revisions[-1].failing_urls
-    return [one.url for one in smoke_test.check_urls(stack.table_of(after)) if one.wrong]
+    return [one.url for one in smoke_test.check_urls(stack.services_of(after)) if one.error]

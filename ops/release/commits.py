@@ -19,7 +19,7 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
     Without `wanted`, that is the checked-out commit. So it is for a new row that has none yet.
     """
     config = stack.settings.written()
-    table = stack.settings.table
+    table = stack.settings.services
     if service and service not in table:
         raise OpsError(f"{SERVICES} has no row {service}", f"take one of {', '.join(table)}")
     repository = table[service].repository if service else ""

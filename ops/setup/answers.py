@@ -20,7 +20,7 @@ from honeydue.config.cluster import HcloudToken
 from honeydue.config.dns import CloudflareToken
 from honeydue.config.preset import Variable
 from honeydue.config.validators import Check
-from honeydue.errors import NoAnswerError, RefusedError
+from honeydue.errors import RefusedError, UnreachableError
 from ops.pulumi.stack import Stack
 from ops.terminal import ask, choose
 from ops.vendors import firewall, tokens
@@ -101,7 +101,7 @@ def registry_token(stack: Stack, right: Literal["read", "write"]) -> str:
     """Asks for a token, and checks its rights if the registry answers."""
     place = stack.settings.get("docker:registryAuth[0]")
     namespace = stack.settings.registry_namespace or place["username"]
-    row = next((row.name for row in services.built(stack.settings.table)), "")
+    row = next((row.name for row in services.built(stack.settings.services)), "")
     image = f"{namespace}/{stack.settings.cluster_name}-{row}".rstrip("-")
     verb = "push" if right == "write" else "pull"
     doubted = set()
@@ -165,7 +165,7 @@ def own_address() -> str:
 
     try:
         return check(firewall.own_address())
-    except (NoAnswerError, ValueError):
+    except (UnreachableError, ValueError):
         return ask("Your public IPv4 address, as https://ifconfig.me/ip shows it", check)
 
 

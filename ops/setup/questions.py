@@ -62,9 +62,9 @@ def ask_about_the_product(stack: Stack) -> None:
             stack.settings.set(f"honeydue:cluster.nodes[{index}].name", f"{name}-{index + 1}")
     if name != stacks.APPLICATION and stack.settings.get(PRESET):
         _ask_about_the_preset(stack)
-    if not is_honeydue(stack.settings.table):
+    if not is_honeydue(stack.settings.services):
         _drop_placeholders_of_the_preset(stack)
-    if services.built(stack.settings.table) or stack.settings.get(_AUTH):
+    if services.built(stack.settings.services) or stack.settings.get(_AUTH):
         _ask_for_the_registry(stack)
 
 
@@ -83,7 +83,7 @@ def _drop_placeholders_of_the_preset(stack: Stack) -> None:
 def _ask_for_the_registry(stack: Stack) -> None:
     def check(answer: str) -> str:
         address, _, namespace = answer.partition("/")
-        if answer != "none" or services.built(stack.settings.table):
+        if answer != "none" or services.built(stack.settings.services):
             validators.registry(address)
             if not namespace:
                 raise ValueError("lacks the account after the host")
@@ -104,7 +104,7 @@ def _ask_for_the_registry(stack: Stack) -> None:
 
 
 def about_the_database(stack: Stack) -> Iterator[Question]:
-    table = stack.settings.table
+    table = stack.settings.services
     has_backups = is_configured(stack.settings.written(), BACKUPS)
     if not is_honeydue(table) and (has_backups or any(row.database for row in table.values())):
         yield _about_a_field("database.host", "PostgreSQL's host, such as pg1.provider.net")
@@ -147,7 +147,7 @@ def about_the_rest(stack: Stack) -> Iterator[Question]:
     yield from _about_the_code(stack)
     for variable in _needed(ENVIRONMENT, stack):
         yield Question(f"honeydue:environment.{variable.name}", partial(answers.plain, variable))
-    if services.built(stack.settings.table):
+    if services.built(stack.settings.services):
         yield Question(WRITING_TOKEN, partial(answers.registry_token, stack, "write"), secret=True)
     if stack.settings.get(_AUTH):
         yield Question(READING_TOKEN, partial(answers.registry_token, stack, "read"), secret=True)
@@ -160,7 +160,7 @@ def _about_the_code(stack: Stack) -> Iterator[Question]:
     def head(row: services.Service | None = None) -> str:
         return Checkout(stack.folder, stack.settings.written(), row).short("HEAD")
 
-    table = stack.settings.table
+    table = stack.settings.services
     if own := [row.build for row in table.values() if row.build and not row.repository]:
         yield Question("honeydue:app.path", lambda: answers.checkout(stack.folder, own))
         yield Question(RELEASE, head)
@@ -172,7 +172,7 @@ def _about_the_code(stack: Stack) -> Iterator[Question]:
 def _secrets(stack: Stack) -> Iterable[Variable]:
     """Return honeyDue's own secrets, and those that a row names."""
     wanted = {variable.name: variable for variable in _needed(SECRETS, stack)}
-    for row in stack.settings.table.values():
+    for row in stack.settings.services.values():
         for name in sorted(row.named_secrets - {*OF_REDIS}):
             is_file = any(file.secret == name for file in row.files.values())
             source = "< FILE" if is_file else ""
@@ -184,7 +184,7 @@ def _secrets(stack: Stack) -> Iterable[Variable]:
 def _needed(variables: Iterable[Variable], stack: Stack) -> Iterator[Variable]:
     """Yield those that honeyDue needs, apart from those without which the old cluster ran."""
     inherited = stack.settings.inherited
-    for variable in variables if is_honeydue(stack.settings.table) else ():
+    for variable in variables if is_honeydue(stack.settings.services) else ():
         ran_without = fingerprint(variable.name, None) in inherited
         if variable.required and not variable.default and not ran_without:
             yield variable

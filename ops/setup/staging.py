@@ -9,8 +9,8 @@ from typing import Any, Final
 from honeydue.config import preset, services, stacks
 from honeydue.config.base import INHERITED
 from honeydue.config.changes import ENVIRONMENT, PRESET, RELEASE, SECRETS, SERVICES, Config, value
-from honeydue.config.parsing import read_table
-from honeydue.config.services import Table
+from honeydue.config.parsing import read_services
+from honeydue.config.services import Services
 from honeydue.config.validators import filled_in, matching
 from honeydue.errors import OpsError
 from honeydue.k3s import go_yaml
@@ -33,7 +33,7 @@ def copy_settings(stack: Stack) -> Mapping[str, str]:
     production = Stack(stacks.PRODUCTION, stack.folder)
     if not stack.settings.file.exists():
         copied = _settings(stack.name, production.settings.written())
-        _review(stack.name, copied, preset.is_honeydue(production.settings.table))
+        _review(stack.name, copied, preset.is_honeydue(production.settings.services))
         text = go_yaml.dump({"config": copied})
         stack.settings.file.write_text(
             f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
@@ -43,7 +43,7 @@ def copy_settings(stack: Stack) -> Mapping[str, str]:
         config = production.settings.decrypted()
     except OpsError:  # it has another passphrase
         return {}
-    is_honeydue = preset.is_honeydue(production.settings.table)
+    is_honeydue = preset.is_honeydue(production.settings.services)
     # An unknown secret, such as DATABASE_URL, may lead to production's data.
     known = {secret.name for secret in preset.SECRETS if is_honeydue}
     if unknown := sorted((config.get(SECRETS) or {}).keys() - known):
@@ -87,7 +87,7 @@ def _review(stack: str, copied: dict[str, Any], is_honeydue: bool) -> None:
 
 def _settings(stack: str, production: Config) -> dict[str, Any]:
     """Return its settings, with one node. All names follow from the stack's name."""
-    table, _ = read_table(stacks.PRODUCTION, production)
+    table, _ = read_services(stacks.PRODUCTION, production)
     copied = _without_secrets({name: production[name] for name in _COPIED if production.get(name)})
     _drop_what_only_production_has(copied, table)
     _shorten_hosts(copied, table, value(production, "honeydue:dns.suffix") or "")
@@ -109,7 +109,7 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     }
 
 
-def _drop_what_only_production_has(copied: dict[str, Any], table: Table) -> None:
+def _drop_what_only_production_has(copied: dict[str, Any], table: Services) -> None:
     for setting, names in (
         ("honeydue:operator", ("sshPublicKey",)),
         (ENVIRONMENT, preset.OF_ONE_STACK if preset.is_honeydue(table) else ()),
@@ -124,7 +124,7 @@ def _drop_what_only_production_has(copied: dict[str, Any], table: Table) -> None
             del row["replicas"]
 
 
-def _shorten_hosts(copied: dict[str, Any], table: Table, suffix: str) -> None:
+def _shorten_hosts(copied: dict[str, Any], table: Services, suffix: str) -> None:
     """A short name gets the stack's own suffix. `suffix` is that of production."""
     dns = copied["honeydue:dns"]
     zone = dns["zone"]

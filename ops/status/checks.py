@@ -30,7 +30,7 @@ from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import created, is_ours, is_terminating, label, name_of, status_of
 from honeydue.config import messages, parsing, settings
 from honeydue.config.versions import SUPPORTED_UNTIL
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.release.drift import Drift
 from honeydue.release.history import History
 from honeydue.release.rollback import recovery
@@ -48,7 +48,7 @@ _MOST_DRIFTS: Final = 5
 class Traffic(NamedTuple):
     """A line of the table of the last five minutes."""
 
-    row: str
+    service_name: str
     requests: str
     errors: str
     percentile_95: str
@@ -57,7 +57,7 @@ class Traffic(NamedTuple):
 Line = Fact | Finding | Traffic
 
 
-def no_answer(whom: str, error: OpsError, *, critical: bool = True) -> Finding:
+def unreachable(whom: str, error: OpsError, *, critical: bool = True) -> Finding:
     """The finding of a check whose source has failed."""
     return Finding(whom, "no answer", "", error.what, error.fix, critical=critical, unknown=True)
 
@@ -68,7 +68,7 @@ def no_answer(whom: str, error: OpsError, *, critical: bool = True) -> Finding:
 def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
     for whom, error in snapshot.silent.items():
         if whom != "the cluster":
-            yield no_answer(whom, error, critical=whom != "Hetzner")
+            yield unreachable(whom, error, critical=whom != "Hetzner")
 
 
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
@@ -141,11 +141,11 @@ def _unfinished_run(snapshot: Snapshot) -> Finding | None:
 
 
 def _move(snapshot: Snapshot) -> Iterable[Line]:
-    return old_cluster.current.check(snapshot.stack, snapshot.cluster, snapshot.table)
+    return old_cluster.current.check(snapshot.stack, snapshot.cluster, snapshot.services)
 
 
 def _secrets(snapshot: Snapshot) -> Iterator[Line]:
-    for error in parsing.wrongly_encrypted(snapshot.stack.settings.written()):
+    for error in parsing.encryption_errors(snapshot.stack.settings.written()):
         problem = messages.explain(error, messages.fields(settings.Settings), snapshot.stack.name)
         yield Finding(
             problem.setting, "do not commit", "", f"it {problem.cause}", problem.fix, False
@@ -158,8 +158,8 @@ def _database(snapshot: Snapshot) -> Iterator[Line]:
     except OpsError as error:
         yield Fact("backups", "on, but the bucket could not be read")
         jobs = [job for job in snapshot.objects.cron_jobs if name_of(job) == "database-backup"]
-        is_recent = isinstance(error, NoAnswerError) and any(map(backups.is_recent, jobs))
-        yield no_answer("the database's backups", error, critical=not is_recent)
+        is_recent = isinstance(error, UnreachableError) and any(map(backups.is_recent, jobs))
+        yield unreachable("the database's backups", error, critical=not is_recent)
         return
     if saved:
         yield Fact("backups", saved)
@@ -172,18 +172,18 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
             yield Finding(answer.url, "not checked", "", answer.blocked, "", critical=False)
         elif not answer.connected:
             cause = "Cloudflare is down, or this machine has no network"
-            yield Finding(answer.url, "no answer", answer.wrong, cause, "open it on your phone")
-        elif answer.wrong:
+            yield Finding(answer.url, "no answer", answer.error, cause, "open it on your phone")
+        elif answer.error:
             by_pod = answer.by_application and answer.status != 404
-            fix = _for_a_broken(answer.row, snapshot) if by_pod else REPAIR
-            yield Finding(answer.url, "fails", "", answer.wrong, fix)
+            fix = _for_a_broken(answer.service_name, snapshot) if by_pod else REPAIR
+            yield Finding(answer.url, "fails", "", answer.error, fix)
 
 
 def _for_a_broken(service: str, snapshot: Snapshot) -> str:
     history = snapshot.history
     if _needs_recovery(history):
         return recovery(history)
-    if service in snapshot.table and _is_the_release_new(history):
+    if service in snapshot.services and _is_the_release_new(history):
         return ROLL_BACK
     return LOGS.format(service=service)
 
@@ -275,11 +275,11 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     """An application can be broken behind its health check."""
     logged, is_complete = traffic.read(cluster, 5 * 60)
-    if not is_complete and any(service.hosts for service in snapshot.table.values()):
+    if not is_complete and any(service.hosts for service in snapshot.services.values()):
         cause = "Traefik's access log could not be read on every node"
         yield Finding("requests", "not checked", "", cause, "", unknown=True)
     at_least = "+" if len(logged) >= traffic.MOST else ""
-    for row, own in traffic.by_row(logged, snapshot.table).items():
+    for row, own in traffic.by_service(logged, snapshot.services).items():
         errors = sum(request.failed for request in own)
         yield Traffic(row, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
     yield from _failing_rows(snapshot, logged)
@@ -287,7 +287,7 @@ def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 
 def _failing_rows(snapshot: Snapshot, logged: Sequence[health.Request]) -> Iterator[Line]:
     living = [pod for pod in snapshot.objects.pods if not is_terminating(pod)]
-    for service in (name for name, row in snapshot.table.items() if row.hosts):
+    for service in (name for name, row in snapshot.services.items() if row.hosts):
         pods = [pod for pod in living if label(pod) == service]
         counts = health.Counts.of(traffic.served_by(pods, logged))
         if health.users_get_errors(counts):
@@ -352,7 +352,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     try:
         names = {record["id"]: record["name"] for record in zone.records()}
     except OpsError as error:
-        yield no_answer("Cloudflare's API", error, critical=False)
+        yield unreachable("Cloudflare's API", error, critical=False)
         return
     if wrong := planned.items() - names.items():
         cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
@@ -373,7 +373,7 @@ def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     try:
         gone = images.missing(snapshot.stack, cluster)
     except OpsError as error:
-        yield no_answer("the registry", error, critical=False)
+        yield unreachable("the registry", error, critical=False)
         return
     for image in gone:
         name = image.rpartition("/")[2].partition("@")[0]
@@ -425,7 +425,7 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "objects": _drift,
     "the pods of ops run": _one_off_pods,
     "pods": _pods,
-    "jobs": lambda snapshot, cluster: schedules.check(snapshot.table, snapshot.objects, cluster),
+    "jobs": lambda snapshot, cluster: schedules.check(snapshot.services, snapshot.objects, cluster),
     "requests": _requests,
     "disks and memory": lambda snapshot, cluster: usage.check(cluster, snapshot.nodes),
     "Redis": lambda snapshot, cluster: usage.redis(cluster, snapshot.objects.pods),

@@ -34,7 +34,7 @@ class Status:
     stack: str
     findings: Sequence[Finding]
     facts: Sequence[Fact]
-    urls: Sequence[urls.UrlAnswer]
+    urls: Sequence[urls.UrlResult]
     traffic: Sequence[Traffic] = ()
 
     @property
@@ -68,7 +68,7 @@ def _run_checks(snapshot: Snapshot) -> list[Line]:
         try:
             return list(check())
         except OpsError as error:
-            return [checks.no_answer(name, error)]
+            return [checks.unreachable(name, error)]
 
     ready = {name: partial(check, snapshot) for name, check in checks.STACK_CHECKS.items()}
     if cluster := snapshot.cluster:
@@ -102,7 +102,7 @@ def _one_fix(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
 
 def _effects_and_causes(snapshot: Snapshot) -> tuple[set[str], set[str]]:
     """Return the subjects whose findings may follow from another, and those that explain them."""
-    rows = (name for name, row in snapshot.table.items() if not row.schedule)
+    rows = (name for name, row in snapshot.services.items() if not row.schedule)
     services = {*_services(snapshot), *rows}
     effects = services | {answer.url for answer in snapshot.answers}
     causes = services | {"DNS"} | {node.name for node in snapshot.nodes}
@@ -117,7 +117,7 @@ def _overview(snapshot: Snapshot) -> list[Fact]:
     return [
         *nodes,
         *services,
-        *map(Fact._make, schedules.overview(snapshot.table, snapshot.objects)),
+        *map(Fact._make, schedules.overview(snapshot.services, snapshot.objects)),
     ]
 
 
@@ -130,7 +130,11 @@ def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
         for workload in listed
         if name_of(workload) == "traefik" or is_ours(workload)
     }
-    order = [*snapshot.table, *sorted(workloads.keys() - {*_BESIDE_THE_TABLE}), *_BESIDE_THE_TABLE]
+    order = [
+        *snapshot.services,
+        *sorted(workloads.keys() - {*_BESIDE_THE_TABLE}),
+        *_BESIDE_THE_TABLE,
+    ]
     return {name: workloads[name] for name in order if name in workloads}
 
 

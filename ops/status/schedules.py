@@ -16,10 +16,10 @@ from honeydue.clients.diagnosis import Finding, Objects
 from honeydue.clients.durations import ago
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import filled, name_of
-from honeydue.config.services import Table
+from honeydue.config.services import Services
 
 
-def overview(table: Table, objects: Objects) -> Iterator[tuple[str, str]]:
+def overview(table: Services, objects: Objects) -> Iterator[tuple[str, str]]:
     """Row, and `succeeded 5 h ago, next at 03:00 UTC`."""
     for name, cron_job in _cron_jobs(table, objects).items():
         last = filled(cron_job.status).lastSuccessfulTime
@@ -30,7 +30,7 @@ def overview(table: Table, objects: Objects) -> Iterator[tuple[str, str]]:
             yield name, f"{text}, next on {_due(cron_job, datetime.now(UTC)):%d %b at %H:%M} UTC"
 
 
-def check(table: Table, objects: Objects, cluster: Cluster) -> Iterator[Finding]:
+def check(table: Services, objects: Objects, cluster: Cluster) -> Iterator[Finding]:
     """Report failed and late jobs. For backups, the age of the last one decides the severity."""
     runs = [job.to_dict() for job in objects.jobs]
     for cron_job in (one.to_dict() for one in filter(_has_a_next_run, objects.cron_jobs)):
@@ -42,7 +42,7 @@ def check(table: Table, objects: Objects, cluster: Cluster) -> Iterator[Finding]
             yield finding
 
 
-def _cron_jobs(table: Table, objects: Objects) -> dict[str, CronJob]:
+def _cron_jobs(table: Services, objects: Objects) -> dict[str, CronJob]:
     live = {name_of(cron_job): cron_job for cron_job in objects.cron_jobs}
     return {name: live[name] for name in live if name in table and _has_a_next_run(live[name])}
 

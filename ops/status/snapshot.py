@@ -18,7 +18,7 @@ from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.diagnosis import Objects
 from honeydue.clients.kubernetes import ALL_NAMESPACES
 from honeydue.clients.lock import Operation, current
-from honeydue.config import services
+from honeydue.config.services import Services
 from honeydue.errors import OpsError
 from honeydue.release import drift, smoke_test
 from honeydue.release.history import History
@@ -38,7 +38,7 @@ class Snapshot:
     state: Mapping[str, Any] | None = None
     updates: Sequence[Update] = ()
     """Pulumi's last runs, newest first."""
-    answers: Sequence[urls.UrlAnswer] = ()
+    answers: Sequence[urls.UrlResult] = ()
     losses: Losses | None = None
     cluster: Cluster | None = None
     objects: Objects = field(default_factory=Objects)
@@ -63,8 +63,8 @@ class Snapshot:
         return self.stack.releases() if self.state else History()
 
     @cached_property
-    def table(self) -> services.Table:
-        return self.stack.table_of(self.history)
+    def services(self) -> Services:
+        return self.stack.services_of(self.history)
 
     @contextmanager
     def asking(self, whom: str) -> Iterator[None]:
@@ -82,7 +82,7 @@ def take_snapshot(stack: Stack) -> Snapshot:
             history = pool.submit(stack.backend.history, 10)
             snapshot.state = stack.backend.state()
             snapshot.updates = history.result()
-        answers = pool.submit(smoke_test.check_urls, snapshot.table)
+        answers = pool.submit(smoke_test.check_urls, snapshot.services)
         if snapshot.state:
             losses = pool.submit(Losses.of, stack)
             with snapshot.asking("the cluster"):

@@ -23,7 +23,7 @@ from honeydue.clients.objects import created, filled
 from honeydue.clients.processes import run
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from ops.pulumi.stack import Stack
 
 TIMEOUT_SECONDS: Final = 20  # seconds until the bucket answers
@@ -97,9 +97,11 @@ def _must_answer(url: str) -> None:
         raise _silence()
 
 
-def _silence() -> NoAnswerError:
+def _silence() -> UnreachableError:
     what = "the bucket of the database's backups does not answer"
-    return NoAnswerError(what, "look at its vendor's status page, and at honeydue:database.backups")
+    return UnreachableError(
+        what, "look at its vendor's status page, and at honeydue:database.backups"
+    )
 
 
 def is_recent(cron_job: CronJob) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from honeydue.clients.cloudflare import MADE_BY, node_of_record, parked_name, public_name
+from honeydue.clients.cloudflare import CREATED_BY, node_of_record, parked_name, public_name
 from ops.pulumi.stack import Stack
 from ops.vendors.state import pending_types
 
@@ -16,7 +16,7 @@ from ops.vendors.state import pending_types
 def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
     """Rename the records of these nodes at Cloudflare, in one transaction. Raises OpsError."""
     cloudflare = stack.settings.cloudflare()
-    comments = {f"{node}{MADE_BY}{stack.name}" for node in nodes}
+    comments = {f"{node}{CREATED_BY}{stack.name}" for node in nodes}
     name_of = parked_name if parked else public_name
     records = [one for one in cloudflare.records() if one.get("comment") in comments]
     cloudflare.rename((one, name_of(one)) for one in records if one["name"] != name_of(one))

@@ -15,7 +15,7 @@ from honeydue.clients.hetzner import Hetzner, Resource
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.changes import value
 from honeydue.config.cluster import API_PORT
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from ops.pulumi.stack import Stack
 from ops.terminal import say
 
@@ -25,7 +25,7 @@ ALLOW_IP: Final = "ops allow-ip"
 
 @waiting_for("Cloudflare")
 def own_address() -> str:
-    """Return this machine's public IPv4 address, as Cloudflare sees it. Raises NoAnswerError."""
+    """Return this machine's public IPv4 address, as Cloudflare sees it. Raises UnreachableError."""
     url = httpx.URL(os.environ.get("CLOUDFLARE_BASE_URL") or "https://cloudflare.com")
     ipv4_only = httpx.HTTPTransport(local_address="0.0.0.0")
     with suppress(httpx.HTTPError, ValueError), httpx.Client(transport=ipv4_only) as client:
@@ -33,7 +33,7 @@ def own_address() -> str:
         (address,) = re.findall(r"(?m)^ip=([\d.]+)$", trace)
         return str(ip_address(address))
     what = "Cloudflare did not report this machine's public address"
-    raise NoAnswerError(what, f"look it up at https://ifconfig.me/ip, then: {ALLOW_IP} ADDRESS")
+    raise UnreachableError(what, f"look it up at https://ifconfig.me/ip, then: {ALLOW_IP} ADDRESS")
 
 
 def contains(cidrs: Iterable[object], address: str) -> bool:

@@ -13,7 +13,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import path
 from honeydue.clients.registry import RegistryError
 from honeydue.config.timeouts import OPTIONAL_SECONDS
-from honeydue.errors import NoAnswerError
+from honeydue.errors import UnreachableError
 from ops.pulumi.stack import Stack
 
 _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
@@ -31,7 +31,7 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
     try:
         return [image for image in sorted(ours) if not credentials.has(image)]
     except RegistryError as error:
-        raise NoAnswerError(
+        raise UnreachableError(
             f"{credentials.server} does not say whether it has the images that run: {error}",
             "what runs keeps running; docs/book/08-registry-and-images.md",
         ) from None

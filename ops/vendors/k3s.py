@@ -12,7 +12,7 @@ import httpx
 from honeydue.clients.https import HEADERS
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.versions import K3S_NEWEST_ON, K3S_PATTERN, SUPPORTED_UNTIL
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.k3s.releases import CARRIED, K3s, minor, numbers
 from ops.terminal import say
 
@@ -27,7 +27,7 @@ def newest(channel: str, *known: K3s) -> K3s:
     ]
     try:
         fitting.insert(0, published(channel if "+" in channel else _version_of(channel)))
-    except NoAnswerError as error:
+    except UnreachableError as error:
         if not fitting:
             raise
         days = (date.today() - K3S_NEWEST_ON).days
@@ -79,5 +79,5 @@ def _get(host: str, path: str, *, follow: bool = False) -> httpx.Response:
         if answer.is_error and answer.status_code != 404:
             answer.raise_for_status()
     except httpx.HTTPError:
-        raise NoAnswerError(f"{host} does not answer", "try again later") from None
+        raise UnreachableError(f"{host} does not answer", "try again later") from None
     return answer

@@ -26,7 +26,7 @@ APPLY: Final = "application/apply-patch+yaml"
 WATCH_SECONDS: Final = 240
 
 
-class NoAnswer(Exception):  # noqa: N818 - a state of the other side, not an error of ours
+class Unreachable(Exception):  # noqa: N818 - a state of the other side, not an error of ours
     """Nothing listens there, or not yet, or not what our CA vouches for."""
 
 
@@ -52,14 +52,14 @@ class Https:
         body: Any = None,
         content_type: str = "application/json",
     ) -> Any:
-        """The parsed answer (text when it is not JSON). Raises NoAnswer or Refused."""
+        """The parsed answer (text when it is not JSON). Raises Unreachable or Refused."""
         payload = None if body is None else json.dumps(body).encode()
         headers = {"Content-Type": content_type}
         try:
             with self.connect() as client:
                 answer = client.request(method, path, content=payload, headers=headers)
         except (OSError, httpx.HTTPError) as error:
-            raise NoAnswer(f"{self.host}:{self.port}: {error}") from None
+            raise Unreachable(f"{self.host}:{self.port}: {error}") from None
         try:
             content: Any = answer.json()
         except ValueError:
@@ -116,7 +116,7 @@ class Api(Https):
     def ready(self) -> bool:
         try:
             return bool(self.call("GET", "/readyz") == "ok")
-        except (NoAnswer, Refused):
+        except (Unreachable, Refused):
             return False
 
     def get(self, path: str) -> dict[str, Any] | None:
@@ -197,7 +197,7 @@ class Etcd(Https):
             return "voter"
         except Refused as refusal:
             return "learner" if "for learner" in str(refusal) else ""
-        except NoAnswer:
+        except Unreachable:
             return ""
 
     def members(self) -> list[dict[str, Any]]:

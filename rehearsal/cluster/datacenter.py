@@ -77,7 +77,7 @@ class LocalDatacenter:
             node = self._nodes.pop(server_id, None)
             if node:
                 self._leaving.append(node)
-                node.ask_to_stop()
+                node.request_stop()
 
         def work() -> None:
             if node:

@@ -12,7 +12,7 @@ IMAGE: Final = "rancher/klipper-helm"
 
 
 def reconcile(api: Api) -> None:
-    """Raises NoAnswer or Refused."""
+    """Raises Unreachable or Refused."""
     if config := api.get(CONFIG):
         generation = str(config["metadata"]["generation"])
         job = api.get(f"{JOBS}/{NAME}")

@@ -25,7 +25,7 @@ from rehearsal.clouds.machines import Machine
 from rehearsal.cluster import boot, commands, helm, objects
 from rehearsal.cluster.boot import AgentConfig, BootError, Disk, ServerConfig
 from rehearsal.cluster.certificates import Pair, issue
-from rehearsal.cluster.clients import Api, Etcd, NoAnswer, Refused, tls_context
+from rehearsal.cluster.clients import Api, Etcd, Refused, Unreachable, tls_context
 from rehearsal.cluster.commands import API_PORT, CRED, ETCD_DATA, ETCD_PORT, Layout
 from rehearsal.cluster.processes import Supervised
 from rehearsal.kubelet.addresses import Kubelets
@@ -78,12 +78,12 @@ class K3sNode:
         self._thread.start()
         return self
 
-    def ask_to_stop(self) -> None:
+    def request_stop(self) -> None:
         self._stopping.set()
 
     def stop(self) -> None:
         """Ends every process of the node and waits for that; the disk stays."""
-        self.ask_to_stop()
+        self.request_stop()
         self._thread.join()
 
     @property
@@ -150,7 +150,7 @@ class K3sNode:
             try:
                 work()
                 return
-            except (NoAnswer, Refused) as error:
+            except (Unreachable, Refused) as error:
                 self.say(f"not yet: {error}")
                 self._pause()
 
@@ -235,7 +235,7 @@ class K3sNode:
     # --- the cluster ---
 
     def _enter_cluster(self) -> None:
-        """Resumes, joins or founds; etcd runs and votes afterwards. Raises NoAnswer or Refused when
+        """Resumes, joins or founds; etcd runs and votes afterwards. Raises Unreachable or Refused when
         a peer went away meanwhile."""
         # K3s names its members <node>-<8 hex digits>, too.
         member = f"{self._k3s.node_name}-{self.machine.id:08x}"
@@ -324,7 +324,7 @@ class K3sNode:
         """Any voter passes the word to the leader. Refused until this learner is in sync."""
         for neighbour in self._around.neighbours(self):
             etcd = self.etcd(neighbour.address)
-            with contextlib.suppress(NoAnswer, Refused):
+            with contextlib.suppress(Unreachable, Refused):
                 for member in etcd.members():
                     if self._layout.peer_url() in member["peerURLs"]:
                         etcd.call("POST", "/v3/cluster/member/promote", {"ID": member["ID"]})
@@ -370,7 +370,7 @@ class K3sNode:
         assert api  # the node is up
         while True:
             self._pause(HOUSEKEEPING)
-            with contextlib.suppress(NoAnswer, Refused):
+            with contextlib.suppress(Unreachable, Refused):
                 self._drop_departed_members()
                 if not any(n.runs() and n.machine.id < self.machine.id for n in self._managers()):
                     self._around.publish(self, commands.kubeconfig(self._layout, "client-admin"))
@@ -413,7 +413,7 @@ class K3sNode:
             self._kubelet = None
         for group in (self._processes[1:], self._processes[:1]):
             for process in group:
-                process.ask_to_stop()
+                process.request_stop()
             for process in group:
                 process.stop()
         self._processes.clear()

@@ -76,13 +76,13 @@ class Supervised:
             time.sleep(0.05)
         return self
 
-    def ask_to_stop(self) -> None:
+    def request_stop(self) -> None:
         """Begins the end of it; `stop` waits for it."""
         self._stopping.set()
         self._send(signal.SIGTERM)
 
     def stop(self) -> None:
-        self.ask_to_stop()
+        self.request_stop()
         self._thread.join(TERM_SECONDS)
         self._send(signal.SIGKILL)
         self._thread.join()

@@ -19,7 +19,7 @@ import httpx
 
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair
-from rehearsal.cluster.clients import Api, NoAnswer, Refused, Watch, now
+from rehearsal.cluster.clients import Api, Refused, Unreachable, Watch, now
 from rehearsal.kubelet import logs
 from rehearsal.kubelet.pod import NodeFacts, Pod, path_of
 from rehearsal.kubelet.real import REAL, RealKubelet
@@ -110,7 +110,7 @@ class Kubelet:
                 conditions.append({"type": kind, "status": "False", "reason": why, **at})
             spec = {"holderIdentity": name, "leaseDurationSeconds": 40}
             spec["renewTime"] = now("%Y-%m-%dT%H:%M:%S.%fZ")
-            with contextlib.suppress(NoAnswer, Refused):  # tried again soon enough
+            with contextlib.suppress(Unreachable, Refused):  # tried again soon enough
                 if not self.api.create(leases, {"metadata": {"name": name}, "spec": spec}):
                     self.api.patch(f"{leases}/{name}", {"spec": spec})
                 self._tell({"conditions": conditions})
@@ -126,7 +126,7 @@ class Kubelet:
         while not self._off.is_set():
             # A connection is closed under its reader when the node loses its power.
             with contextlib.suppress(
-                NoAnswer, Refused, OSError, httpx.HTTPError, ValueError, AttributeError
+                Unreachable, Refused, OSError, httpx.HTTPError, ValueError, AttributeError
             ):
                 if not begun:
                     self._begin()
@@ -142,7 +142,7 @@ class Kubelet:
         self._tell({"daemonEndpoints": {"kubeletEndpoint": {"Port": port}}})
         node = self.api.get(f"/api/v1/nodes/{self._node.name}") or {}
         if not (cidr := node.get("spec", {}).get("podCIDR")):
-            raise NoAnswer("the node has no podCIDR yet")
+            raise Unreachable("the node has no podCIDR yet")
         hosts = [str(host) for host in ipaddress.IPv4Network(cidr).hosts()]
         # One after the other, as CNI's host-local: an address comes again late. Real containers
         # have the first half.

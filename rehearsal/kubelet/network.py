@@ -15,7 +15,7 @@ from functools import partial
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 from typing import Final, TypeVar
 
-from rehearsal.cluster.clients import NoAnswer
+from rehearsal.cluster.clients import Unreachable
 from rehearsal.registry.buildkit import path
 
 Result = TypeVar("Result")
@@ -82,7 +82,7 @@ def forwarding(
 
     class Connection(BaseRequestHandler):
         def handle(self) -> None:
-            with contextlib.suppress(OSError, NoAnswer), connect() as target:
+            with contextlib.suppress(OSError, Unreachable), connect() as target:
                 splice(self.request, target)
 
     listen = partial(ThreadingTCPServer, address, Connection)

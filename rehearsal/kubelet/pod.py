@@ -20,7 +20,7 @@ from itertools import chain, repeat
 from pathlib import Path
 from typing import Any, Final, Self
 
-from rehearsal.cluster.clients import Api, NoAnswer, Refused, now
+from rehearsal.cluster.clients import Api, Refused, Unreachable, now
 from rehearsal.cluster.processes import answers
 from rehearsal.home import Home
 from rehearsal.kubelet.addresses import Known, Kubelets, Program, Start, image_name
@@ -283,7 +283,7 @@ class Pod:
                 asked = given(self.pod, container.spec, self.address, self._data, self.folder)
                 program = start(asked, self._node.kubelets)
                 break
-            except (LookupError, NoAnswer, Refused) as error:
+            except (LookupError, Unreachable, Refused) as error:
                 # The Node authorizer, too, hears of a pod a moment after us.
                 container.waits("CreateContainerConfigError", str(error))
                 self._wait(RETRY)
@@ -332,7 +332,7 @@ class Pod:
         self._main.ready = False
         once = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.pod["metadata"]["uid"]}}
         while not self._gone:
-            with contextlib.suppress(NoAnswer, Refused):
+            with contextlib.suppress(Unreachable, Refused):
                 if self._report():
                     self._node.api.call("DELETE", self.path, once)
                     return
@@ -382,7 +382,7 @@ class Pod:
         strategic = "application/strategic-merge-patch+json"
         try:
             self.pod = self._node.api.call("PATCH", f"{self.path}/status", body, strategic)
-        except NoAnswer:
+        except Unreachable:
             return False
         except Refused as refusal:
             self._gone = refusal.status in GONE
@@ -401,7 +401,7 @@ class Pod:
             "count": 1, "firstTimestamp": at, "lastTimestamp": at,
             "source": {"component": "kubelet", "host": self._node.name},
         }  # fmt: skip
-        with contextlib.suppress(NoAnswer, Refused):
+        with contextlib.suppress(Unreachable, Refused):
             self._node.api.create(f"/api/v1/namespaces/{about['namespace']}/events", event)
 
     # --- files ---

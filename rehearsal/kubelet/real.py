@@ -23,7 +23,7 @@ from pathlib import Path
 from typing import Final
 
 from rehearsal.cluster.boot import KERNEL_DEFAULTS
-from rehearsal.cluster.clients import Api, NoAnswer
+from rehearsal.cluster.clients import Api, Unreachable
 from rehearsal.cluster.processes import Supervised
 from rehearsal.kubelet import router
 from rehearsal.kubelet.addresses import image_name
@@ -193,15 +193,15 @@ class RealKubelet:
         ).start()
 
     def provide(self, image: str, namespace: str) -> bool:
-        """Make the image available if possible. Raises NoAnswer until containerd is ready."""
+        """Make the image available if possible. Raises Unreachable until containerd is ready."""
         name = image_name(image)
         if image.startswith(self._registry) or image in self._provided:
             return True
         if not self._ctr("version"):
-            raise NoAnswer("containerd has not started yet")
+            raise Unreachable("containerd has not started yet")
         if name in base.LOCAL and (name, namespace) != ("python", _APPLICATION):
             if not self._ctr("images", "tag", "--force", base.LOCAL[name], _full_name(image)):
-                raise NoAnswer("containerd has not imported its images yet")
+                raise Unreachable("containerd has not imported its images yet")
         elif namespace != _APPLICATION or not self._pull(image):
             return False
         self._provided.add(image)

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from rehearsal.clouds.http import Store
     from rehearsal.cluster.datacenter import LocalDatacenter
     from rehearsal.redis import RedisPods
-    from rehearsal.traffic.way import Way
+    from rehearsal.traffic.routing import Routing
 
 OBJECTS: Final = [Path(__file__).with_name(name) for name in ("system.yaml", "production.yaml")]
 ZONE: Final = "honeydue.test"
@@ -52,7 +52,7 @@ class OldProduction:
         zone: Store,
         cluster: LocalDatacenter,
         *,
-        way: Way,
+        way: Routing,
         redis: RedisPods,
     ) -> None:
         self._home, self._zone, self._cluster, self._way = home, zone, cluster, way
@@ -81,7 +81,9 @@ class OldProduction:
             for service in PORTS:
                 digest = f"sha256:{hashlib.sha256(service.encode()).hexdigest()}"
                 for tag in ("latest", images.release(self._home)):
-                    replace_file(images.made_up(self._home) / f"honeydue-{service}" / tag, digest)
+                    replace_file(
+                        images.fake_registry(self._home) / f"honeydue-{service}" / tag, digest
+                    )
 
     def switch_off(self) -> None:
         (self.folder / "off").touch()

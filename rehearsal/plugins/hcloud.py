@@ -14,8 +14,8 @@ from hcloud import APIException, Client
 from hcloud.actions import BoundAction
 
 from rehearsal.plugins.provider import (
-    HalfMadeError,
     NotFoundError,
+    PartialCreateError,
     Properties,
     Provider,
     ProviderError,
@@ -83,7 +83,7 @@ class HetznerObject(Resource):
             self.finish(api, f"/{self.path}/{id_}", {}, step.new)
             return id_, self._get(api, id_)
         except Exception as error:
-            raise HalfMadeError(error, id_, step.new) from None
+            raise PartialCreateError(error, id_, step.new) from None
 
     def _get(self, api: HetznerApi, id_: str) -> Properties:
         return self.properties(api.ask("GET", f"/{self.path}/{id_}")[self.path[:-1]])

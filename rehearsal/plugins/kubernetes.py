@@ -13,11 +13,11 @@ from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import urlencode
 
-from rehearsal.cluster.clients import APPLY, Api, NoAnswer, Refused
+from rehearsal.cluster.clients import APPLY, Api, Refused, Unreachable
 from rehearsal.plugins.provider import (
     UNKNOWN,
-    HalfMadeError,
     NotFoundError,
+    PartialCreateError,
     Properties,
     Provider,
     ProviderError,
@@ -54,7 +54,7 @@ class KubernetesProvider(Provider):
             try:
                 api.call("GET", "/version")
                 self._api = api
-            except (NoAnswer, Refused) as error:
+            except (Unreachable, Refused) as error:
                 self._why = str(error)
 
     def check(self, step: Step) -> dict[str, str]:  # noqa: ARG002 - the API server checks it
@@ -157,9 +157,9 @@ class KubernetesProvider(Provider):
                 raise ProviderError("Resource operation was cancelled")
             if time.monotonic() > until or step.cancelled():
                 reason = f"it is not ready: it waits for {waits_for}"
-                raise HalfMadeError(reason, id_of(step.new), _with_inputs(live, step.new))
+                raise PartialCreateError(reason, id_of(step.new), _with_inputs(live, step.new))
             time.sleep(LOOK_SECONDS)
-            with suppress(NoAnswer):  # a node may restart meanwhile
+            with suppress(Unreachable):  # a node may restart meanwhile
                 live = self._reach().get(path) or live
         return live
 

@@ -40,7 +40,7 @@ class NotFoundError(ProviderError):
     """The vendor does not have it."""
 
 
-class HalfMadeError(ProviderError):
+class PartialCreateError(ProviderError):
     """The resource exists all the same (a Deployment that does not become ready): the engine keeps
     it in the state."""
 

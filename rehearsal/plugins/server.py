@@ -28,7 +28,7 @@ from google.protobuf.struct_pb2 import Struct
 from pulumi.runtime import rpc
 from pulumi.runtime.proto import plugin_pb2, provider_pb2, provider_pb2_grpc, status_pb2
 
-from rehearsal.plugins.provider import HalfMadeError, NotFoundError, Properties, Provider, Step
+from rehearsal.plugins.provider import NotFoundError, PartialCreateError, Properties, Provider, Step
 
 LARGEST_MESSAGE: Final = 400 << 20  # bytes, the engine's own limit
 THREADS: Final = 128  # each waits for one resource; Cancel must still find a free one
@@ -93,7 +93,7 @@ def _of_resource(
     def answer(plugin: Plugin, request: Any, context: Any) -> _Answer:
         try:
             return handler(plugin, request, plugin.configured(context))
-        except HalfMadeError as error:
+        except PartialCreateError as error:
             detail, fields = Detail(), {"id": error.id, "properties": _struct(error.outputs)}
             detail.Pack(provider_pb2.ErrorResourceInitFailed(**fields, reasons=[str(error)]))
             unknown = grpc.StatusCode.UNKNOWN.value[0]

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 State = Mapping[str, Any]
 KEPT_SECONDS: Final = 60.0  # Cloudflare: 900
 CONNECT_SECONDS: Final = 19.0
-ANSWER_SECONDS: Final = 100.0
+RESPONSE_SECONDS: Final = 100.0
 FAILOVER: Final = (521, 522, 523)
 """Another origin is asked once after these ("zero-downtime failover"). The vendor's pages disagree
 about the Free plan: the DNS page promises it to every proxied name, an older one to Pro and up."""
@@ -140,7 +140,7 @@ class CloudflareProxy:
         secure = site.ssl in ("full", "strict")  # the others speak http to port 80
         pool = self._pool(host, site.ssl, site.authorities, site.shows) if secure else self._pool()
         at = self._reach(address, 443 if secure else 80)
-        waits = {"connect": CONNECT_SECONDS, "read": ANSWER_SECONDS, "write": ANSWER_SECONDS}
+        waits = {"connect": CONNECT_SECONDS, "read": RESPONSE_SECONDS, "write": RESPONSE_SECONDS}
         scheme, target = "https" if secure else "http", request.environ["RAW_URI"]
         try:
             answer = pool.request(

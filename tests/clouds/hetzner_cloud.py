@@ -11,7 +11,7 @@ from unittest import mock
 
 import requests
 
-from rehearsal.clouds.hetzner import HetznerStandIn
+from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Listener
 
 TOKEN = "t" * 64
@@ -21,7 +21,7 @@ BASE = {"server_type": "cx33", "image": "ubuntu-24.04", "location": "nbg1"}
 
 @dataclass
 class Running:
-    cloud: HetznerStandIn
+    cloud: FakeHetzner
     datacenter: mock.Mock
     url: str
     session: requests.Session
@@ -46,7 +46,7 @@ def running(folder: Path, **options: Any) -> Iterator[Running]:
     """The stand-in on any free port; actions are done at once unless told otherwise."""
     options = {"action_seconds": 0.0, "token": TOKEN, "block": 90, **options}
     datacenter = mock.Mock()
-    cloud = HetznerStandIn(folder / "hetzner.json", datacenter=datacenter, **options)
+    cloud = FakeHetzner(folder / "hetzner.json", datacenter=datacenter, **options)
     listener = Listener(cloud.wsgi_app).start()
     with requests.Session() as session:
         session.headers["Authorization"] = f"Bearer {TOKEN}"

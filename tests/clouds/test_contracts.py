@@ -9,7 +9,7 @@ import pytest
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
 from ops.vendors.state import complete_state, forget
-from rehearsal.standins import ZONES
+from rehearsal.fakes import ZONES
 from tests.clouds.contract import Contract
 from tests.faults.lab import Lab
 

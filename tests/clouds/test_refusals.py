@@ -20,7 +20,7 @@ from rehearsal.clouds import cloudflare
 from rehearsal.clouds.cloudflare.dialect import REFUSALS as OF_CLOUDFLARE
 from rehearsal.clouds.hetzner.dialect import REFUSALS as OF_HETZNER
 from rehearsal.clouds.http import Listener
-from rehearsal.standins import ZONES
+from rehearsal.fakes import ZONES
 from tests.clouds.faults import Fault, inject
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
 
@@ -105,7 +105,7 @@ def test_vendor_clients_read_all_pages_of_a_list(hetzner: Running) -> None:
 def test_cloudflare_client_explains_each_documented_refusal(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slept: list[float], code: str
 ) -> None:
-    cloud = cloudflare.CloudflareStandIn(tmp_path / "cloudflare.json", None, ZONES)
+    cloud = cloudflare.FakeCloudflare(tmp_path / "cloudflare.json", None, ZONES)
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
     cloud.app.refuse(code, "POST */dns_records/*", times=99)
     record = Record(id="1", type="A", name="old", content="192.0.2.1", ttl=1)
@@ -124,7 +124,7 @@ def test_cloudflare_block_is_not_blamed_on_the_application_or_the_registry(
 ) -> None:
     url = Listener(Request.application(lambda _: answer)).start().url
     (api,) = urls.check([urls.UrlCheck("api", url)])
-    assert (api.wrong, "Cloudflare" in api.blocked) == ("", True)
+    assert (api.error, "Cloudflare" in api.blocked) == ("", True)
     monkeypatch.setenv("HONEYDUE_REGISTRY", url)
     assert registry.may(registry.Credentials("gitea", "me", "token"), "admin", "write") is None
 

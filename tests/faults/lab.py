@@ -21,14 +21,14 @@ from unittest import mock
 from honeydue.hetzner import join_cluster
 from ops.pulumi.stack import Stack
 from ops.vendors.state import complete_state
-from rehearsal.clouds.cloudflare import CloudflareStandIn
-from rehearsal.clouds.hetzner import HetznerStandIn
+from rehearsal.clouds.cloudflare import FakeCloudflare
+from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.hetzner.cloud import KINDS
 from rehearsal.clouds.http import Listener, RestApi
 from rehearsal.environment import STACK, variables
+from rehearsal.fakes import ZONES, start_plugins
 from rehearsal.home import Home
 from rehearsal.serve import ask, place
-from rehearsal.standins import ZONES, start_plugins
 from rehearsal.tools import pulumi
 from tests.clouds.faults import RATE_LIMIT, Fault, inject
 
@@ -83,8 +83,8 @@ class Lab:
         _make_program(self.program)
         clouds, self._at = self.home.clouds, place(self.home)
         store = clouds / "hetzner.json"
-        self.hetzner = HetznerStandIn(store, None, mock.Mock(), BLOCK, action_seconds=0)
-        self.cloudflare = CloudflareStandIn(clouds / "cloudflare.json", None, ZONES)
+        self.hetzner = FakeHetzner(store, None, mock.Mock(), BLOCK, action_seconds=0)
+        self.cloudflare = FakeCloudflare(clouds / "cloudflare.json", None, ZONES)
 
     # The vendors
 

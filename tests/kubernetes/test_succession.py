@@ -19,7 +19,7 @@ from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import NAME, NAMESPACE, path
 from honeydue.clients.objects import filled, label
 from honeydue.clients.waiting import no_report
-from honeydue.config import table
+from honeydue.config import service_parsing
 from honeydue.config.versions import DATABASE_IMAGES
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import labels
@@ -63,7 +63,9 @@ def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
 
 
 def make_room(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None:
-    rows, _ = table.read({row: {"image": IMAGE, **fields} for row in (name, *staying)}, "", "")
+    rows, _ = service_parsing.read(
+        {row: {"image": IMAGE, **fields} for row in (name, *staying)}, "", ""
+    )
     old = succession.predecessors(cluster, rows[name], rows)
     succession.make_room(cluster, rows[name], old, no_report)
 

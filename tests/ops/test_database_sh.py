@@ -31,7 +31,7 @@ pytestmark = pytest.mark.gate
 __all__ = ["_vendors", "cloudflare", "hetzner"]
 
 SCRIPT: Final = Path(__file__).parents[2] / "honeydue/application/database.sh"
-BOOK: Final = Path(__file__).parents[2] / "docs/book/14-the-data.md"
+BOOK: Final = Path(__file__).parents[2] / "docs/book/14-backups-and-restores.md"
 DEBIAN: Final = Path("/usr/lib/postgresql/15/bin")
 older = pytest.mark.skipif(not DEBIAN.is_dir(), reason="Debian's PostgreSQL 15 is not there")
 Done = subprocess.CompletedProcess[str]

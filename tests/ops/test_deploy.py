@@ -17,7 +17,7 @@ import pytest
 import yaml
 
 from honeydue.config import changes, mode
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from honeydue.k3s import go_yaml
 from honeydue.release.history import Action, History
 from ops.commands import releases
@@ -231,7 +231,7 @@ def test_a_rollback_that_changes_hosts_is_refused_without_cloudflare(
 ) -> None:
     stack.release("bbbbbbb", {"services.api.hosts": ["api"]})
     monkeypatch.setattr(
-        "ops.commands.rollback.Cloudflare", mock.Mock(side_effect=NoAnswerError("silence"))
+        "ops.commands.rollback.Cloudflare", mock.Mock(side_effect=UnreachableError("silence"))
     )
     assert "--code-only" in refusal(stack, rollback)
     assert rollback(stack, yes=True, code_only=True) == 0

@@ -14,7 +14,7 @@ from honeydue.errors import OpsError
 from honeydue.release.pruning import prune_images
 from ops.vendors import images
 from rehearsal.clouds.http import Listener
-from rehearsal.registry.made_up import RegistryStandIn
+from rehearsal.registry.fake import FakeRegistry
 from tests.program.fake_cluster import FakeCluster
 from tests.release.production import FIRST, settings_of
 from tests.release.test_plan import after
@@ -25,7 +25,7 @@ CREDENTIALS: Final = Credentials("gitea.honeydue.test", "admin", "token")
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
     """What the registry has: image/tag."""
-    listener = Listener(RegistryStandIn(tmp_path).wsgi_app).start()
+    listener = Listener(FakeRegistry(tmp_path).wsgi_app).start()
     monkeypatch.setenv("HONEYDUE_REGISTRY", listener.url)
     yield tmp_path
     listener.stop()

@@ -19,9 +19,9 @@ from ops.pulumi import passphrase
 from ops.pulumi.stack import Stack
 from ops.setup import answers, questions
 from rehearsal import images
-from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.healthchecks import CHECKS, FakeHealthchecks
-from rehearsal.clouds.hetzner import HetznerStandIn
+from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Listener
 from rehearsal.home import Home
 from tests.clouds.faults import Fault, inject
@@ -50,15 +50,15 @@ def answer(monkeypatch: pytest.MonkeyPatch) -> Answer:
 
 
 @pytest.fixture
-def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> HetznerStandIn:
-    cloud = HetznerStandIn(tmp_path / "hetzner.json", HCLOUD, mock.Mock(), block=90)
+def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeHetzner:
+    cloud = FakeHetzner(tmp_path / "hetzner.json", HCLOUD, mock.Mock(), block=90)
     monkeypatch.setenv("HCLOUD_ENDPOINT", f"{Listener(cloud.wsgi_app).start().url}/v1")
     return cloud
 
 
 @pytest.fixture
-def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> CloudflareStandIn:
-    cloud = CloudflareStandIn(tmp_path / "cloudflare.json", CLOUDFLARE, ZONES)
+def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeCloudflare:
+    cloud = FakeCloudflare(tmp_path / "cloudflare.json", CLOUDFLARE, ZONES)
     url = Listener(cloud.wsgi_app).start().url
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{url}/client/v4")
     return cloud
@@ -145,7 +145,7 @@ def test_a_weak_passphrase_is_refused_for_a_new_stack(
 
 
 def test_hetzners_token_must_be_known_and_may_write(
-    hetzner: HetznerStandIn, answer: Answer, capsys: pytest.CaptureFixture[str]
+    hetzner: FakeHetzner, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = hetzner.app.store.snapshot()
     inject(hetzner.app, Fault("status", "POST", status=403, code="token_readonly"))
@@ -158,7 +158,7 @@ def test_hetzners_token_must_be_known_and_may_write(
 
 
 def test_init_names_each_permission_that_the_cloudflare_token_lacks(
-    cloudflare: CloudflareStandIn, answer: Answer, capsys: pytest.CaptureFixture[str]
+    cloudflare: FakeCloudflare, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = cloudflare.app.store.snapshot()
     for path in ("/zones/*/dns_records", "/certificates"):

@@ -19,7 +19,7 @@ from ops.moving.behaviour import Reply
 from ops.moving.egress import named_ports
 from ops.moving.redis import RedisCopy, RedisServer
 from ops.moving.values import is_harmless
-from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from rehearsal.traffic.edge import find
 from tests.redis import PASSWORD, LocalRedis
@@ -219,13 +219,13 @@ def test_a_usual_argument_stays_readable(text: str) -> None:
 def test_move_renames_records_of_any_type_in_both_directions(
     old: tuple[str, str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cloud = CloudflareStandIn(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})
+    cloud = FakeCloudflare(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
     zone = cloudflare.Cloudflare("c" * 40, ZONE)
     others = [(f"host-{number}", "A", OLD) for number in range(30)]  # more than one page
     for name, type_, content in (*others, ("servers", "A", OLD), old, ("standby-api", "A", NEW)):
         record = {"name": name, "type": type_, "content": content, "proxied": True, "ttl": 1}
-        comment = f"honeydue-1{cloudflare.MADE_BY}prod" if content == NEW else None
+        comment = f"honeydue-1{cloudflare.CREATED_BY}prod" if content == NEW else None
         zone.call("POST", "zones/{zone}/dns_records", record | {"comment": comment})
     ways: list[records.Side] = ["new", "new", "old", "new"]
     for to in ways:

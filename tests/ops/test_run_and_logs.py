@@ -14,7 +14,7 @@ from unittest import mock
 import pytest
 from lightkube.resources.core_v1 import Pod
 
-from honeydue.errors import NoAnswerError, OpsError
+from honeydue.errors import OpsError, UnreachableError
 from ops import cli
 from ops.cluster.container_log import ContainerLog, LogLine
 from ops.cluster.one_off import OneOff
@@ -40,11 +40,11 @@ def test_a_log_that_breaks_off_goes_on_without_a_line_lost_or_repeated() -> None
             yield from lines[1:]
             return
         yield from lines[:3]
-        raise NoAnswerError("the connection was reset")
+        raise UnreachableError("the connection was reset")
 
     log, read = ContainerLog(mock.Mock(lines=answer), typed(Pod, running_pod("api", "")), "api"), []
     for _ in range(3):
-        with suppress(NoAnswerError):
+        with suppress(UnreachableError):
             for log_line in log.read():
                 read.append(log_line.text)
     assert b"".join(read) == b"a\nb\nb\nc\n"

@@ -59,7 +59,7 @@ def test_a_quick_answer_prints_nothing(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(terminal, "QUIET_SECONDS", 600)
-    with terminal.showing_slow_answers():
+    with terminal.showing_slow_requests():
         REQUESTS["git"]()
     assert capsys.readouterr() == ("", "")
 

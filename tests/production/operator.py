@@ -201,7 +201,7 @@ class Operator:
         stack["config"][key] = change(stack["config"].get(key))
         path.write_text(go_yaml.dump(stack))
 
-    def stand_in(self, vendor: str) -> dict[str, Any]:
+    def fake_state(self, vendor: str) -> dict[str, Any]:
         """All that a vendor's stand-in knows; `hcloud` or `cloudflare`."""
         port = getattr(serve.place(Home(self.home)), vendor)
         state: dict[str, Any] = serve.ask(port, "GET", "/state")
@@ -209,7 +209,7 @@ class Operator:
 
     def servers(self) -> dict[str, dict[str, Any]]:
         """Hetzner's, by name."""
-        servers = self.stand_in("hcloud")["servers"]
+        servers = self.fake_state("hcloud")["servers"]
         return {server["name"]: server for server in servers.values()}
 
     def new_since(self, before: dict[str, dict[str, Any]]) -> set[str]:

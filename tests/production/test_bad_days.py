@@ -69,7 +69,7 @@ def _shell(command: str) -> tuple[str, ...]:
 
 
 def in_dns(operator: Operator) -> set[str]:
-    records = operator.stand_in("cloudflare")["records"].values()
+    records = operator.fake_state("cloudflare")["records"].values()
     public = [one for one in records if not one["name"].startswith("honeydue-")]
     return {one["comment"].partition(",")[0] for one in public}
 
@@ -135,7 +135,7 @@ def edited_file(day: Day) -> None:
 
 
 def missing_image(day: Day) -> None:
-    shutil.rmtree(images.made_up(Home(day.operator.home)) / "honeydue-api")
+    shutil.rmtree(images.fake_registry(Home(day.operator.home)) / "honeydue-api")
 
 
 def killed(day: Day) -> None:
@@ -174,11 +174,11 @@ def test_production_serves_within_three_commands(
     after = operator.servers()
     assert survivors <= {server["id"] for server in after.values()}
     assert (before[NODES[0]]["ipv4"] != after[NODES[0]]["ipv4"]) == (loss is a_location)
-    assert len(operator.stand_in("hcloud")["primary_ips"]) == 6
-    assert len(operator.stand_in("cloudflare")["records"]) == 18
+    assert len(operator.fake_state("hcloud")["primary_ips"]) == 6
+    assert len(operator.fake_state("cloudflare")["records"]) == 18
     assert sorted(in_dns(operator)) == operator.ready_nodes() == NODES
     assert bool(operator.refusal(old_keys)) == (loss in (the_keys, the_state, a_location))
-    assert (images.made_up(Home(operator.home)) / "honeydue-api" / day.commit).exists()
+    assert (images.fake_registry(Home(operator.home)) / "honeydue-api" / day.commit).exists()
     user.soon(lambda: user.statuses(12) == {200})
     operator.must("pulumi", "config", "set", "honeydue:release", day.commit)
     assert "release    unchanged" in operator.up()
@@ -219,11 +219,11 @@ def test_a_dry_run_reports_every_obstacle_and_changes_nothing(day: Day) -> None:
     new_address(day)
     day.shell |= dict.fromkeys(("HONEYDUE_K3S", "HONEYDUE_REGISTRY"), "http://127.0.0.1:1")
     day.rehearsal("refuse", "hcloud", "token_readonly", "POST /ssh_keys")
-    before = operator.settings(), operator.stand_in("hcloud"), operator.stand_in("cloudflare")
+    before = operator.settings(), operator.fake_state("hcloud"), operator.fake_state("cloudflare")
     code, text = day.paste("ops rebuild --dry-run --yes")
     assert code == 1
     assert re.findall(r"(\w+) +ok\n", text) == ["Cloudflare", "cluster"]
-    assert before == (operator.settings(), *map(operator.stand_in, ("hcloud", "cloudflare")))
+    assert before == (operator.settings(), *map(operator.fake_state, ("hcloud", "cloudflare")))
 
 
 @pytest.mark.long
@@ -234,7 +234,7 @@ def test_a_new_address_is_allowed_without_applying_other_edits(day: Day) -> None
     for command in ("ops status", "ops rollback --yes", "pulumi preview"):
         assert "ops allow-ip" in day.paste(command)[1]
     assert day.paste("ops allow-ip --yes")[0] == day.paste("ops nodes")[0] == 0
-    assert "192.0.2.222" not in str(operator.stand_in("hcloud")["firewalls"])
+    assert "192.0.2.222" not in str(operator.fake_state("hcloud")["firewalls"])
     operator.must("pulumi", "config", "rm", "--path", "honeydue:operator.sshCidrs[1]")
     assert day.paste("pulumi up --yes")[0] == day.paste("ops nodes")[0] == 0
 
@@ -245,7 +245,7 @@ def test_the_book_moves_production_from_a_lost_registry_to_another(day: Day, use
     original = (operator.checkout / STACK_FILE).read_text()
     book = (Path(__file__).parents[2] / "docs/book/08-registry-and-images.md").read_text()
     script = book.partition("## The registry is lost")[2].split("```")[1].removeprefix("sh\n")
-    for repository in images.made_up(Home(operator.home)).glob("honeydue-*"):
+    for repository in images.fake_registry(Home(operator.home)).glob("honeydue-*"):
         shutil.rmtree(repository)
     *settings, rebuild = script.splitlines()
     for number, line in enumerate(settings):

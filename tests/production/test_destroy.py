@@ -20,10 +20,10 @@ def test_destroy_after_a_loss_leaves_both_stand_ins_empty_and_down_leaves_no_pro
     operator.rehearsal("lose", "server", "honeydue-3")
     operator.must("pulumi", "refresh", "--yes", "--skip-preview", "--target", "**::honeydue-3")
     operator.must("pulumi", "destroy", "--yes", "--skip-preview")
-    state = operator.stand_in("hcloud")
+    state = operator.fake_state("hcloud")
     for kind in ("servers", "networks", "firewalls", "primary_ips", "ssh_keys", "placement_groups"):
         assert state[kind] == {}, kind
-    assert operator.stand_in("cloudflare")["records"] == {}
+    assert operator.fake_state("cloudflare")["records"] == {}
     operator.rehearsal("down")
     living = "grep -lsF -f - /proc/[0-9]*/cmdline /proc/[0-9]*/environ"
     home = f"{operator.home}\n"

@@ -150,7 +150,7 @@ def test_a_wrong_middleware_changes_no_service_and_no_route(
     file = operator.checkout / STACK_FILE
     settings, before = file.read_text(), production()
     change(operator, {"api": {"middlewares": [middleware], "environment": {"TRIAL": "on"}}})
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         text = said(operator, *DEPLOY, operator.settings()["honeydue:release"], code=1)
     assert "Traefik does not take honeydue:services.api.middlewares[0]" in text
     assert cause in text
@@ -205,7 +205,7 @@ def test_every_table_example_of_everyday_tasks_works(operator: Operator, user: U
     for line in ROWS:
         row = yaml.safe_load(line.replace("…", "1f" * 32))
         operator.edit(SERVICES, lambda table, row=row: merged(table, row))
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         said(operator, *DEPLOY)
     assert {status for when, status in answers if API in when} == {200}
     assert {status for when, status in answers if ADMIN in when} == {200, 401}

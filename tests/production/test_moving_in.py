@@ -150,7 +150,7 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
         if "pulumi" not in typed and section["users"] != section["worker"]:
             assert "ops move" in answer.text
 
-    with user.asking_all_the_time(**CREDENTIALS) as answers:
+    with user.requesting_continuously(**CREDENTIALS) as answers:
         for move in (MOVE, back):
             for step in STEPS:  # Each run goes on from the one that was killed before it.
                 kill(move, step)

@@ -54,7 +54,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill
 ) -> None:
     assert "nodes upgrade v1.35" in operator.must(*OPS, "status")
     before, upgrade = operator.servers(), (*OPS, "nodes", "upgrade", "--yes")
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         lines(operator, *NODES, agent="honeydue-4")
         operator.up()
         hetzner = serve.place(Home(operator.home)).hcloud
@@ -81,7 +81,7 @@ def test_nodes_join_and_leave_by_the_settings_although_up_is_killed(
 ) -> None:
     before = operator.servers()
     up = ("pulumi", "up", "--yes", "--skip-preview")
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         lines(operator, *NODES, "honeydue-4", "honeydue-5", agent="honeydue-6")
         operator.kill_at("honeydue-5 created", *up)
         operator.must(*OPS, "repair", "--yes")
@@ -114,7 +114,7 @@ def test_all_managers_get_new_numbers_in_one_up(operator: Operator, user: User) 
 
 def test_a_restart_reboots_every_node(operator: Operator, user: User) -> None:
     before, servers = boots(operator), operator.servers()
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         operator.must(*OPS, "nodes", "restart", "--yes")
     assert [answer for answer in answers if answer[1] != 200] == []
     assert not boots(operator) & before
@@ -135,6 +135,6 @@ def boots(operator: Operator) -> set[str]:
 
 def names_in_dns(operator: Operator) -> list[str]:
     """The nodes that Cloudflare sends users to."""
-    records = operator.stand_in("cloudflare")["records"].values()
+    records = operator.fake_state("cloudflare")["records"].values()
     hosts = [record for record in records if record["name"] == "honeydue.test"]
     return sorted({host["comment"].partition(",")[0] for host in hosts})

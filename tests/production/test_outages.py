@@ -51,7 +51,7 @@ def everything(operator: Operator) -> object:
     """What a refusal leaves as it is."""
     pods = operator.must("kubectl", "-n", "honeydue", "get", "pods", "--output=name")
     state = operator.must("pulumi", "stack", "export").partition('"resources"')[2]
-    return operator.servers(), operator.stand_in("cloudflare"), pods, len(state)
+    return operator.servers(), operator.fake_state("cloudflare"), pods, len(state)
 
 
 def refuses(operator: Operator, shell: dict[str, str], *command: str) -> None:

@@ -190,7 +190,7 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     operator.must(*KUBECTL, "create", "configmap", "operation", f"--from-literal=by={holder}")
     operator.must(*SET, "honeydue:operator.sshCidrs[0]", "198.51.100.7/32")
     assert "nodes upgrade, by anna" in said(operator, *UP, code=1)
-    assert "198.51.100.7" not in str(operator.stand_in("hcloud")["firewalls"])
+    assert "198.51.100.7" not in str(operator.fake_state("hcloud")["firewalls"])
     operator.must(*KUBECTL, "delete", "configmap", "operation")
     operator.rehearsal("refuse", "hcloud", "forbidden", "POST /firewalls*")
     assert "Traceback" not in said(operator, *UP, "--continue-on-error", code=1)
@@ -200,7 +200,7 @@ def test_up_respects_the_lock_and_a_broken_application_blocks_no_firewall_change
     operator.must("kubectl", "uncordon", "honeydue-1")
     assert "setting    operator.sshCidrs" in text
     assert "fails, as it did before" in text
-    assert "198.51.100.7" in str(operator.stand_in("hcloud")["firewalls"])
+    assert "198.51.100.7" in str(operator.fake_state("hcloud")["firewalls"])
 
 
 def test_a_targeted_run_never_counts_as_a_successful_deploy(operator: Operator) -> None:

@@ -104,7 +104,7 @@ def test_ports_and_names_change_and_no_request_fails_and_each_task_runs_once(
 ) -> None:
     user = User(operator)
     with workers_logs(operator) as logs:
-        with user.asking_all_the_time("/api/database") as answers:
+        with user.requesting_continuously("/api/database") as answers:
             change(operator, {"api": {"port": 8080, "preDeploy": ["migrate", "up"]}})
             operator.must(*SET, "honeydue:environment.DB_PORT", "6432")
             renamed(operator, worker="jobs", admin="panel")
@@ -144,7 +144,7 @@ def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert
 
 
 def test_a_failed_change_leaves_the_old_pods_their_ports(operator: Operator) -> None:
-    with User(operator).asking_all_the_time("/api/database") as answers:
+    with User(operator).requesting_continuously("/api/database") as answers:
         change(operator, {"api": {"port": 9000}})
         operator.must(*SET, "honeydue:environment.DB_PORT", "7432")  # Nobody listens there.
         assert "7432: connect: connection refused" in said(operator, *UP, code=1)

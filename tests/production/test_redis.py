@@ -52,7 +52,7 @@ def test_an_upgrade_of_all_nodes_loses_no_reminder_and_sends_none_twice(operator
     waiting = [
         user.ask("api.honeydue.test", "POST", "/api/reminders?in=24h").text for _ in range(9)
     ]
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         operator.must(*OPS, "nodes", "upgrade", "v1.36", "--yes")
     assert [answer for answer in answers if answer[1] != 200] == []
     assert redis_pods(operator) != first

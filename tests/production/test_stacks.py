@@ -37,7 +37,7 @@ def test_users_of_production_and_of_staging_notice_nothing_of_each_other(
     operator.must(*init, typed=f"{hetzner}\nanother-database-password\n", HOME=str(tmp_path))
     kubeconfig = Home(operator.home).kubeconfig.read_text()
 
-    with user.asking_all_the_time() as served:
+    with user.requesting_continuously() as served:
         older = f"v1.36.5+k3s1@sha256:{RELEASES['v1.36.5+k3s1']}"
         operator.must("pulumi", "config", "set", "-s", "staging", "honeydue:k3s", older)
         operator.up(PULUMI_STACK="staging")

@@ -64,7 +64,7 @@ def test_stolen_laptop_runbook_locks_the_thief_out_without_downtime(
         token = operator.must("pulumi", "config", "get", f"honeydue:{name}").strip()
         serve.ask(port, "DELETE", f"/tokens/{token}")  # The first ten minutes
 
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         for line in LINES[:NEW_KEYS]:
             follow(operator, line, tmp_path)
     assert [answer for answer in answers if answer[1] != 200] == []

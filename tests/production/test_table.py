@@ -95,9 +95,9 @@ def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
     operator: Operator, names: str
 ) -> None:
     table, pods = operator.settings()[SERVICES], templates(operator)
-    records = operator.stand_in("cloudflare")["records"].keys()
+    records = operator.fake_state("cloudflare")["records"].keys()
     only = ("--service", "web") if names == "web" else ()
-    with User(operator).asking_all_the_time() as answers:
+    with User(operator).requesting_continuously() as answers:
         for name in names.split():
             change(operator, CHANGES[name])
         said(operator, *DEPLOY, *only)
@@ -105,7 +105,7 @@ def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
         said(operator, *ROLLBACK, "--allow-danger")  # A host goes.
     assert [answer for answer in answers if answer[1] != 200] == []
     assert (operator.settings()[SERVICES], templates(operator)) == (table, pods)
-    assert operator.stand_in("cloudflare")["records"].keys() == records
+    assert operator.fake_state("cloudflare")["records"].keys() == records
     assert operator.changes() == {}
 
 

@@ -29,7 +29,7 @@ def test_users_notice_nothing_when_cloudflare_speaks_http_and_then_https_again_t
     user: User, operator: Operator
 ) -> None:
     user.soon(lambda: user.statuses(9) == {200})
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         for mode in ("flexible", "strict"):
             operator.edit("honeydue:dns", lambda dns, mode=mode: {**dns, "ssl": mode})
             operator.up()
@@ -42,7 +42,7 @@ def test_users_notice_no_change_of_traefiks_settings_not_even_a_refused_one(
 ) -> None:
     file = operator.checkout / "honeydue/kubernetes/traefik_values.py"
     settings = file.read_text()
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         file.write_text(settings.replace("256Mi", "512Mi", 1))  # the request, and not its limit
         refused = operator.run("pulumi", "up", "--yes", "--skip-preview")
         assert "must be less than or equal to memory limit" in refused.text
@@ -63,7 +63,7 @@ def rename(operator: Operator, new: str) -> None:
 def test_a_renamed_host_works_until_it_has_no_record(user: User, operator: Operator) -> None:
     old, new = "admin.honeydue.test", "panel.honeydue.test"
     user.soon(lambda: user.statuses(host=old) == {200})
-    with user.asking_all_the_time() as answers:
+    with user.requesting_continuously() as answers:
         rename(operator, new)
         user.soon(lambda: user.ask(old).status_code == 530)
     assert user.statuses(host=new) == {200}

@@ -17,7 +17,7 @@ RESOURCES = ("servers", "networks", "firewalls", "primary_ips", "ssh_keys", "pla
 
 
 def accounts(operator: Operator) -> object:
-    hetzner, zone = operator.stand_in("hcloud"), operator.stand_in("cloudflare")
+    hetzner, zone = operator.fake_state("hcloud"), operator.fake_state("cloudflare")
     zone["certificates"] = [
         one for one in zone["certificates"].values() if not one.get("revoked_at")
     ]
@@ -38,7 +38,7 @@ def test_the_trial_works_and_leaves_production_as_it_was(
     shell = {"HOME": str(tmp_path), "PULUMI_CONFIG_PASSPHRASE": secrets.token_urlsafe(32)}
     before = accounts(operator)
     steps = re.findall(r"(?m)^\$ (.*)\n([^$`].*)?", (ROOT / "docs/trial.md").read_text())
-    with user.asking_all_the_time() as responses:
+    with user.requesting_continuously() as responses:
         for command, expected in steps:
             if is_lost := expected.endswith(": lost"):
                 operator.rehearsal("lose", "server", expected.partition(":")[0])

@@ -51,7 +51,7 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
     operator = Operator.in_folder(tmp_path)
 
     def lasting() -> object:
-        records = operator.stand_in("cloudflare")["records"]
+        records = operator.fake_state("cloudflare")["records"]
         keys = operator.output("adminKubeconfig")
         pods = [templates(operator)[row]["spec"] for row in ("api", "worker", "admin")]
         given = [
@@ -69,7 +69,7 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
         operator.edit("honeydue:preset", lambda _: "honeydue")
         said(operator, *OPS, "status")
         assert "record what runs: pulumi up" in said(operator, *DEPLOY, code=1)
-        with away(operator, "Docker") as shell, User(operator).asking_all_the_time() as answers:
+        with away(operator, "Docker") as shell, User(operator).requesting_continuously() as answers:
             operator.up(**shell, HONEYDUE_NO_MIGRATION="1")
         assert {status for _, status in answers} == {200}
         assert lasting() == before

@@ -76,7 +76,9 @@ class User:
         )
 
     @contextmanager
-    def asking_all_the_time(self, *paths: str, **headers: str) -> Iterator[list[tuple[str, int]]]:
+    def requesting_continuously(
+        self, *paths: str, **headers: str
+    ) -> Iterator[list[tuple[str, int]]]:
         """What was answered meanwhile: when and by whom, and the status. `paths`: of the API."""
         answers: list[tuple[str, int]] = []
 

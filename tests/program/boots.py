@@ -22,7 +22,7 @@ def boot(number: int) -> NodeBoot:
         ssh_public_key="ssh-ed25519 AAAA operator",
         name=f"honeydue-{number}",
         k3s=K3s("v1.2.3+k3s1", "ab" * 32),
-        founder=number == 1,
+        bootstrap=number == 1,
         private_ip=private[number],
         public_ipv4=f"203.0.113.{number}",
         peers=tuple(ip for i, ip in private.items() if i != number),

@@ -7,10 +7,10 @@ from typing import Any
 import pytest
 
 from honeydue.clients.cluster import Cluster, Node
-from honeydue.clients.kubernetes import Answer
-from honeydue.errors import NoAnswerError
+from honeydue.clients.kubernetes import Response
+from honeydue.errors import UnreachableError
 from honeydue.kubernetes import access, chart_job
-from rehearsal.clouds.cloudflare import CloudflareStandIn
+from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.http import Listener
 from tests.clouds.hetzner_cloud import Running, running
 from tests.settings import sample
@@ -21,10 +21,10 @@ class Silent(Cluster):
         pass
 
     def nodes(self) -> dict[str, Node]:
-        raise NoAnswerError("nobody answers")
+        raise UnreachableError("nobody answers")
 
-    def try_request(self, *_: Any, **__: Any) -> Answer:
-        return Answer(0, "no answer")
+    def try_request(self, *_: Any, **__: Any) -> Response:
+        return Response(0, "no answer")
 
 
 async def nothing(*_: object, **__: object) -> dict[str, Any]:
@@ -32,9 +32,7 @@ async def nothing(*_: object, **__: object) -> dict[str, Any]:
 
 
 @pytest.fixture(autouse=True)
-def _vendors(
-    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def _vendors(hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch) -> None:
     """The program asks the vendors' stand-ins, which have nothing yet. No cluster answers."""
     assert hetzner
     assert cloudflare
@@ -43,9 +41,9 @@ def _vendors(
 
 
 @pytest.fixture
-def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[CloudflareStandIn]:
+def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[FakeCloudflare]:
     dns = sample.CONFIG["dns"]
-    cloud = CloudflareStandIn(tmp_path / "cloudflare.json", None, {dns["zoneId"]: dns["zone"]})
+    cloud = FakeCloudflare(tmp_path / "cloudflare.json", None, {dns["zoneId"]: dns["zone"]})
     listener = Listener(cloud.wsgi_app).start()
     monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{listener.url}/client/v4")
     yield cloud

@@ -17,11 +17,11 @@ from lightkube.resources import apps_v1, batch_v1, core_v1
 
 from honeydue.clients import waiting
 from honeydue.clients.cluster import ETCD, Cluster
-from honeydue.clients.kubernetes import Answer, path
+from honeydue.clients.kubernetes import Response, path
 from honeydue.k3s.releases import CARRIED
 
-HEALTHY = Answer(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
-SILENT = Answer(0, "no answer")
+HEALTHY = Response(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
+SILENT = Response(0, "no answer")
 Model = TypeVar("Model", bound=msgspec.Struct)
 KINDS: dict[str, Any] = {
     path(kind).rpartition("/")[2]: kind
@@ -97,7 +97,7 @@ class FakeCluster(Cluster):
     listed: dict[str, Any] = field(
         default_factory=lambda: {f"honeydue-{i}": node(f"honeydue-{i}") for i in (1, 2, 3)}
     )
-    health: dict[str, Answer] = field(default_factory=dict)
+    health: dict[str, Response] = field(default_factory=dict)
     """Node → what its own API server says instead of HEALTHY."""
     members: dict[str, str] = field(default_factory=dict)
     """Of etcd, beside those that have a node: the node's name → the member's."""
@@ -142,7 +142,7 @@ class FakeCluster(Cluster):
         items = [_completed(kinds[-1], item) for item in answer.json["items"]]
         return httpx2.Response(200, json={"items": items})
 
-    def _answer(self, own: Answer, method: str, where: str, body: Any) -> Answer:
+    def _answer(self, own: Response, method: str, where: str, body: Any) -> Response:
         if where.startswith("/readyz") or not own.ok:
             return own
         if method != "GET":
@@ -163,29 +163,29 @@ class FakeCluster(Cluster):
         self.pods = [pod for pod in self.pods if pod["metadata"]["name"] != gone]
         return _ok()
 
-    def _other(self, method: str, kind: str, name: str, body: Any, *, listed: bool) -> Answer:
+    def _other(self, method: str, kind: str, name: str, body: Any, *, listed: bool) -> Response:
         if listed:
             return _ok(items=[item for key, item in self.others.items() if key.startswith(name)])
         if method == "POST":
             body["metadata"]["creationTimestamp"] = datetime.now(UTC).isoformat(timespec="seconds")
             body["metadata"]["uid"] = str(len(self.asked))
             there = self.others.setdefault(f"{name}/{body['metadata']['name']}", body)
-            return _ok(**body) if there is body else Answer(409, '{"message": "already exists"}')
+            return _ok(**body) if there is body else Response(409, '{"message": "already exists"}')
         wanted = (body or {}).get("preconditions")
         if wanted and wanted["uid"] != self.others.get(f"{kind}/{name}", {}).get(
             "metadata", {}
         ).get("uid"):
-            return Answer(409, '{"message": "Precondition failed"}')
+            return Response(409, '{"message": "Precondition failed"}')
         stored = (self.others.pop if method == "DELETE" else self.others.get)(
             f"{kind}/{name}", None
         )
         if stored is None:
-            return Answer(404, "")
+            return Response(404, "")
         if method == "PATCH":
             stored["data"] = {k: v for k, v in (stored["data"] | body["data"]).items() if v}
-        return Answer(200, stored) if isinstance(stored, str) else _ok(**stored)
+        return Response(200, stored) if isinstance(stored, str) else _ok(**stored)
 
-    def _listed_pods(self, query: dict[str, list[str]]) -> Answer:
+    def _listed_pods(self, query: dict[str, list[str]]) -> Response:
         (field,), (label,) = query.get("fieldSelector", [""]), query.get("labelSelector", ["="])
         key, _, value = label.partition("=")
         return _ok(
@@ -197,7 +197,7 @@ class FakeCluster(Cluster):
             ]
         )
 
-    def _nodes(self, method: str, name: str, body: Any) -> Answer:
+    def _nodes(self, method: str, name: str, body: Any) -> Response:
         if method == "POST":
             self.listed[body["metadata"]["name"]] = {**body, "status": {}}
         if method == "DELETE":
@@ -207,8 +207,8 @@ class FakeCluster(Cluster):
             self.listed[name] |= body
         if name == "nodes":
             return _ok(items=[*self.listed.values()])
-        return _ok() if name in self.listed else Answer(404, "{}")
+        return _ok() if name in self.listed else Response(404, "{}")
 
 
-def _ok(**document: Any) -> Answer:
-    return Answer(200, json.dumps(document))
+def _ok(**document: Any) -> Response:
+    return Response(200, json.dumps(document))

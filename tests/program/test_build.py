@@ -30,7 +30,7 @@ from honeydue.clients.registry import Credentials
 from honeydue.images import build
 from honeydue.images.build import BuildRequest, Image
 from rehearsal.clouds.http import Listener
-from rehearsal.registry.made_up import RegistryStandIn
+from rehearsal.registry.fake import FakeRegistry
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 READER: Final = Credentials("gitea.treytartt.com", "a", "reads")
@@ -77,7 +77,7 @@ def request(
     """For honeyDue's three rows. `known`: their digests, or none."""
     images = [
         Image(
-            row=row,
+            service=row,
             target=row,
             arguments=arguments,
             shared=[name for name in arguments if name.startswith("NEXT_PUBLIC_")],
@@ -173,7 +173,7 @@ class Workspace:
 
 @pytest.fixture
 def workspace(tmp_path: Path) -> Iterator[Workspace]:
-    listener = Listener(RegistryStandIn(tmp_path / "workspace/registry").wsgi_app).start()
+    listener = Listener(FakeRegistry(tmp_path / "workspace/registry").wsgi_app).start()
     yield Workspace(tmp_path / "workspace", listener.url)
     listener.stop()
 
@@ -237,7 +237,7 @@ def test_each_program_sees_its_own_secrets_and_no_other_one(workspace: Workspace
 def test_a_build_secret_reaches_docker_alone_and_is_never_shown(workspace: Workspace) -> None:
     value = "user canary\ntoken=canary-0123456789abcdef\n"
     workspace.environment |= {"BUILD_SECRET_NPMRC": value, "BUILD_SECRET_OTHER": "of another row"}
-    workspace.rows = [Image(row="api", target="api", secrets=["NPMRC"])]
+    workspace.rows = [Image(service="api", target="api", secrets=["NPMRC"])]
     workspace.images()
     assert "--secret=id=NPMRC,env=BUILD_SECRET_NPMRC" in workspace.calls[-2]
     docker, trivy = ((workspace.folder / f"{name}.env").read_text() for name in ("docker", "trivy"))

@@ -15,9 +15,9 @@ from werkzeug.wrappers import Request, Response
 
 from honeydue.clients import cluster
 from honeydue.clients.cluster import Cluster, quorum_problem
-from honeydue.clients.kubernetes import Answer
+from honeydue.clients.kubernetes import Response as ApiResponse
 from honeydue.clients.managers import Failover
-from honeydue.errors import NoAnswerError, NodeError
+from honeydue.errors import NodeError, UnreachableError
 from honeydue.k3s.kubeconfig import kubeconfig
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import Pair, issue, self_signed
@@ -45,7 +45,7 @@ def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: Fak
     fake_cluster.health["honeydue-1"] = (
         SILENT  # deleted less than 40 s ago: its Node still says Ready
     )
-    fake_cluster.health["honeydue-2"] = Answer(500, "[-]etcd failed: withheld\n")
+    fake_cluster.health["honeydue-2"] = ApiResponse(500, "[-]etcd failed: withheld\n")
     condition(fake_cluster, "honeydue-3", "EtcdIsVoter", "False")
     fake_cluster.listed["honeydue-4"] = node("honeydue-4", manager=False)
     condition(fake_cluster, "honeydue-4", "Ready", "Unknown")
@@ -59,7 +59,7 @@ def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: Fak
 
 def test_a_cluster_that_does_not_answer_is_never_taken_for_empty(fake_cluster: FakeCluster) -> None:
     fake_cluster.health = dict.fromkeys(fake_cluster.listed, SILENT)
-    with pytest.raises(NoAnswerError, match=r"honeydue-1: no answer"):
+    with pytest.raises(UnreachableError, match=r"honeydue-1: no answer"):
         fake_cluster.nodes()
 
 
@@ -181,7 +181,7 @@ def api_server(folder: Path, application: Any, *, is_trusted: bool = True) -> It
 def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     with api_server(tmp_path, lambda _: Response("{}"), is_trusted=False) as client:
         answer = client.try_request("GET", "/api/v1/nodes")
-    assert answer == Answer(
+    assert answer == ApiResponse(
         0, "no API server answers (honeydue-1: its certificate is another cluster's)"
     )
 
@@ -207,7 +207,7 @@ def test_a_failing_api_server_is_quoted_in_one_line() -> None:
     answers = {"one": full, "two": httpx2.Response(503, text="no")}
     transport = httpx2.MockTransport(lambda request: answers[request.url.host])
     managers = Failover({name: f"https://{name}" for name in answers}, transport)
-    with pytest.raises(NoAnswerError, match="one: 500 database space exceeded; two: 503"):
+    with pytest.raises(UnreachableError, match="one: 500 database space exceeded; two: 503"):
         managers.handle_request(httpx2.Request("GET", "https://any/api"))
 
 

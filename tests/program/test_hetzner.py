@@ -10,7 +10,7 @@ from honeydue.hetzner.firewall import rules
 from tests.settings import sample
 
 from .recording import Recording
-from .test_whole_program import run, run_anew, shows
+from .test_whole_program import run, run_again, shows
 
 
 @pytest.fixture
@@ -102,7 +102,7 @@ def test_new_manager_may_join_through_a_leaving_one(
     project = Project(frozenset(["honeydue-1"]), {"honeydue-1": old})
     monkeypatch.setattr(Project, "read", lambda *_: project)
     renumbered = sample.config("cluster.nodes", [{"name": "honeydue-4"}])
-    (server,) = run_anew(monkeypatch, renumbered).all("Server")
+    (server,) = run_again(monkeypatch, renumbered).all("Server")
     assert "PEERS=10.10.1.11\n" in server.inputs["userData"]
     assert "FOUNDER=false\n" in server.inputs["userData"]
 

@@ -20,7 +20,7 @@ from .conftest import nothing
 from .production import vendor
 from .recording import Recorded, Recording
 from .steps import Steps
-from .test_whole_program import EVERYTHING, run, run_anew
+from .test_whole_program import EVERYTHING, run, run_again
 
 MIGRATES: Final = row("api", preDeploy=["migrate"])
 COMMIT: Final = config("release", "bbbbbbb")
@@ -52,7 +52,7 @@ def release(monkeypatch: pytest.MonkeyPatch, steps: Steps, left_out: str = "") -
         COMMIT,
         env("EMAIL_PORT", "2525"),
     )
-    return run_anew(monkeypatch, *changes, state=before, outputs=made, steps=steps)
+    return run_again(monkeypatch, *changes, state=before, outputs=made, steps=steps)
 
 
 def test_a_release_takes_its_steps_in_order_and_is_recorded(

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 import pytest
 
-from honeydue.clients.cloudflare import MADE_BY, Cloudflare
+from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
 from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
 from honeydue.moving import standby
 from tests.settings import sample
 
 from .recording import Recording
-from .test_whole_program import run_anew
+from .test_whole_program import run_again
 
 API, ADMIN = "api.myhoneydue.com", "admin.myhoneydue.com"
 
@@ -21,7 +21,7 @@ def move(users: str, worker: str) -> sample.Change:
 
 
 def dns(monkeypatch: pytest.MonkeyPatch, *, ours: list[str], theirs: list[str]) -> None:
-    records = [{"name": name, "comment": MADE_BY} for name in ours]
+    records = [{"name": name, "comment": CREATED_BY} for name in ours]
     records += [{"name": name} for name in theirs]
     monkeypatch.setattr(Cloudflare, "records", lambda _: records)
 
@@ -36,7 +36,7 @@ def test_settings_that_have_users_elsewhere_are_refused(
 ) -> None:
     dns(monkeypatch, ours=[ours], theirs=[])
     with pytest.raises(OpsError, match="git pull"):
-        run_anew(monkeypatch, move(message, message))
+        run_again(monkeypatch, move(message, message))
 
 
 def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
@@ -47,21 +47,21 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     monkeypatch.setattr(standby, "Kubernetes", str)
     monkeypatch.setattr(standby, "progress", lambda _: {"users": "new", "worker": "new"})
     with pytest.raises(OpsError, match="git pull"):
-        run_anew(monkeypatch, move("new", "none"))
+        run_again(monkeypatch, move("new", "none"))
     monkeypatch.setenv(ROLLBACK, "1")
     assert standby.read(sample.settings(move("new", "none"))).rows == []
 
 
 def test_to_remove_the_setting_too_early_moves_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
     dns(monkeypatch, ours=[f"standby-{API}"], theirs=[API])
-    before = run_anew(monkeypatch, move("old", "old"))
+    before = run_again(monkeypatch, move("old", "old"))
     with pytest.raises(OpsError, match="users are still at the old cluster"):
-        run_anew(monkeypatch, state=before)
+        run_again(monkeypatch, state=before)
 
 
 def test_a_host_that_is_added_later_waits_for_the_next_move(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     dns(monkeypatch, ours=[API], theirs=[ADMIN])
-    declared = names(run_anew(monkeypatch, move("new", "new")))
+    declared = names(run_again(monkeypatch, move("new", "new")))
     assert declared == {API, f"standby-{ADMIN}", "myhoneydue.com"}

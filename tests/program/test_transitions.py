@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from honeydue.application.traefik_middlewares import Middlewares
 from honeydue.application.workloads import service_ports
-from honeydue.config import order, services, table
+from honeydue.config import order, service_parsing, services
 from honeydue.config.services import PRE_DEPLOY
 from tests.settings import sample
 
@@ -21,7 +21,7 @@ from .production import vendor
 from .recording import Recorded, Recording
 from .steps import Steps
 from .test_kubernetes_network import APPLE, FLANNEL, POLICY, is_open
-from .test_whole_program import run_anew
+from .test_whole_program import run_again
 
 Rows = dict[str, dict[str, Any]]
 IMAGE: Final = f"app@sha256:{'1f' * 32}"
@@ -52,7 +52,7 @@ def tables(draw: st.DrawFn) -> Rows:
     return rows
 
 
-VALID: Final = tables().filter(lambda rows: not table.read(rows, "zone.test", "")[1])
+VALID: Final = tables().filter(lambda rows: not service_parsing.read(rows, "zone.test", "")[1])
 
 
 def reached(rows: Rows, name: str) -> set[str]:
@@ -66,7 +66,7 @@ def reached(rows: Rows, name: str) -> set[str]:
 @settings(max_examples=300, deadline=None, derandomize=True, suppress_health_check=[*HealthCheck])
 @given(tables())
 def test_a_table_has_an_order_in_which_callees_come_first_or_is_refused(rows: Rows) -> None:
-    read, errors = table.read(rows, "zone.test", "")
+    read, errors = service_parsing.read(rows, "zone.test", "")
     circles = {name for name in rows if "preDeploy" in rows[name] and name in reached(rows, name)}
     assert {place for place, _, _ in errors} == {(name, "preDeploy") for name in circles}
     if errors:
@@ -78,8 +78,10 @@ def test_a_table_has_an_order_in_which_callees_come_first_or_is_refused(rows: Ro
         for callee in rows.keys() & pod.calls:
             assert (callee in before[pod.name]) != (pod.name in reached(rows, callee))
     for job, other in product(jobs, before):
-        assert job.name in before[job.row]
-        is_needed = any(other in reached(rows, some.row) for some in jobs) or other not in rows
+        assert job.name in before[job.service_name]
+        is_needed = (
+            any(other in reached(rows, some.service_name) for some in jobs) or other not in rows
+        )
         is_earlier = other == job.name or (is_needed and other in before[job.name])
         assert is_earlier != (job.name in before[other])
 
@@ -96,7 +98,7 @@ def deploy(rows: Rows, state: Recording) -> tuple[Recording, list[str]]:
         patch.setattr(Middlewares, "_try_out", nothing)
         patch.setattr("honeydue.release.run.TRAEFIK_SECONDS", 0)
         change = sample.config("services", rows)
-        return run_anew(patch, change, state=state, outputs=made, steps=steps), steps.done
+        return run_again(patch, change, state=state, outputs=made, steps=steps), steps.done
 
 
 def needs(callers: Rows, callees: Rows) -> Iterator[tuple[str, str, int]]:

@@ -48,11 +48,11 @@ RECORDED: dict[tuple[sample.Change, ...], Recording] = {}
 def run(monkeypatch: pytest.MonkeyPatch, *changes: sample.Change) -> Recording:
     """Once for the same changes: it takes two seconds."""
     if changes not in RECORDED:
-        RECORDED[changes] = run_anew(monkeypatch, *changes)
+        RECORDED[changes] = run_again(monkeypatch, *changes)
     return RECORDED[changes]
 
 
-def run_anew(
+def run_again(
     monkeypatch: pytest.MonkeyPatch,
     *changes: sample.Change,
     preview: bool = False,
@@ -105,7 +105,7 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     def nodes(count: int) -> dict[str, Recorded]:
         names = [{"name": f"honeydue-{number}"} for number in range(1, count + 1)]
         change = sample.config("cluster.nodes", names)
-        return {r.urn: r for r in run_anew(monkeypatch, change, preview=True, outputs=made)}
+        return {r.urn: r for r in run_again(monkeypatch, change, preview=True, outputs=made)}
 
     before, after = nodes(3), nodes(5)
     assert before.keys() < after.keys()
@@ -236,9 +236,9 @@ def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
 
     monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: "cannot be had")
     with pytest.raises(pulumi.RunError, match="clientLimit cannot be had"):
-        run_anew(monkeypatch, preview=True, outputs=planned)
+        run_again(monkeypatch, preview=True, outputs=planned)
     monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: check_zone.LEFT)
-    run_anew(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
+    run_again(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
 
 
 @pytest.mark.parametrize(("error", "is_shown"), [("KeyboardInterrupt", False), ("KeyError", True)])

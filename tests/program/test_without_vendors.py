@@ -9,13 +9,13 @@ import pytest
 
 from honeydue.config.mode import ROLLBACK
 from honeydue.errors import OpsError
-from rehearsal.clouds.cloudflare import CloudflareStandIn, public
+from rehearsal.clouds.cloudflare import FakeCloudflare, public
 from tests.clouds.hetzner_cloud import Running
 from tests.settings import sample
 
 from .recording import Recording
 from .test_dns import STANDBY
-from .test_whole_program import EVERYTHING, run, run_anew
+from .test_whole_program import EVERYTHING, run, run_again
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def warnings(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return logged
 
 
-def take_away(hetzner: Running, cloudflare: CloudflareStandIn) -> None:
+def take_away(hetzner: Running, cloudflare: FakeCloudflare) -> None:
     for app in (hetzner.cloud.app, cloudflare.app):
         app.refuse("unavailable", times=5000)
 
@@ -41,42 +41,42 @@ def inputs(recording: Recording) -> dict[str, Any]:
 @pytest.mark.parametrize("preview", [True, False])
 def test_without_its_vendors_a_run_declares_the_same_and_warns_once_of_each(
     hetzner: Running,
-    cloudflare: CloudflareStandIn,
+    cloudflare: FakeCloudflare,
     monkeypatch: pytest.MonkeyPatch,
     warnings: list[str],
     preview: bool,
 ) -> None:
     monkeypatch.setattr(public, "IPV4_CIDRS", (*public.IPV4_CIDRS, "199.27.128.0/21"))
-    before = run_anew(monkeypatch, EVERYTHING)
+    before = run_again(monkeypatch, EVERYTHING)
     assert "199.27.128.0/21" in str(before.one("hcloud:index/firewall:Firewall").inputs)
     take_away(hetzner, cloudflare)
-    after = run_anew(monkeypatch, EVERYTHING, preview=preview, state=before)
+    after = run_again(monkeypatch, EVERYTHING, preview=preview, state=before)
     assert inputs(after) == inputs(before)
     assert sorted("Hetzner" in warning for warning in warnings) == [False, True]
 
 
 def test_during_a_move_a_run_that_moves_nobody_needs_no_cloudflare(
-    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch
+    hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = run_anew(monkeypatch, STANDBY)
+    before = run_again(monkeypatch, STANDBY)
     take_away(hetzner, cloudflare)
-    assert inputs(run_anew(monkeypatch, STANDBY, state=before)) == inputs(before)
+    assert inputs(run_again(monkeypatch, STANDBY, state=before)) == inputs(before)
 
 
 def test_no_server_is_created_while_hetzner_cannot_list_servers(
-    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch
+    hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    before = run_anew(monkeypatch)
+    before = run_again(monkeypatch)
     take_away(hetzner, cloudflare)
     monkeypatch.setattr("honeydue.clients.hetzner.time.sleep", lambda _: None)
     names = [{"name": f"honeydue-{number}"} for number in range(1, 6)]
     with pytest.raises(OpsError, match="Hetzner"):
-        run_anew(monkeypatch, sample.config("cluster.nodes", names), state=before)
+        run_again(monkeypatch, sample.config("cluster.nodes", names), state=before)
 
 
 @pytest.mark.parametrize("preview", [True, False])
 def test_a_rollback_asks_no_vendor(
-    hetzner: Running, cloudflare: CloudflareStandIn, monkeypatch: pytest.MonkeyPatch, preview: bool
+    hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch, preview: bool
 ) -> None:
     asked: list[object] = []
     states = [run(monkeypatch, change) for change in (EVERYTHING, STANDBY)]
@@ -84,7 +84,7 @@ def test_a_rollback_asks_no_vendor(
         monkeypatch.setattr(app, "answer", asked.append)
     monkeypatch.setenv(ROLLBACK, "1")
     for state in states:
-        after = run_anew(
+        after = run_again(
             monkeypatch, sample.env("EMAIL_PORT", "2525"), preview=preview, state=state
         )
         for name in ("workloads-api", "infrastructure"):

@@ -161,7 +161,9 @@ def test_a_step_reads_a_build_secret_and_its_failure_is_named_without_it(
     with_token = replace(operator, environment=operator.environment | {SECRET + "TOKEN": "canary"})
 
     def said(target: str) -> str:
-        image = Image(row="web", target=target, dockerfile="Dockerfile.private", secrets=["TOKEN"])
+        image = Image(
+            service="web", target=target, dockerfile="Dockerfile.private", secrets=["TOKEN"]
+        )
         wanted = BuildRequest(
             commit=commit, prefix=operator.prefix, checkout=str(operator.app), setting="",
             images=[image],
@@ -193,5 +195,7 @@ def test_the_builder_says_which_arguments_reach_a_stage(
     monkeypatch.setenv("PATH", operator.environment["PATH"])
     monkeypatch.setenv("BUILDX_BUILDER", build.BUILDER)
     (tmp_path / "Dockerfile").write_text(text)
-    image = Image(row="app", target="app", arguments={"X": "1", "Y": "2", "https_proxy": "none"})
+    image = Image(
+        service="app", target="app", arguments={"X": "1", "Y": "2", "https_proxy": "none"}
+    )
     assert build.dropped_arguments(tmp_path, image) == (["Y"] if reaches else ["X", "Y"])

@@ -84,7 +84,7 @@ class Production:
         if plan.deploys:
             history = history.with_release(_built(plan)).with_results(
                 backup=f"backup{number}" if plan.takes_a_backup else "",
-                migrations=tuple(job.row for job in plan.migrations),
+                migrations=tuple(job.service_name for job in plan.migrations),
             )
         if end == "is killed":
             return replace(self, history=history)

@@ -44,7 +44,7 @@ def site() -> Iterator[str]:
 def test_an_error_fails_a_release_unless_it_was_there_before(
     site: str, monkeypatch: pytest.MonkeyPatch, path: str, cause: str
 ) -> None:
-    monkeypatch.setattr(urls, "ANSWER_SECONDS", 0.2 if path == "hang" else 60)
+    monkeypatch.setattr(urls, "RESPONSE_SECONDS", 0.2 if path == "hang" else 60)
     url = f"{site}/{path}"
     answers = urls.check([UrlCheck("api", url, [302])])
     with pytest.raises(OpsError, match=f"{url}: .*{cause}"):
@@ -64,9 +64,9 @@ def test_a_route_with_a_password_must_ask_for_it(
     config = edited(FIRST, {"secrets.USERS": USERS, "services.admin.middlewares": guard})
     ask = urls._ask
 
-    def at_the_site(one: UrlCheck) -> urls.UrlAnswer:
+    def at_the_site(one: UrlCheck) -> urls.UrlResult:
         return ask(replace(one, url=f"{site}/{status if one.url.endswith('/staff') else 200}"))
 
     monkeypatch.setattr(urls, "_ask", at_the_site)
     answers = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
-    assert [answer.wrong for answer in answers] == ["", health.OPEN if status == 200 else ""]
+    assert [answer.error for answer in answers] == ["", health.OPEN if status == 200 else ""]

@@ -75,7 +75,7 @@ def test_an_error_says_what_to_declare(change: sample.Change, words: str) -> Non
 def test_an_address_of_a_row_that_leads_nowhere_is_doubted(
     url: str, calls: list[str], words: list[str]
 ) -> None:
-    doubts = checks.doubts(sample.settings(row("admin", environment={"API": url}, calls=calls)))
+    doubts = checks.warnings(sample.settings(row("admin", environment={"API": url}, calls=calls)))
     assert all(end in cause for end, (_, cause, _) in zip(words, doubts, strict=True))
 
 

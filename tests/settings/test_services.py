@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config.checks import doubts
+from honeydue.config.checks import warnings
 from honeydue.config.messages import SettingsError
 from honeydue.config.parsing import parse
 from honeydue.release.smoke_test import public_urls
@@ -65,7 +65,7 @@ def test_unknown_variables_and_a_bucket_with_capitals_are_taken() -> None:
     given = {"FEATURE_SMS_ENABLED": "true", "B2_BUCKET_NAME": "honeyDueProd", "MODE": "todo"}
     parsed = settings(*(env(name, value) for name, value in given.items()))
     assert given.items() <= parsed.environment.items()
-    assert list(doubts(parsed)) == []
+    assert list(warnings(parsed)) == []
 
 
 def test_another_application_needs_and_gets_nothing_of_honeydues() -> None:
@@ -80,7 +80,7 @@ def test_another_application_needs_and_gets_nothing_of_honeydues() -> None:
 
 def test_jobs_and_replicas_share_the_connections_and_more_get_a_warning() -> None:
     assert settings(GROWN).environment["DB_MAX_OPEN_CONNS"] == str(97 // (6 + 1 + 1 + 1))
-    ((place, _, right),) = doubts(settings(GROWN, env("DB_MAX_OPEN_CONNS", 13)))
+    ((place, _, right),) = warnings(settings(GROWN, env("DB_MAX_OPEN_CONNS", 13)))
     assert (place, right) == (("environment", "DB_MAX_OPEN_CONNS"), "10")
 
 
@@ -92,6 +92,6 @@ def test_only_routes_that_lead_to_a_health_check_are_asked() -> None:
 
 def test_a_migration_with_its_own_database_host_gets_a_warning() -> None:
     migration = {"command": ["migrate"], "environment": {"DB_HOST": "direct.vendor.net"}}
-    ((place, cause, _),) = doubts(settings(row("api", preDeploy=migration)))
+    ((place, cause, _),) = warnings(settings(row("api", preDeploy=migration)))
     assert place == ("services", "api", "preDeploy", "environment", "DB_HOST")
     assert "directHost" in cause

@@ -31,7 +31,7 @@ from rehearsal.tools import cache
 from rehearsal.tools.binaries import SERVERS, traefik_drops_queries
 from rehearsal.traffic.chart import DAEMON_SET, render
 from rehearsal.traffic.pods import Pods
-from rehearsal.traffic.way import CLOUDFLARE, listening
+from rehearsal.traffic.routing import CLOUDFLARE, listening
 
 pytestmark = pytest.mark.gate
 

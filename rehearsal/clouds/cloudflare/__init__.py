@@ -1,7 +1,7 @@
 """A stand-in for the Cloudflare API: DNS records, zone settings, Origin CA certificates and the
 published address ranges, for the official clients and Pulumi's plugin. It is not the cloud.
 
-    cloud = CloudflareStandIn(store=file, token=None, zones={"<32 hex>": "example.org"})
+    cloud = FakeCloudflare(store=file, token=None, zones={"<32 hex>": "example.org"})
     listener = Listener(cloud.wsgi_app); listener.start()
     CLOUDFLARE_BASE_URL = listener.url + "/client/v4"
 
@@ -20,7 +20,7 @@ from rehearsal.clouds.cloudflare import zones as zones_api
 from rehearsal.clouds.http import RestApi, State, Store
 
 
-class CloudflareStandIn:
+class FakeCloudflare:
     """One account. `zones` maps zone ids (32 hex digits) to names; a restart may add to them.
 
     `token` None accepts any well-formed token.

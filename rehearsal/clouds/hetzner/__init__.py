@@ -1,7 +1,7 @@
 """A stand-in for the Hetzner Cloud API: enough of it for hcloud-go, the Python client and Pulumi's
 plugin, and for a rehearsal's disasters. It is not the cloud.
 
-    cloud = HetznerStandIn(store=Path("hetzner.json"), token=None, datacenter=..., block=90)
+    cloud = FakeHetzner(store=Path("hetzner.json"), token=None, datacenter=..., block=90)
     listener = Listener(cloud.wsgi_app); listener.start()
     cloud.resume()                        # after a restart: the servers that were on are on again
     HCLOUD_ENDPOINT = listener.url + "/v1"
@@ -30,7 +30,7 @@ from rehearsal.clouds.http import RestApi, Store
 from rehearsal.clouds.machines import Datacenter
 
 
-class HetznerStandIn:
+class FakeHetzner:
     """One project. `block` is the second number of its public IPv4 addresses, 127.<block>.0.0/16.
 
     `token` None accepts any token. `action_seconds` is the time that an action is "running".

@@ -16,13 +16,13 @@ from honeydue.config.services import (
     PRE_DEPLOY,
     REDIS,
     REDIS_PEERS,
-    ROW_NAME,
+    SERVICE_NAME,
     SERVICE_URL,
     Build,
     Row,
     Service,
-    Table,
-    row_of,
+    Services,
+    service_for,
 )
 
 BOOK: Final = "docs/book/06-services.md"
@@ -90,7 +90,7 @@ def _read_rows(given: Mapping[str, Any]) -> tuple[dict[str, Row], list[Error]]:
     errors: list[Error] = []
     rows: dict[str, Row] = {}
     for name, fields in given.items():
-        if not re.fullmatch(ROW_NAME, str(name)):
+        if not re.fullmatch(SERVICE_NAME, str(name)):
             cause = "is no name of a row: up to 40 lower-case letters, digits and -"
             errors.append(((str(name),), cause, Advice("rename the row")))
         elif name in RESERVED or name.endswith(PRE_DEPLOY):
@@ -102,7 +102,7 @@ def _read_rows(given: Mapping[str, Any]) -> tuple[dict[str, Row], list[Error]]:
 
 
 def _check(
-    name: str, given: Mapping[str, Any], rows: Mapping[str, Row], table: Table, zone: str
+    name: str, given: Mapping[str, Any], rows: Mapping[str, Row], table: Services, zone: str
 ) -> Iterator[Error]:
     service = table[name]
     fields = given[name] if isinstance(given[name], dict) else {}
@@ -163,7 +163,9 @@ def _complete(name: str, rows: Mapping[str, Row], zone: str, suffix: str) -> Ser
         entry.model_copy(update={"host": entry.host and stacks.host(entry.host, zone, suffix)})
         for entry in row.middlewares
     )
-    return Service.model_construct(**fields, name=name, row=name, image_row=row.extends or name)
+    return Service.model_construct(
+        **fields, name=name, service_name=name, image_service=row.extends or name
+    )
 
 
 # The checks. `written`: the row's fields as the settings have them, right or wrong.
@@ -210,12 +212,12 @@ def _contradictions(row: Row, written: Mapping[str, Any]) -> Iterator[Error]:
         yield ("singleton",), f"allows one pod, and replicas asks for {row.replicas}", REMOVE
 
 
-def _health_checks(service: Service, table: Table) -> Iterator[Error]:
+def _health_checks(service: Service, table: Services) -> Iterator[Error]:
     if service.port and not isinstance(service.healthcheck, str):
         fix = Advice("write the path to probe, such as healthcheck: /health")
         yield ("healthcheck",), "is a command, which is only for services without a port", fix
     for index, path in enumerate(service.smoke_test):
-        if all(row_of(table, route.host, path) != service.name for route in service.routes):
+        if all(service_for(table, route.host, path) != service.name for route in service.routes):
             yield ("smokeTest", index), "is not routed to this service on any of its hosts", REMOVE
 
 
@@ -241,7 +243,7 @@ def _calls_of_pre_deploy(service: Service) -> Iterator[Error]:
         yield ("preDeploy", "calls"), f"names {name}, which its row does not call", fix
 
 
-def _hosts(service: Service, table: Table, zone: str) -> Iterator[Error]:
+def _hosts(service: Service, table: Services, zone: str) -> Iterator[Error]:
     for index, route in enumerate(service.routes):
         if cause := stacks.host_problem(route.host, zone):
             yield ("hosts", index), cause, Advice("write a name without dots, such as app")
@@ -281,8 +283,8 @@ def _variables(service: Service) -> Iterator[Error]:
         yield ("environment",), cause, Advice("write one of their values out")
 
 
-def doubtful_addresses(
-    service: Service, table: Table, own: Iterable[str], shared: Iterable[str]
+def address_warnings(
+    service: Service, table: Services, own: Iterable[str], shared: Iterable[str]
 ) -> Iterator[Error]:
     """Warn of a row's URL that leads nowhere. One in a `shared` value may be for another row."""
     place = ("services", service.name)

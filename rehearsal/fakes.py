@@ -1,7 +1,7 @@
 """The serving process: both clouds' stand-ins, the servers' nodes, the way of the users to them,
 and our Pulumi plugins. Everything listens on loopback.
 
-    python -m rehearsal.standins     until SIGTERM or Ctrl-C; `ensure_serving` starts it
+    python -m rehearsal.fakes     until SIGTERM or Ctrl-C; `ensure_serving` starts it
 """
 
 import fcntl
@@ -15,8 +15,8 @@ from contextlib import ExitStack
 from typing import Final
 
 from rehearsal import database, heartbeat, images
-from rehearsal.clouds.cloudflare import CloudflareStandIn
-from rehearsal.clouds.hetzner import HetznerStandIn
+from rehearsal.clouds.cloudflare import FakeCloudflare
+from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.http import Call, Listener, Reply
 from rehearsal.cluster.datacenter import LocalDatacenter
 from rehearsal.cluster.processes import Supervised, listens, refuse_taken
@@ -25,12 +25,12 @@ from rehearsal.home import REPOSITORY, Home, RehearsalError
 from rehearsal.old import OLD_DATABASE, OldProduction
 from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
-from rehearsal.registry.made_up import RegistryStandIn
+from rehearsal.registry.fake import FakeRegistry
 from rehearsal.registry.service import Forge
 from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, read, serving, write
 from rehearsal.tools.binaries import SERVERS
 from rehearsal.tools.pulumi import without_official_plugin
-from rehearsal.traffic.way import Way
+from rehearsal.traffic.routing import Routing
 
 ZONES: Final = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
 """Zone id → domain: the account that a rehearsal's Cloudflare token opens."""
@@ -61,18 +61,18 @@ def serve(home: Home) -> None:
         running.callback(forge.stop)
         cluster = LocalDatacenter(home)
         running.callback(cluster.close)
-        hetzner = HetznerStandIn(home.clouds / "hetzner.json", None, cluster, at.block)
+        hetzner = FakeHetzner(home.clouds / "hetzner.json", None, cluster, at.block)
         zones = {zone_id: read(home).get("zone", domain) for zone_id, domain in ZONES.items()}
-        cloudflare = CloudflareStandIn(home.clouds / "cloudflare.json", None, zones)
+        cloudflare = FakeCloudflare(home.clouds / "cloudflare.json", None, zones)
         _declare_registry(hetzner, forge)
         for app, port in ((hetzner.wsgi_app, at.hcloud), (cloudflare.wsgi_app, at.cloudflare)):
             running.callback(Listener(app, port=port).start().stop)
         host, _, port_of_images = at.images.partition(":")
         is_gitea = "original" not in read(home)
-        registry = RegistryStandIn(images.made_up(home), takes_passwords=is_gitea).wsgi_app
+        registry = FakeRegistry(images.fake_registry(home), takes_passwords=is_gitea).wsgi_app
         running.callback(Listener(registry, host, int(port_of_images)).start().stop)
         store = cloudflare.app.store
-        way = Way(home, port=at.edge, block=at.block, store=store, cluster=cluster)
+        way = Routing(home, port=at.edge, block=at.block, store=store, cluster=cluster)
         running.callback(way.stop)
         redis = RedisPods(home.nodes / "redis", at.block, cluster)
         running.callback(redis.stop)
@@ -117,7 +117,7 @@ def start_plugins(home: Home, at: Place) -> Supervised:
     return plugins.wait_until(lambda: listens(max(ports.values())))  # the last one to start
 
 
-def _declare_registry(hetzner: HetznerStandIn, forge: Forge) -> None:
+def _declare_registry(hetzner: FakeHetzner, forge: Forge) -> None:
     """Its operator's side stands beside Hetzner's, like the nodes'."""
 
     @hetzner.app.operator("POST", "/registry")
@@ -128,7 +128,7 @@ def _declare_registry(hetzner: HetznerStandIn, forge: Forge) -> None:
         return reply
 
 
-def _declare_old(hetzner: HetznerStandIn, old: OldProduction, server: database.Postgres) -> None:
+def _declare_old(hetzner: FakeHetzner, old: OldProduction, server: database.Postgres) -> None:
     @hetzner.app.operator("POST", "/old")
     def _start(call: Call) -> Reply:
         server.create_database(OLD_DATABASE)

@@ -29,7 +29,7 @@ CLOUDFLARE: Final = "173.245.48.0/20"
 """One of its networks: where Traefik believes it about the client, it believes our edge."""
 
 
-class Way:
+class Routing:
     """Begins at once; raises OSError when the edge's port is taken. `block`: the servers'
     127.<block>.0.0/16; `store`: of Cloudflare's stand-in."""
 

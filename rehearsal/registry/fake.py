@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from _typeshed.wsgi import StartResponse, WSGIEnvironment
 
 
-class RegistryStandIn:
+class FakeRegistry:
     """As much of it as production asks for, by the paths of the distribution specification."""
 
     def __init__(self, folder: Path, *, takes_passwords: bool = False) -> None:
