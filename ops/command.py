@@ -116,6 +116,14 @@ class Commands(typer.Typer):
         self._first = first
         self._needs_cluster = needs_cluster
 
+    def _check(self, stack: Stack) -> None:
+        overrides.refuse_for_a_real_stack(stack.name)
+        _refuse_a_stopped_rehearsal()
+        if self._first:
+            self._first(stack)
+        if self._needs_cluster:
+            _require_firewall_access(stack)
+
     def add(self, function: Function) -> Function:
         """A command returns its exit code, or False when the operator has said no. From its first
         change on (`Stack.changes`), a failure has the exit code 4."""
@@ -123,17 +131,10 @@ class Commands(typer.Typer):
         @wraps(function)
         def run(stack: Stack, **options: Any) -> None:
             try:
-                overrides.refuse_for_a_real_stack(stack.name)
-                _refuse_a_stopped_rehearsal()
-                if self._first:
-                    self._first(stack)
-                if self._needs_cluster:
-                    _require_firewall_access(stack)
-                result = function(stack, **options)
-            except OpsError as error:
-                report(OpsError(error.what, stack.addressed(error.fix)))
-                result = False
-            except OSError as error:
+                with stack.in_advice():
+                    self._check(stack)
+                    result = function(stack, **options)
+            except (OpsError, OSError) as error:
                 report(error)
                 result = False
             except Exception:

@@ -11,6 +11,7 @@ from unittest import mock
 import pytest
 from xdist.scheduler import LoadScopeScheduling
 
+from honeydue import commands
 from honeydue.errors import hide_abandoned_program
 from rehearsal.tools import binaries
 from tests.registry.forge import forge, forge_home
@@ -43,6 +44,14 @@ def _allow_overrides() -> Iterator[None]:
     """In this process, stacks of any name use fakes."""
     with mock.patch("honeydue.config.overrides.OVERRIDES", {}):
         yield
+
+
+@pytest.fixture(autouse=True)
+def _plain_advice() -> Iterator[None]:
+    """A program that has run in this process may have set it."""
+    os.environ.pop(commands.STACK, None)
+    yield
+    os.environ.pop(commands.STACK, None)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

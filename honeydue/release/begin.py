@@ -14,11 +14,12 @@ import yaml
 from lightkube.resources.apps_v1 import Deployment
 from pulumi.runtime import config as pulumi_config
 
+from honeydue import commands
 from honeydue.application import rollout
 from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.objects import filled, name_of
-from honeydue.config import alerts, checks, mode, overrides, parsing, services
+from honeydue.config import alerts, checks, mode, overrides, parsing, services, stacks
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
@@ -44,6 +45,7 @@ class Inspection:
 
 def read_plan() -> Plan:
     """Take the settings from the stack's file, or in a rollback from the history."""
+    _name_the_stack_in_advice(pulumi.get_stack())
     overrides.refuse_for_a_real_stack(pulumi.get_stack())
     command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
     if command not in (None, *get_args(Action)):
@@ -65,6 +67,12 @@ def read_plan() -> Plan:
         no_backup=mode.is_set(mode.NO_BACKUP),
         no_migration=mode.is_set(mode.NO_MIGRATION),
     )
+
+
+def _name_the_stack_in_advice(stack: str) -> None:
+    """After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production."""
+    if stack != os.environ.get("PULUMI_STACK", stacks.PRODUCTION):
+        os.environ.setdefault(commands.STACK, stack)
 
 
 def _read_history() -> History:

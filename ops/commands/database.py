@@ -148,7 +148,7 @@ def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
         print("\nIf the new server has a pooler, use its host and port in the first two commands.")
     print("\nNothing uses the restored database yet. To switch to it:")
     for command in (*commands, "pulumi up"):
-        print(f"  {stack.addressed(command)}")
+        print(f"  {command}")
     if has_redis(stack.settings.services):
         print("", *AFTER_A_DATABASE_SWITCH, sep="\n")
 

@@ -115,7 +115,7 @@ def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
 def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
     """Apply the deployed release again, unless that is dangerous."""
     is_generic = error.fix == recovery(stack.releases())
-    report(OpsError(error.what, "" if is_generic else stack.addressed(error.fix)))
+    report(OpsError(error.what, "" if is_generic else error.fix))
     live = Live.of(stack)
     target = live.history.targets[-1]
     if failed_rollback(live.history, target):

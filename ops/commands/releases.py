@@ -32,7 +32,7 @@ def show(
     if revisions[0].status == "pending":
         say("\npending: still running, interrupted, or stopped by a build or provider error.")
     if len(revisions) > limit:
-        say(stack.addressed(f"\nTo list all revisions: ops releases --limit {len(revisions)}"))
+        say(f"\nTo list all revisions: ops releases --limit {len(revisions)}")
 
 
 def _lines(revision: Revision) -> Iterator[tuple[str, ...]]:

@@ -113,7 +113,7 @@ def _write_settings(stack: Stack, plan: Plan) -> None:
             say(f"{file.name} gets this release. Commit it. Your old version is {copy}")
         stack.settings.write({**change, changes.IMAGES: plan.release.digests or None})
     except OpsError as error:
-        fix = stack.addressed(f"ops rollback {stack.releases().targets[-1].number}")
+        fix = f"ops rollback {stack.releases().targets[-1].number}"
         say(
             f"{file.name} was not written: {error.what}\n  fix: correct it, then: {fix}",
             "red",

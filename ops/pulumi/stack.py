@@ -11,16 +11,15 @@ from __future__ import annotations
 import copy
 import json
 import os
-import re
-import shlex
 import shutil
 import tempfile
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any, Final
 
+from honeydue import commands
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.state import ROOT
 from honeydue.config.parsing import read_services
@@ -30,7 +29,7 @@ from honeydue.release.history import History
 from honeydue.release.store import read_history
 from ops.pulumi.backend import Backend
 from ops.pulumi.cli import Cli, selected_stack
-from ops.pulumi.engine import Engine
+from ops.pulumi.engine import Engine, variables
 from ops.pulumi.settings import StackSettings
 
 PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
@@ -61,16 +60,11 @@ class Stack:
             named=bool(name),
         )
 
-    def addressed(self, fix: str) -> str:
-        """Return the fix so that its commands work on this stack and folder when pasted."""
-        if self.named:
-            commands = r"(?<![`/\w-])(?=ops |pulumi (up|config|refresh)\b)(?!.*--stack)"
-            fix = re.sub(commands, f"PULUMI_STACK={self.name} ", fix)
-        if Path.cwd() == self.folder:
-            return fix
-        words = "up|config|refresh|stack|kubeconfig|update|rehearse"
-        commands = rf"(?<![`/\w-])(pulumi|make)(?= (?:{words})\b)"
-        return re.sub(commands, lambda match: f"{match[1]} -C {shlex.quote(str(self.folder))}", fix)
+    def in_advice(self) -> AbstractContextManager[None]:
+        """Make the commands in advice refer to this stack and its directory."""
+        directory = "" if Path.cwd() == self.folder else str(self.folder)
+        name = self.name if self.named else ""
+        return variables(**{commands.STACK: name, commands.DIRECTORY: directory})
 
     def outputs(self) -> dict[str, Any]:
         """Return the program's exports, with secrets in clear. Empty before the first `up`."""

@@ -68,7 +68,7 @@ def render(rebuild: Rebuild, results: Sequence[Result]) -> Iterator[str]:
         text = result.problem.what if result.blocks else f"warning: {result.problem.what}"
         yield f"{result.check:<11}{paint(text, 'red' if result.blocks else 'yellow')}"
         if result.problem.fix:
-            yield f"  fix: {rebuild.stack.addressed(result.problem.fix)}"
+            yield f"  fix: {result.problem.fix}"
 
 
 def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:

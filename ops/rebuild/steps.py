@@ -276,7 +276,7 @@ def _apply(plan: Rebuild) -> None:
     _require_healthy(plan)
     clock.say_once("production is serving again", "green")
     if plan.replaces_keys or plan.relocated:
-        say(plan.stack.addressed("Your kubeconfig has changed. To get it: make kubeconfig"))
+        say("Your kubeconfig has changed. To get it: make kubeconfig")
     if plan.to_order and (plan.options.server_type or plan.options.location):
         say(f"Your choice of servers was written to {plan.stack.settings.file.name}. Commit it.")
 

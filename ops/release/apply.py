@@ -61,7 +61,7 @@ def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
         try:
             yield
         except KeyboardInterrupt:
-            say(stack.addressed("Interrupted. Rerun the command to resume, or: ops rollback"))
+            say("Interrupted. Rerun the command to resume, or: ops rollback")
             raise
 
 
@@ -111,7 +111,7 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
         if counts.errors:
             line += f" Since the first change, users got {counts}."
     if failing := _failing_urls(stack, before, history):
-        line += stack.addressed(f" {failing[0]} does not work. Next: ops status")
+        line += f" {failing[0]} does not work. Next: ops status"
         outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED
     say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
     return outcome

@@ -52,10 +52,7 @@ def read(stack: Stack) -> Status:
     snapshot = take_snapshot(stack)
     lines = [*_run_checks(snapshot), *checks.broken_urls(snapshot)]
     findings = sorted((line for line in lines if isinstance(line, Finding)), key=_urgency)
-    findings = [
-        replace(finding, fix=stack.addressed(finding.fix))
-        for finding in _one_fix(findings, snapshot)
-    ]
+    findings = _one_fix(findings, snapshot)
     facts = [line for line in lines if isinstance(line, Fact)]
     traffic = [line for line in lines if isinstance(line, Traffic)]
     return Status(stack.name, findings, [*facts, *_overview(snapshot)], snapshot.answers, traffic)

@@ -1,0 +1,50 @@
+"""Builds the commands that advice contains, so that they work when the operator pastes them.
+
+    commands.ops("rollback")    PULUMI_STACK=staging ops rollback
+    commands.pulumi("up")       PULUMI_STACK=staging pulumi -C /home/anna/infra up
+
+The stack and the directory are added only if the operator's shell would use other ones. They are
+known only once a command runs, so never call these functions at import time.
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+from dataclasses import dataclass
+from typing import Final
+
+# These are environment variables so that the program and its builds inherit them from `ops`.
+STACK: Final = "HONEYDUE_ADVICE_STACK"
+DIRECTORY: Final = "HONEYDUE_ADVICE_DIRECTORY"
+
+
+@dataclass(frozen=True)
+class Shell:
+    """What a pasted command must specify. An empty field needs no option."""
+
+    stack: str = ""
+    directory: str = ""
+
+    @staticmethod
+    def current() -> Shell:
+        return Shell(os.environ.get(STACK, ""), os.environ.get(DIRECTORY, ""))
+
+    def command(self, tool: str, arguments: str) -> str:
+        """Return the command line for `ops`, `pulumi` or `make`."""
+        words = [f"PULUMI_STACK={self.stack}", tool] if self.stack else [tool]
+        if self.directory and tool != "ops":  # `ops` finds the project by itself.
+            words += ["-C", shlex.quote(self.directory)]
+        return " ".join([*words, arguments])
+
+
+def ops(arguments: str) -> str:
+    return Shell.current().command("ops", arguments)
+
+
+def pulumi(arguments: str) -> str:
+    return Shell.current().command("pulumi", arguments)
+
+
+def make(arguments: str) -> str:
+    return Shell.current().command("make", arguments)
