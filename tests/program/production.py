@@ -18,7 +18,7 @@ def images(resource: Recorded) -> dict[str, str]:
     request = BuildRequest.read(shlex.split(resource.inputs["create"])[-1])
     digits = {"api": "a", "worker": "b", "admin": "c"}
     return {
-        image.service_name: f"{request.name(image)}@sha256:{digits.get(image.service_name, 'd') * 64}"
+        image.service: f"{request.name(image)}@sha256:{digits.get(image.service, 'd') * 64}"
         for image in request.images
     }
 

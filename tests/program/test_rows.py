@@ -41,7 +41,7 @@ def test_another_repository_does_not_build_the_application_again() -> None:
 def test_the_shared_build_arguments_are_meant_for_the_panel() -> None:
     settings = sample.settings(row("worker", build={"target": "worker", "args": {"OWN": "1"}}))
     images = request(settings, settings.builds, {}).images
-    assert [image.service_name for image in images if image.has_pages] == ["admin"]
+    assert [image.service for image in images if image.has_pages] == ["admin"]
     assert [image.shared for image in images] == [["NEXT_PUBLIC_API_URL"]] * 3
 
 
