@@ -13,11 +13,11 @@ import pulumi_tls
 from honeydue.alerts.heartbeat import Heartbeat, HeartbeatArgs
 from honeydue.application.application import Application, ApplicationArgs
 from honeydue.clients.pulumi_cli import warn_of_a_newer_cli
+from honeydue.clients.pulumi_internals import hide_abandoned_program
 from honeydue.clients.registry import read_only_credentials
 from honeydue.cloudflare.edge import Edge, EdgeArgs
 from honeydue.cloudflare.fetch_ranges import ranges
 from honeydue.cloudflare.provider import cloudflare_provider
-from honeydue.errors import hide_abandoned_program
 from honeydue.hetzner.addresses import Addresses, AddressesArgs
 from honeydue.hetzner.nodes import Nodes, NodesArgs
 from honeydue.hetzner.outage import nodes_out_of_dns, require_usable_cluster

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import sys
-import warnings
-from types import TracebackType
-
 from pulumi import RunError
 
 
@@ -32,30 +28,3 @@ class RefusedError(OpsError):
 
 class NodeError(OpsError):
     """A node may not be changed now, or did not do what it should."""
-
-
-def hide_abandoned_program() -> None:
-    """Keep Python from reporting a run that Pulumi has abandoned. That would bury the step's error.
-
-    After a failed step, the CLI ends the program with SIGINT at any moment, and the Automation API
-    stops waiting for it. Both leave coroutines of Pulumi's runtime unfinished.
-    """
-    show_uncaught = sys.excepthook
-    show_unraisable = sys.unraisablehook
-
-    def uncaught(
-        kind: type[BaseException], error: BaseException, trace: TracebackType | None
-    ) -> None:
-        if kind is KeyboardInterrupt:
-            warnings.simplefilter("ignore", RuntimeWarning)  # "coroutine … was never awaited"
-        else:
-            show_uncaught(kind, error, trace)
-
-    def unraisable(error: sys.UnraisableHookArgs) -> None:
-        trace = error.exc_traceback
-        in_runtime = trace and "/pulumi/runtime/" in trace.tb_frame.f_code.co_filename
-        if not in_runtime and error.exc_type is not KeyboardInterrupt:
-            show_unraisable(error)
-
-    sys.excepthook = uncaught
-    sys.unraisablehook = unraisable

@@ -12,7 +12,7 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling
 
 from honeydue import commands
-from honeydue.errors import hide_abandoned_program
+from honeydue.clients.pulumi_internals import hide_abandoned_program
 from rehearsal.tools import binaries
 from tests.registry.forge import forge, forge_home
 

@@ -8,12 +8,12 @@ import re
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import pulumi
 
 from honeydue.clients import state
 from honeydue.clients.cloudflare import CONSOLE, CREATED_BY, Cloudflare, Record
+from honeydue.clients.pulumi_internals import when_unknown
 from honeydue.config import stacks
 from honeydue.config.dns import DnsSettings
 from honeydue.errors import OpsError
@@ -32,9 +32,7 @@ class HostClaim:
         """Asks Cloudflare when one of `records` is new."""
         ids = pulumi.Output.all(*(record.id for record in records))
 
-        async def ask(_: object) -> Any:
-            if await ids.is_known():
-                return
+        async def ask() -> None:
             try:
                 cloudflare = Cloudflare(token, self.dns.zone_id, optional=True)
                 others = _not_in_the_state(await asyncio.to_thread(cloudflare.records))
@@ -44,7 +42,7 @@ class HostClaim:
             for warning in self.warnings(others):
                 pulumi.log.warn(warning)
 
-        ids.apply(ask, run_with_unknowns=True)
+        when_unknown(ids, ask)
 
     def warnings(self, others: Sequence[Record]) -> list[str]:
         """Returns one warning for each host and each owner of these records. Raises OpsError when

@@ -12,6 +12,7 @@ import pulumi
 
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, is_ours
+from honeydue.clients.pulumi_internals import when_unknown
 from honeydue.config.mode import is_rollback
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 
@@ -70,9 +71,7 @@ def before_creating(
 ) -> None:
     """Ends a preview that creates a resource which Cloudflare would refuse. `check` says why."""
 
-    async def ask(_: object) -> Any:
-        if await resource.id.is_known():
-            return
+    async def ask() -> None:
         problem = await asyncio.to_thread(check)
         if problem == LEFT:  # `ops repair` begins with a preview, too
             pulumi.log.warn(f"the rule of honeydue:dns.{setting} {problem}")
@@ -80,7 +79,7 @@ def before_creating(
             raise pulumi.RunError(f"honeydue:dns.{setting} {problem}")
 
     if pulumi.runtime.is_dry_run() and not is_rollback():
-        resource.id.apply(ask, run_with_unknowns=True)
+        when_unknown(resource.id, ask)
 
 
 def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str:

@@ -17,18 +17,22 @@ OTHER_CREDENTIALS: Final = (
 """The plugin sends these variables of the shell beside our token. No input switches that off."""
 
 
-def refuse_other_credentials(
-    args: pulumi.ResourceTransformationArgs,
-) -> pulumi.ResourceTransformationResult | None:
-    """Let no resource at Cloudflare change while the shell has such a variable."""
+def refuse_other_credentials() -> pulumi.ResourceOptions:
+    """Return options that block Cloudflare creates and updates if OTHER_CREDENTIALS are set."""
     names = " ".join(name for name in OTHER_CREDENTIALS if name in os.environ)
-    if not names or not args.type_.startswith("cloudflare:"):
-        return None
+    if not names:
+        return pulumi.ResourceOptions()
 
     def refuse(_: pulumi.ResourceHookArgs) -> None:
         raise OpsError(f"Pulumi would send {names} of this shell to Cloudflare", f"unset {names}")
 
     options = pulumi.ResourceHookOptions(on_dry_run=True)
-    hooks: Any = [pulumi.ResourceHook(f"{args.name}-credentials", refuse, options)]
-    args.opts.hooks = pulumi.ResourceHookBinding(before_create=hooks, before_update=hooks)
-    return pulumi.ResourceTransformationResult(args.props, args.opts)
+    hooks: Any = [pulumi.ResourceHook("cloudflare-credentials", refuse, options)]
+
+    def add_hooks(args: pulumi.ResourceTransformArgs) -> pulumi.ResourceTransformResult | None:
+        if not args.type_.startswith("cloudflare:"):
+            return None
+        args.opts.hooks = pulumi.ResourceHookBinding(before_create=hooks, before_update=hooks)
+        return pulumi.ResourceTransformResult(args.props, args.opts)
+
+    return pulumi.ResourceOptions(transforms=[add_hooks])

@@ -42,7 +42,7 @@ class Edge(pulumi.ComponentResource):
     def __init__(
         self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None
     ) -> None:
-        guarded = pulumi.ResourceOptions(transformations=[refuse_other_credentials])
+        guarded = refuse_other_credentials()
         super().__init__("honeydue:cloudflare:Edge", name, None, guarded.merge(opts))
         self._name = name
         self._args = args

@@ -14,6 +14,7 @@ from pydantic import SecretStr
 
 from honeydue.clients import state
 from honeydue.clients.hetzner import CONSOLE, Hetzner, Resource
+from honeydue.clients.pulumi_internals import is_known
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rebuild, is_rollback
 from honeydue.errors import NodeError, OpsError
@@ -73,7 +74,7 @@ async def check(
     project: Project, cluster: ClusterSettings, k3s: str, pki: Pki, hetzner: Hetzner
 ) -> None:
     """All checks of a preview. Raises NodeError."""
-    if not await pki.password.is_known():
+    if not await is_known(pki.password):
         refuse_new_keys(project, pulumi.get_stack())
     refuse_changed(cluster, project)
     await describe_new(cluster, k3s, project, hetzner)

@@ -13,6 +13,7 @@ import pulumi
 from honeydue.clients import state
 from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import CONSOLE, Hetzner, Resource
+from honeydue.clients.pulumi_internals import peek
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rebuild, is_rollback
@@ -60,13 +61,13 @@ async def check_cluster_and_remove_lost_nodes(
     at_hetzner: pulumi.Output[Project | None],
 ) -> None:
     """Make the running cluster ready for new servers. Raises NodeError."""
-    nodes = await running.future() or {}  # unknown in the first preview
+    nodes = await peek(running) or {}  # unknown in the first preview
     _warn_of_unready_nodes(nodes)
     if is_rollback() or outage.is_discarded(state.resources()):
         return
     check_step([node.k3s for node in nodes.values() if node.k3s], K3s.read(k3s).version)
-    project = await at_hetzner.future()
-    api = await client.future()
+    project = await peek(at_hetzner)
+    api = await peek(client)
     if project and project.ours and api:
         refuse_undrained_deletion(cluster, project.ours, nodes)
         for name in _nodes_to_remove(cluster, nodes.keys() - project.names):

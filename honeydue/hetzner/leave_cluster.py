@@ -15,6 +15,7 @@ import pulumi
 
 from honeydue.clients.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.pulumi_internals import peek
 from honeydue.config.cluster import ClusterSettings
 from honeydue.errors import NodeError
 
@@ -51,9 +52,9 @@ class NodeRemoval:
             )
         async with self._one_at_a_time:
             if pulumi.runtime.is_dry_run():
-                self._refuse(name, await self._running.future() or {})
+                self._refuse(name, await peek(self._running) or {})
             else:
-                cluster = await self._api.future()
+                cluster = await peek(self._api)
                 assert cluster  # `up` knows its own keys and addresses
                 await asyncio.to_thread(self._drain_and_remove, name, cluster)
             self._gone.add(name)

@@ -23,6 +23,7 @@ from typing import Any, Final
 import pulumi
 import pulumi_command as command
 
+from honeydue.clients.pulumi_internals import peek
 from honeydue.clients.registry import read_only_credentials
 from honeydue.config import preset
 from honeydue.config.hashing import content_hash
@@ -98,7 +99,7 @@ class Images(pulumi.ComponentResource):
             for row in printed["pushed"]:
                 name, _, digest = images[row].partition("@")
                 tag = f"{name}:{builds[row].commit}"
-                served = await docker.get_registry_image_output(name=tag).sha256_digest.future()
+                served = await peek(docker.get_registry_image_output(name=tag).sha256_digest)
                 if served != digest:
                     raise pulumi.RunError(
                         f"{tag} was pushed as {digest}, and the registry now has "

@@ -12,6 +12,7 @@ import pulumi
 
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.kubernetes import NAMESPACE
+from honeydue.clients.pulumi_internals import is_known
 from honeydue.config.cluster import ClusterSettings
 from honeydue.errors import UnreachableError
 from honeydue.hetzner.addresses import NodeAddress
@@ -77,7 +78,7 @@ async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi
     """A preview leaves out managers without an address yet: one unknown address makes the whole
     kubeconfig unknown, and each object of the cluster would be shown as perhaps changed. In the
     first preview all are unknown."""
-    known = {name: ipv4 for name, ipv4 in managers.items() if await ipv4.is_known()}
+    known = {name: ipv4 for name, ipv4 in managers.items() if await is_known(ipv4)}
     return known or dict(managers)
 
 

@@ -12,6 +12,7 @@ import pulumi
 import pulumi_kubernetes as kubernetes
 
 from honeydue.clients.kubernetes import FIELD_OWNER
+from honeydue.clients.pulumi_internals import Amendment, Declaration, amend_subtree
 from honeydue.kubernetes.manifests import encoded
 
 
@@ -79,14 +80,11 @@ def inside(
     that is taken over after a killed `up` would then have two, and a field that the program drops
     would stay for ever (fieldManagerName in provider/pkg/provider/provider.go).
     """
-    return pulumi.ResourceOptions(
-        providers=[*others, provider], transformations=[_owned], deleted_with=deleted_with
-    )
+    options = pulumi.ResourceOptions(providers=[*others, provider], deleted_with=deleted_with)
+    return amend_subtree(_set_field_manager).merge(options)
 
 
-def _owned(
-    args: pulumi.ResourceTransformationArgs,
-) -> pulumi.ResourceTransformationResult | None:
+def _set_field_manager(args: Declaration) -> Amendment | None:
     if not args.type_.startswith("kubernetes:"):
         return None
     # Your own resource in __main__.py may have an ObjectMetaArgs here, or nothing.
@@ -99,4 +97,4 @@ def _owned(
         "pulumi.com/patchForce": "true",
     }
     props = {**args.props, "metadata": {**metadata, "annotations": annotations}}
-    return pulumi.ResourceTransformationResult(props=props, opts=args.opts)
+    return Amendment(props=props, opts=args.opts)

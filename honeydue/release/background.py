@@ -12,7 +12,7 @@ from typing import Any, TypeVar
 import pulumi
 
 from honeydue.application.rollout import After, Done
-from honeydue.clients.outputs import value_of
+from honeydue.clients.pulumi_internals import value_of
 from honeydue.clients.waiting import Report
 from honeydue.errors import OpsError
 

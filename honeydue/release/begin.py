@@ -12,13 +12,13 @@ from typing import cast, get_args
 import pulumi
 import yaml
 from lightkube.resources.apps_v1 import Deployment
-from pulumi.runtime import config as pulumi_config
 
 from honeydue import commands
 from honeydue.application import rollout
 from honeydue.clients import lock, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.objects import filled, name_of
+from honeydue.clients.pulumi_internals import all_config
 from honeydue.config import alerts, checks, mode, overrides, parsing, services, stacks
 from honeydue.config.messages import SettingsError, explain, fields
 from honeydue.config.settings import Settings
@@ -99,7 +99,7 @@ def load_settings() -> Settings:
     """Read the running stack's settings, and warn of doubtful ones. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
     # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.
-    everything = {**pulumi_config.get_config_env(), **pulumi_config.CONFIG.get()}
+    everything = all_config()
     # Pulumi calls a whole section secret when one of its values is. Only the file tells them apart.
     file = Path(f"Pulumi.{stack}.yaml")
     source = file.read_bytes() if file.exists() else b"{}"

@@ -9,7 +9,12 @@ import pulumi
 
 from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients import state
-from honeydue.clients.outputs import value_of
+from honeydue.clients.pulumi_internals import (
+    Amendment,
+    Declaration,
+    amend_all,
+    value_of,
+)
 from honeydue.release.drift import WORKLOADS, Drift
 from honeydue.release.plan import Plan
 
@@ -18,22 +23,20 @@ class Resources:
     """Create it before the first resource."""
 
     def __init__(self, plan: Plan) -> None:
-        self._declared: dict[pulumi.Resource, pulumi.ResourceTransformationArgs] = {}
+        self._declared: dict[pulumi.Resource, Declaration] = {}
         self._frozen = [drift.urn for drift in plan.drifts if _is_frozen(drift, plan)]
-        pulumi.runtime.register_stack_transformation(self._watch)
+        amend_all(self._watch)
 
-    def _watch(
-        self, args: pulumi.ResourceTransformationArgs
-    ) -> pulumi.ResourceTransformationResult | None:
+    def _watch(self, args: Declaration) -> Amendment | None:
         if isinstance(args.resource, pulumi.CustomResource):
             self._declared[args.resource] = args
         if not self._ignores(args):
             return None
         # An update would overwrite a manual change, or fail because the object is missing.
         options = args.opts.merge(pulumi.ResourceOptions(ignore_changes=["*"]))
-        return pulumi.ResourceTransformationResult(args.props, options)
+        return Amendment(args.props, options)
 
-    def _ignores(self, args: pulumi.ResourceTransformationArgs) -> bool:
+    def _ignores(self, args: Declaration) -> bool:
         return any(urn.endswith(f"{args.type_}::{args.name}") for urn in self._frozen)
 
     def of(self, *packages: str) -> list[pulumi.Resource]:

@@ -27,7 +27,7 @@ from honeydue.clients import jobs, state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import name_in
 from honeydue.clients.objects import filled
-from honeydue.clients.outputs import value_of
+from honeydue.clients.pulumi_internals import value_of
 from honeydue.clients.waiting import Report
 from honeydue.config import middlewares, mode, sides
 from honeydue.config.services import Service

@@ -1,0 +1,108 @@
+"""Wraps every private, undocumented or deprecated part of the Pulumi SDK that this project uses.
+
+After an SDK upgrade, check this module first. tests/program/test_pulumi_internals.py and
+test_abandoned_program.py test each assumption.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import warnings
+from collections.abc import Awaitable, Callable
+from types import TracebackType
+from typing import Any, TypeVar
+
+import pulumi
+from pulumi.runtime import config
+
+T = TypeVar("T")
+
+# docs/decisions.md explains why `transforms` cannot replace these deprecated transformations.
+Declaration = pulumi.ResourceTransformationArgs
+"""A resource that is being constructed, with its type, name, inputs and options."""
+Amendment = pulumi.ResourceTransformationResult
+"""The inputs and options that replace those of a Declaration."""
+Amend = Callable[[Declaration], Amendment | None]
+
+
+def amend_all(amend: Amend) -> None:
+    """Call `amend` synchronously from the constructor of every resource declared from now on."""
+    pulumi.runtime.register_stack_transformation(amend)
+
+
+def amend_subtree(amend: Amend) -> pulumi.ResourceOptions:
+    """Return options that call `amend` for a resource and for all its descendants."""
+    return pulumi.ResourceOptions(transformations=[amend])
+
+
+def all_config() -> dict[str, Any]:
+    """Return the stack's entire config. `pulumi.Config` cannot list its keys.
+
+    The CLI passes the config in the environment, and the Automation API in a context variable.
+    """
+    return {**config.get_config_env(), **config.CONFIG.get()}
+
+
+async def is_known(output: pulumi.Output[Any]) -> bool:
+    """Wait for the output, and return False if this preview cannot compute its value."""
+    return await output.is_known()
+
+
+def when_unknown(output: pulumi.Output[Any], action: Callable[[], Awaitable[None]]) -> None:
+    """Run `action` if the output is unknown. Pulumi waits for it, and fails if it raises."""
+
+    async def run(_: object) -> Any:
+        if not await is_known(output):
+            await action()
+
+    output.apply(run, run_with_unknowns=True)
+
+
+async def peek(output: pulumi.Output[T]) -> T | None:
+    """Return the output's value, or None if it is unknown.
+
+    Unlike with `value_of`, a failed output fails the program even if the caller catches the error.
+    """
+    return await output.future()
+
+
+async def value_of(source: pulumi.Input[Any]) -> Any:
+    """Return the resolved value, or None if it is unknown. Raises the output's own error.
+
+    Unlike the result of `apply`, the value carries no dependency and is not marked as a secret.
+    """
+    values: list[Any] = [None]
+    settled: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    collected = pulumi.Output.from_input(source).apply(values.append)
+    done = collected.apply(lambda _: settled.set_result(None), run_with_unknowns=True)
+    done.recover(settled.set_exception)
+    await asyncio.shield(settled)
+    return values[-1]
+
+
+def hide_abandoned_program() -> None:
+    """Suppress the tracebacks of a program that Pulumi has abandoned, which bury the real error.
+
+    After a failed step, the CLI may send SIGINT at any moment, and the Automation API stops
+    waiting for the program. Both leave unfinished coroutines in the SDK's `pulumi/runtime/`.
+    """
+    show_uncaught = sys.excepthook
+    show_unraisable = sys.unraisablehook
+
+    def uncaught(
+        kind: type[BaseException], error: BaseException, trace: TracebackType | None
+    ) -> None:
+        if kind is KeyboardInterrupt:
+            warnings.simplefilter("ignore", RuntimeWarning)  # "coroutine … was never awaited"
+        else:
+            show_uncaught(kind, error, trace)
+
+    def unraisable(error: sys.UnraisableHookArgs) -> None:
+        trace = error.exc_traceback
+        in_runtime = trace and "/pulumi/runtime/" in trace.tb_frame.f_code.co_filename
+        if not in_runtime and error.exc_type is not KeyboardInterrupt:
+            show_unraisable(error)
+
+    sys.excepthook = uncaught
+    sys.unraisablehook = unraisable

@@ -1,0 +1,171 @@
+"""Tests what pulumi_internals.py assumes about the SDK. See also test_abandoned_program.py."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
+from pathlib import Path
+from typing import Any
+
+import pulumi
+import pytest
+from pulumi import automation
+
+from honeydue.clients import pulumi_internals as internals
+from honeydue.cloudflare.credentials import refuse_other_credentials
+from tests.ops.conftest import programs
+from tests.ops.production import PROJECT, environment
+
+from .recording import record
+
+__all__ = ["programs"]
+
+ROOT = Path(__file__).resolve().parents[2]
+INTERNAL = re.compile(
+    r"\.future\(|\.is_known\(|with_unknowns|pulumi[./]runtime(?!\.is_dry_run)|pulumi\._"
+    r"|from pulumi import .*\bruntime|transformations=|ResourceTransformation"
+)
+
+
+def resource_id(name: str) -> pulumi.Output[str]:
+    return pulumi.CustomResource("test:index:Thing", name).id
+
+
+def preview(program: Callable[[], Any]) -> None:
+    """Run a mocked preview in which only the resource named `existing` has a known ID."""
+    record(
+        lambda: pulumi.Output.from_input(program()),
+        outputs=lambda resource: {"id": "1" if resource.name == "existing" else ""},
+        preview=True,
+    )
+
+
+@pytest.fixture
+def stack(tmp_path: Path, programs: Path, monkeypatch: pytest.MonkeyPatch) -> automation.Stack:
+    """An empty stack of the real CLI."""
+    for name, value in environment(tmp_path, programs).items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setenv("PYTHONPATH", str(ROOT), prepend=os.pathsep)
+    (tmp_path / "Pulumi.yaml").write_text(PROJECT)
+    return automation.create_stack("test", work_dir=str(tmp_path))
+
+
+def test_no_other_module_uses_pulumis_internals() -> None:
+    files = [ROOT / "__main__.py", *ROOT.glob("honeydue/**/*.py"), *ROOT.glob("ops/**/*.py")]
+    users = [file.name for file in files if INTERNAL.search(file.read_text())]
+    assert users == ["pulumi_internals.py"]
+
+
+@pytest.mark.parametrize(
+    ("read", "expected"),
+    [
+        (internals.is_known, [True, False]),
+        (internals.peek, ["1", None]),
+        (internals.value_of, ["1", None]),
+    ],
+)
+def test_known_and_unknown_outputs_can_be_awaited(
+    read: Callable[[Any], Awaitable[Any]], expected: list[Any]
+) -> None:
+    values: list[Any] = []
+
+    async def program() -> None:
+        for name in ("existing", "new"):
+            secret = pulumi.Output.secret(resource_id(name))
+            values.append(await read(secret))
+
+    preview(program)
+    assert values == expected
+
+
+@pytest.mark.parametrize(("read", "fails"), [(internals.peek, True), (internals.value_of, False)])
+def test_only_value_of_lets_the_caller_handle_a_failed_output(
+    read: Callable[[Any], Awaitable[Any]], fails: bool
+) -> None:
+    async def program() -> None:
+        with pytest.raises(ZeroDivisionError):
+            await read(pulumi.Output.from_input(0).apply(lambda zero: 1 / zero))
+
+    with pytest.raises(ZeroDivisionError) if fails else nullcontext():
+        preview(program)
+
+
+def test_an_action_runs_only_for_an_unknown_output_and_can_fail_the_preview() -> None:
+    async def refuse() -> None:
+        raise pulumi.RunError("refused")
+
+    preview(lambda: internals.when_unknown(resource_id("existing"), refuse))
+    with pytest.raises(pulumi.RunError, match="refused"):
+        preview(lambda: internals.when_unknown(resource_id("new"), refuse))
+
+
+def test_amend_all_receives_each_resource_before_its_constructor_returns() -> None:
+    seen: list[internals.Declaration] = []
+
+    def program() -> None:
+        internals.amend_all(seen.append)
+        resource = pulumi.CustomResource("test:index:Thing", "thing")
+        assert [declaration.resource for declaration in seen] == [resource]
+
+    record(program)
+
+
+def test_all_config_lists_keys_in_a_subprocess_and_in_this_process(
+    stack: automation.Stack, tmp_path: Path
+) -> None:
+    (tmp_path / "__main__.py").write_text(
+        "from honeydue.clients.pulumi_internals import all_config\nprint(all_config())"
+    )
+    stack.set_config("misspelt", automation.ConfigValue("value"))
+    assert "'honeydue:misspelt': 'value'" in stack.preview().stdout
+    config: dict[str, Any] = {}
+    stack.preview(program=lambda: config.update(internals.all_config()))
+    assert config["honeydue:misspelt"] == "value"
+
+
+def test_amend_subtree_keeps_options_that_a_transform_drops(stack: automation.Stack) -> None:
+    """If the transform starts to keep them, consider replacing `amend_subtree` with it."""
+    inputs = {"input": "changed"}
+    variants = {
+        "amended": internals.amend_subtree(lambda args: internals.Amendment(inputs, args.opts)),
+        "transformed": pulumi.ResourceOptions(
+            transforms=[lambda args: pulumi.ResourceTransformResult(inputs, args.opts)]
+        ),
+    }
+
+    def program() -> None:
+        other = pulumi.Stash("other", input="original")
+        for name, options in variants.items():
+            parent = pulumi.ComponentResource("test:index:Parent", f"{name}-parent", None, options)
+            child = pulumi.ResourceOptions(parent=parent, replace_with=[other])
+            pulumi.Stash(name, input="original", opts=child)
+
+    stack.up(program=program)
+    resources = (stack.export_stack().deployment or {})["resources"]
+    state = {resource["urn"].rpartition("::")[2]: resource for resource in resources}
+    assert state["other"]["inputs"] == {"input": "original"}
+    assert state["amended"]["inputs"] == state["transformed"]["inputs"] == inputs
+    assert "replaceWith" in state["amended"]
+    assert "replaceWith" not in state["transformed"]
+
+
+def test_the_credentials_transform_blocks_only_changed_cloudflare_resources(
+    stack: automation.Stack, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """This needs the real engine, because Pulumi's mocks do not run transforms."""
+    types = ["cloudflare:index:Existing"]
+
+    def program() -> None:
+        edge = pulumi.ComponentResource("test:index:Edge", "edge", None, refuse_other_credentials())
+        for type_ in types:
+            pulumi.ComponentResource(type_, "child", None, pulumi.ResourceOptions(parent=edge))
+
+    stack.up(program=program)
+    monkeypatch.setenv("CLOUDFLARE_EMAIL", "anna@example.com")
+    types.append("tls:index:New")
+    stack.preview(program=program)
+    types.append("cloudflare:index:New")
+    with pytest.raises(automation.CommandError, match="unset CLOUDFLARE_EMAIL"):
+        stack.preview(program=program)
