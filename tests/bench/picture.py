@@ -55,7 +55,7 @@ def main() -> int:
     console.print(Text.from_ansi(f"$ ops deploy --yes\n{output.rstrip()}"))
     picture = console.export_svg(title="", unique_id="deploy")
     PICTURE.write_text(re.sub(r"(?s)@font-face \{.*?\}", "", picture))  # It loads no font.
-    print("docs/failed-deploy.svg is written")
+    print("Wrote docs/failed-deploy.svg")
     return 0
 
 
