@@ -1,5 +1,6 @@
 # The few commands of this repository. Each sets up what it needs; none needs an account.
-PYTHON  ?= python3
+# An existing virtualenv keeps its interpreter, so PYTHON= is needed only once.
+PYTHON  ?= $(if $(realpath .venv/bin/python),.venv/bin/python,python3)
 VENV    := .venv
 BIN     := $(VENV)/bin
 STAMP   := $(VENV)/.set-up
@@ -27,9 +28,10 @@ setup-rehearsal: $(STAMP) ## the same with the rehearsal's packages, for python 
 $(VENV)/.operator: ops/requirements.lock
 $(STAMP): rehearsal/requirements.lock
 $(VENV)/.operator $(STAMP):
-	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \
-	  echo "error: Python 3.11 or newer is needed"; \
-	  echo "  fix: on a Mac: brew install python; on Linux: apt install python3-venv; if you have one: make PYTHON=python3.12 $(MAKECMDGOALS)"; \
+	@$(PYTHON) -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' || { \
+	  echo "error: Python 3.11 to 3.14 is required"; \
+	  echo "  fix: install it (Mac: brew install python@3.14; Linux: your package manager, or uv python install 3.14),"; \
+	  echo "       then run: rm -rf $(VENV) && make PYTHON=python3.14 $(MAKECMDGOALS)"; \
 	  exit 1; }
 	@echo "setting up $(VENV) (once, half a minute)"
 	@$(PYTHON) -m venv $(VENV)
