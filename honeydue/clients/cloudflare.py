@@ -1,14 +1,27 @@
-"""Cloudflare's API, by its official client. That repeats a request after 429 and 5xx."""
+"""A client for the Cloudflare API, built on the official `cloudflare` SDK.
+
+The SDK retries after timeouts, HTTP 429 and HTTP 5xx. That is safe, because the only write here
+(`rename`) is idempotent.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from itertools import count
-from typing import Any, Final, NotRequired, TypedDict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from json import JSONDecodeError
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, cast
 
+from honeydue import commands
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
+
+if TYPE_CHECKING:
+    from cloudflare import APIError
+    from cloudflare.types.dns import BatchPatchParam
+    from cloudflare.types.dns.record_response import AAAARecord, ARecord, CNAMERecord
+    from cloudflare.types.origin_ca_certificates import OriginCACertificate
+    from cloudflare.types.rulesets import Phase, PhaseGetResponse
 
 CONSOLE: Final = "https://dash.cloudflare.com"
 TOKENS: Final = f"{CONSOLE}/profile/api-tokens"
@@ -20,138 +33,171 @@ PERMISSIONS: Final = {
     "access": "Access: Apps and Policies Edit",
     "zones": "Zone Read",
 }
-"""A word of a request's path → the permission that the token needs for it."""
+"""The token permission that a request needs, by a segment of its path. The first match applies."""
 
 CREATED_BY: Final = ", made by Pulumi stack "
-"""Stands in the comment of each of our records, between the node's name and the stack's."""
+"""Separates the node name from the stack name in the comment of every managed DNS record."""
 
-
-class Record(TypedDict):
-    """A DNS record as the API shows it: the fields that are read here."""
-
-    id: str
-    type: str
-    name: str
-    content: str
-    ttl: int
-    proxied: NotRequired[bool]
-    comment: NotRequired[str | None]
+Record: TypeAlias = "ARecord | AAAARecord | CNAMERecord"
 
 
 def is_ours(record: Record) -> bool:
-    """True for a record that a stack of this program has made."""
-    return CREATED_BY in (record.get("comment") or "")
+    """Return True if any stack of this Pulumi program created the record."""
+    return CREATED_BY in (record.comment or "")
 
 
-def node_of_record(record: Mapping[str, Any]) -> str:
-    """Return the node that one of our records points to."""
-    return str(record.get("comment")).partition(CREATED_BY)[0]
+def node_of_record(record: Record | Mapping[str, Any]) -> str:
+    """Return the node that a managed record points to. A mapping is a record in Pulumi state."""
+    return str(dict(record).get("comment")).partition(CREATED_BY)[0]
 
 
-def public_name(record: Mapping[str, Any]) -> str:
+def public_name(record: Record | Mapping[str, Any]) -> str:
     """Return the record's name while its node serves users."""
-    return str(record["name"]).removeprefix(f"{node_of_record(record)}.")
+    return str(dict(record)["name"]).removeprefix(f"{node_of_record(record)}.")
 
 
-def parked_name(record: Mapping[str, Any]) -> str:
+def parked_name(record: Record | Mapping[str, Any]) -> str:
     """Return the record's name while its node is out of DNS: `honeydue-2.api.example.com`."""
     return f"{node_of_record(record)}.{public_name(record)}"
 
 
-def is_parked(record: Mapping[str, Any]) -> bool:
-    return bool(record["name"] != public_name(record))
+def is_parked(record: Record | Mapping[str, Any]) -> bool:
+    return bool(dict(record)["name"] != public_name(record))
 
 
 class Cloudflare:
-    """All methods raise RefusedError or UnreachableError. `{zone}` in a path becomes the zone's id."""
+    """The API of one Cloudflare zone. Every method can raise RefusedError or UnreachableError."""
 
     def __init__(self, token: str, zone_id: str = "", *, optional: bool = False) -> None:
-        """`optional`: the caller can do without an answer, so it asks once and waits briefly."""
-        # Imported here, because it takes 0.3 seconds, and most previews ask nothing.
+        """Set `optional` to fail within seconds, if the caller can continue without a response."""
+        # The import takes 0.3 seconds, and most previews send no request to Cloudflare.
         import cloudflare  # noqa: PLC0415
 
-        # The client prefers a key that it finds in the environment to the token that it is given.
+        # The SDK would otherwise prefer an API key from the environment to the given token.
         headers: Any = dict.fromkeys(("X-Auth-Email", "X-Auth-Key"), cloudflare.omit)
-        self._client = cloudflare.Cloudflare(
+        self._sdk = cloudflare.Cloudflare(
             api_token=token,
             default_headers={**headers, "Authorization": f"Bearer {token}"},
             max_retries=0 if optional else 6,
             timeout=OPTIONAL_SECONDS if optional else 30,
         )
-        self._errors = cloudflare.APIError
+        self._api_error = cloudflare.APIError
         self._zone_id = zone_id
 
     def zones(self) -> dict[str, str]:
-        """Domain → id, of the zones that the token opens."""
-        return {zone["name"]: zone["id"] for zone in self.all("zones")}
+        """Return the ID of each zone that the token can access, by domain."""
+        with self._request("list zones"):
+            return {zone.name: zone.id for zone in self._sdk.zones.list()}
 
     def setting(self, name: str) -> Any:
-        return self.call("GET", f"zones/{{zone}}/settings/{name}")["value"]
+        """Return the value of a zone setting."""
+        with self._request(f"get the zone setting {name}"):
+            return getattr(self._sdk.zones.settings.get(name, zone_id=self._zone), "value", None)
 
     def records(self) -> list[Record]:
-        """The zone's records that lead to a server."""
-        records = self.all("zones/{zone}/dns_records")
-        return [record for record in records if record["type"] in ("A", "AAAA", "CNAME")]
+        """Return the zone's A, AAAA and CNAME records."""
+        with self._request("list DNS records"):
+            records = self._sdk.dns.records.list(zone_id=self._zone)
+            # Not `isinstance`: the SDK falls back to ARecord for any record that fails validation.
+            return [record for record in records if record.type in ("A", "AAAA", "CNAME")]
 
     def rename(self, names: Iterable[tuple[Record, str]]) -> None:
-        """Gives each record its new name, in this order and in one transaction."""
+        """Rename the records in the given order, in one transaction."""
         patches = [
-            {"id": record["id"], "type": record["type"], "ttl": record["ttl"], "name": name}
+            {"id": record.id, "type": record.type, "ttl": int(record.ttl), "name": name}
             for record, name in names
         ]
         if patches:
-            self.call("POST", "zones/{zone}/dns_records/batch", {"patches": patches})
+            with self._request("rename DNS records"):
+                self._sdk.dns.records.batch(
+                    zone_id=self._zone, patches=cast("list[BatchPatchParam]", patches)
+                )
 
-    def all(self, path: str, **query: str) -> list[Any]:
-        """The entries of all pages of a list."""
-        entries = []
-        for page in count(1):
-            answer = self._request("GET", path, options={"params": {**query, "page": page}})
-            entries += answer["result"]
-            if len(entries) >= answer["result_info"]["total_count"] or not answer["result"]:
-                break
-        return entries
-
-    def call(self, method: str, path: str, body: object = None) -> Any:
-        """The `result` of one request."""
-        return self._request(method, path, **({} if body is None else {"body": body}))["result"]
-
-    @waiting_for("Cloudflare")
-    def _request(self, method: str, path: str, **request: Any) -> Any:
-        send = getattr(self._client, method.lower())
+    def ruleset(self, phase: Phase) -> PhaseGetResponse | None:
+        """Return the zone's entry point ruleset for a phase, or None if there is none."""
         try:
-            answer = send(path.format(zone=self._zone_id), cast_to=object, **request)
-        except self._errors as error:
-            raise _explain(error, method, path) from None
-        if not isinstance(answer, dict):
-            raise UnreachableError("another server answers for Cloudflare", "check your network")
-        return answer
+            with self._request(f"get the {phase} ruleset"):
+                return self._sdk.rulesets.phases.get(phase, zone_id=self._zone)
+        except RefusedError as error:
+            if error.code == "not_found":
+                return None
+            raise
+
+    def access_application_id(self, host: str) -> str | None:
+        """Return the ID of the Cloudflare Access application that protects the host, if any."""
+        with self._request("list Access applications"):
+            found = self._sdk.zero_trust.access.applications.list(zone_id=self._zone, domain=host)
+            return next((app.id for app in found if getattr(app, "domain", None) == host), None)
+
+    def origin_certificates(self) -> list[OriginCACertificate]:
+        """Return the zone's Origin CA certificates that have not been revoked."""
+        with self._request("list origin certificates"):
+            found = self._sdk.origin_ca_certificates.list(zone_id=self._zone, per_page=50)
+            # The SDK's model does not declare `revoked_at`.
+            return [one for one in found if not getattr(one, "revoked_at", None)]
+
+    def missing_permissions(self) -> list[str]:
+        """Return the permissions that the token is missing. This changes nothing.
+
+        Each write has an empty body, which is invalid and which the typed calls cannot send.
+        """
+        sdk, zone = self._sdk, f"/zones/{self._zone}"
+        probes: dict[str, Callable[[], object]] = {
+            "dns_records": lambda: sdk.post(f"{zone}/dns_records", cast_to=object, body={}),
+            "settings": lambda: sdk.patch(f"{zone}/settings/ssl", cast_to=object, body={}),
+            "certificates": lambda: sdk.origin_ca_certificates.list(zone_id=self._zone),
+            "rulesets": lambda: sdk.post(f"{zone}/rulesets", cast_to=object, body={}),
+        }
+        missing = []
+        for segment, probe in probes.items():
+            try:
+                with self._request("check the token's permissions"):
+                    probe()
+            except RefusedError as error:
+                if error.code == "forbidden":
+                    missing.append(PERMISSIONS[segment])
+        return missing
+
+    @property
+    def _zone(self) -> str:
+        if not self._zone_id:  # The SDK would raise ValueError.
+            what = "honeydue:dns.zoneId is not set"
+            raise RefusedError(what, commands.ops("init"), "invalid_input")
+        return self._zone_id
+
+    @contextmanager
+    def _request(self, task: str) -> Iterator[None]:
+        """Show progress during the SDK calls in a block, and convert their errors to OpsError."""
+        try:
+            with waiting_for("Cloudflare"):
+                yield
+        except self._api_error as error:
+            raise _explain(error, task) from None
+        except (AttributeError, JSONDecodeError):  # How the SDK fails on a body that is not JSON.
+            what = "the response did not come from Cloudflare's API"
+            raise UnreachableError(what, "check your network for a proxy or a login page") from None
 
 
-def _explain(error: Any, method: str, path: str) -> OpsError:
+def _explain(error: APIError, task: str) -> OpsError:
     status = getattr(error, "status_code", 0)
     if not status:
-        return UnreachableError("Cloudflare does not answer", "check your network, then try again")
-    what = f"Cloudflare refuses {method} {path.removeprefix('zones/{zone}/')}: {_message(error)}"
+        return UnreachableError("Cloudflare did not respond", "check your network, then try again")
+    reason = _message(error) or f"HTTP {status}"
+    what = f"Cloudflare rejected the request to {task}: {reason}"
     if status == 429:
         return UnreachableError(what, "try again in five minutes")
     if status >= 500:
         return UnreachableError(what, "try again later: https://www.cloudflarestatus.com")
-    if status in (401, 403):  # an unknown token and a missing permission get the same answer
-        needed = next(PERMISSIONS[word] for word in PERMISSIONS if word in path)
-        fix = (
-            f"at {TOKENS}, give the token {needed}. "
-            "If it is not there: pulumi config set --secret honeydue:cloudflareToken"
-        )
+    if status in (401, 403):  # An unknown token and a missing permission get the same response.
+        needed = next(PERMISSIONS[part] for part in PERMISSIONS if part in error.request.url.path)
+        set_token = commands.pulumi("config set --secret honeydue:cloudflareToken")
+        fix = f"at {TOKENS}, give the token {needed}. If the token is not listed there: {set_token}"
         return RefusedError(what, fix, "forbidden")
     code = "not_found" if status == 404 else "invalid_input"
-    return RefusedError(what, f"correct that at {CONSOLE}, then try again", code)
+    return RefusedError(what, f"correct that error at {CONSOLE}, then try again", code)
 
 
-def _message(error: Any) -> str:
+def _message(error: APIError) -> str:
     reasons = (error.body.get("errors") if isinstance(error.body, dict) else None) or []
     details = [detail for reason in reasons for detail in reason.get("error_chain") or ()]
-    return (
-        "; ".join(reason["message"] for reason in (*reasons, *details))
-        or f"HTTP {error.status_code}"
-    )
+    return "; ".join(reason["message"] for reason in (*reasons, *details))

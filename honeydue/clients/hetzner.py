@@ -1,132 +1,267 @@
-"""Hetzner's API, by its official client."""
+"""A client for the Hetzner Cloud API, built on the official `hcloud` SDK.
+
+The SDK does all reading, paging and action polling. It retries every request that times out, and
+has no option to turn that off. Writes therefore bypass it (`_send_once`), and optional reads have a
+deadline (`_with_deadline`). See docs/decisions.md#writes-to-hetzner-bypass-the-sdk.
+"""
 
 from __future__ import annotations
 
 import os
 import time
-from collections.abc import Mapping, Sequence
-from typing import Any, Final
-from urllib.parse import urlencode
+from collections.abc import Callable, Iterable, Mapping
+from concurrent.futures import Future
+from functools import partial
+from threading import Thread
+from typing import Any, Final, Literal, TypeVar
 
 import hcloud
+import requests
+from hcloud.actions import Action, ActionException, BoundAction
+from hcloud.firewalls import Firewall, FirewallRule
+from hcloud.networks import Network
+from hcloud.placement_groups import PlacementGroup
+from hcloud.primary_ips import PrimaryIP
+from hcloud.server_types import ServerType
+from hcloud.servers import Server
+from hcloud.ssh_keys import SSHKey
 
+from honeydue import commands
+from honeydue.clients.objects import filled
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 URL: Final = "https://api.hetzner.cloud/v1"
 CONSOLE: Final = "https://console.hetzner.cloud"
-_NEW_TOKEN: Final = "pulumi config set --secret honeydue:hcloudToken"
+ACTION_SECONDS: Final = 600  # A rebuild can take several minutes.
 _LATER: Final = "try again later: https://status.hetzner.com"
-FIXES: Final = {
-    "unauthorized": _NEW_TOKEN,
-    "token_readonly": f"create a token with Read & Write, then: {_NEW_TOKEN}",
-    "forbidden": f"look at your role in the project: {CONSOLE}",
-    "resource_limit_exceeded": f"ask for more at {CONSOLE}, under Limits",
-    "uniqueness_error": "ops repair",
-    "protected": f"if you mean it, lift the protection at {CONSOLE}",
-    "not_found": "ops status",
-    "locked": "wait until Hetzner's other action has ended, then run the same again",
-    "conflict": "run the same again",
-    "rate_limit_exceeded": "try again in ten minutes",
-    "deprecated_api_endpoint": "make update",
-    **dict.fromkeys(("maintenance", "unavailable", "resource_unavailable"), _LATER),
-    **dict.fromkeys(("server_error", "service_error", "timeout"), _LATER),
-}
-"""The code of an error → its fix: https://docs.hetzner.cloud/reference/cloud#errors"""
-ACTION_SECONDS: Final = 600  # a rebuild may take minutes
 
-Resource = Mapping[str, Any]
-"""A resource, as Hetzner's API returns it."""
+Result = TypeVar("Result")
 
 
 class Hetzner:
-    """All methods raise RefusedError or UnreachableError."""
+    """The API of one Hetzner project. Every method can raise RefusedError or UnreachableError."""
 
     def __init__(self, token: str, *, optional: bool = False) -> None:
-        """`optional`: the caller can do without an answer, so it asks once and waits briefly."""
-        self._tries = 1 if optional else 6
-        timeout = OPTIONAL_SECONDS if optional else 15
-        self._client = hcloud.Client(
-            token, os.environ.get("HCLOUD_ENDPOINT") or URL, timeout=timeout
+        """Set `optional` to fail within seconds, if the caller can continue without a response."""
+        self._token = token
+        self._optional = optional
+        self._url = os.environ.get("HCLOUD_ENDPOINT") or URL
+        self._timeout = OPTIONAL_SECONDS if optional else 15
+        self._sdk = hcloud.Client(
+            token,
+            self._url,
+            timeout=self._timeout,
+            poll_interval=1,
+            poll_max_retries=ACTION_SECONDS,
         )
-        # It would also repeat an order whose answer is late, and a server would reboot twice.
-        self._client._client._retry_max_retries = 0
 
-    def all(self, kind: str, **query: str) -> Sequence[Resource]:
-        """Lists the project's resources of a kind (`servers`), filtered by the query."""
-        resources: list[Resource] = []
-        page = 1
-        while page:
-            asked = urlencode({**query, "per_page": 50, "page": page})
-            answer = self.call("GET", f"/{kind}?{asked}")
-            resources += answer[kind]
-            page = answer["meta"]["pagination"]["next_page"] or 0
-        return resources
+    # Reads. A name is unique among a project's resources of the same type.
 
-    def named(self, kind: str, name: str) -> Resource | None:
-        """Names are unique in a project."""
-        return next(iter(self.all(kind, name=name)), None)
+    def servers(self) -> dict[str, Server]:
+        """Return all servers in the project, by name."""
+        servers = self._read("list servers", self._sdk.servers.get_all)
+        return {filled(server.name): server for server in servers}
 
-    def act(self, kind: str, resource: Resource, action: str, **fields: Any) -> None:
-        """Orders an action (`servers`, server, `reboot`), and waits until it is done."""
-        path = f"/{kind}/{resource['id']}/actions/{action}"
-        response = self.call("POST", path, fields)
+    def primary_ips(self) -> dict[str, PrimaryIP]:
+        """Return all primary IPs in the project, by name."""
+        addresses = self._read("list primary IPs", self._sdk.primary_ips.get_all)
+        return {filled(address.name): address for address in addresses}
+
+    def server_types(self) -> list[ServerType]:
+        return [*self._read("list server types", self._sdk.server_types.get_all)]
+
+    def ssh_keys(self) -> list[SSHKey]:
+        return [*self._read("list SSH keys", self._sdk.ssh_keys.get_all)]
+
+    def server(self, name: str) -> Server | None:
+        return self._read(f"get server {name}", lambda: self._sdk.servers.get_by_name(name))
+
+    def server_by_id(self, id_: int) -> Server:
+        return self._read(f"get server {id_}", lambda: self._sdk.servers.get_by_id(id_))
+
+    def network(self, name: str) -> Network | None:
+        return self._read(f"get network {name}", lambda: self._sdk.networks.get_by_name(name))
+
+    def network_by_id(self, id_: int) -> Network:
+        return self._read(f"get network {id_}", lambda: self._sdk.networks.get_by_id(id_))
+
+    def firewall(self, name: str) -> Firewall | None:
+        return self._read(f"get firewall {name}", lambda: self._sdk.firewalls.get_by_name(name))
+
+    def primary_ip(self, name: str) -> PrimaryIP | None:
+        return self._read(f"get primary IP {name}", lambda: self._sdk.primary_ips.get_by_name(name))
+
+    def ssh_key(self, name: str) -> SSHKey | None:
+        return self._read(f"get SSH key {name}", lambda: self._sdk.ssh_keys.get_by_name(name))
+
+    def placement_group(self, name: str) -> PlacementGroup | None:
+        request = partial(self._sdk.placement_groups.get_by_name, name)
+        return self._read(f"get placement group {name}", request)
+
+    def recent_actions(self, server: Server) -> list[Action]:
+        """Return the first page of the server's actions, newest first."""
+        request = partial(self._sdk.servers.get_actions_list, server, sort=["id:desc"])
+        return [*self._read(f"list the actions of {server.name}", request).actions]
+
+    def pricing(self) -> Mapping[str, Any]:
+        """Return the price list as JSON. The SDK has no typed call for it."""
+        response = self._read("get prices", lambda: self._sdk.request("GET", "/pricing"))
+        return dict(response["pricing"])
+
+    # Writes. Each method returns once Hetzner has finished the change.
+
+    def power(
+        self, server: Server, action: Literal["poweron", "poweroff", "reboot", "reset"]
+    ) -> None:
+        self._run_action("servers", server, action)
+
+    def reinstall(self, server: Server, image: str, user_data: str) -> None:
+        """Erase an unprotected server and boot it from the image, even if its type is sold out."""
+        self._run_action("servers", server, "rebuild", image=image, user_data=user_data)
+        if self.server_by_id(filled(server.id)).status == Server.STATUS_OFF:
+            self.power(server, "poweron")
+
+    def protect(self, resource: Server | PrimaryIP, *, on: bool) -> None:
+        """Turn delete protection on or off, unless `resource` already shows that value."""
+        if is_protected(resource) == on:
+            return
+        if isinstance(resource, Server):  # Hetzner requires both flags to be equal.
+            self._run_action("servers", resource, "change_protection", delete=on, rebuild=on)
+        else:
+            self._run_action("primary_ips", resource, "change_protection", delete=on)
+
+    def set_rules(self, firewall: Firewall, rules: Iterable[FirewallRule]) -> None:
+        payload = [rule.to_payload() for rule in rules]
+        self._run_action("firewalls", firewall, "set_rules", rules=payload)
+
+    def delete_primary_ip(self, address: PrimaryIP) -> None:
+        """Delete a primary IP, even if it is protected."""
+        self.protect(address, on=False)
+        self._write(f"delete {address.name}", "DELETE", f"/primary_ips/{address.id}")
+
+    def rename_primary_ip(self, address: PrimaryIP, name: str) -> None:
+        self._write(f"rename {address.name}", "PUT", f"/primary_ips/{address.id}", {"name": name})
+
+    def require_write_access(self) -> None:
+        """Raise RefusedError if the token is invalid or read-only. This changes nothing."""
+        try:
+            self._write("check write access", "POST", "/ssh_keys", {"name": "", "public_key": ""})
+        except RefusedError as error:
+            if error.code != "invalid_input":
+                raise
+
+    def _run_action(
+        self, kind: str, resource: Server | PrimaryIP | Firewall, action: str, **body: object
+    ) -> None:
+        task = f"run `{action}` on {resource.name}"
+        response = self._write(task, "POST", f"/{kind}/{resource.id}/actions/{action}", body)
         for started in response["actions"] if "actions" in response else [response["action"]]:
-            self._wait(started, f"{action} {resource['name']}")
+            if started["status"] != Action.STATUS_SUCCESS:
+                wait = BoundAction(self._sdk.actions, started).wait_until_finished
+                self._call(task, wait, _can_retry_read)
 
-    def reinstall(self, server: Resource, image: str, user_data: str) -> None:
-        """Erase an unprotected server, and boot it from the image. This needs no stock."""
-        self.act("servers", server, "rebuild", image=image, user_data=user_data)
-        if self.call("GET", f"/servers/{server['id']}")["server"]["status"] == "off":
-            self.act("servers", server, "poweron")
+    def _read(self, task: str, request: Callable[[], Result]) -> Result:
+        if self._optional:
+            return self._call(task, lambda: _with_deadline(request), _can_retry_read)
+        return self._call(task, request, _can_retry_read)
 
-    def delete(self, kind: str, resource: Resource) -> None:
-        self.protect(kind, resource, on=False)
-        self.call("DELETE", f"/{kind}/{resource['id']}")
+    def _write(self, task: str, method: str, path: str, body: Any = None) -> Any:
+        return self._call(task, lambda: self._send_once(method, path, body), _can_retry_write)
 
-    @waiting_for("Hetzner")
-    def _wait(self, done: Resource, what: str) -> None:
-        deadline = time.monotonic() + ACTION_SECONDS
-        while done["status"] == "running" and time.monotonic() < deadline:
-            time.sleep(1)
-            done = self.call("GET", f"/actions/{done['id']}")["action"]
-        if done["status"] != "success":
-            why = (done.get("error") or {}).get("message", "no end in sight")
-            raise UnreachableError(f"Hetzner did not {what}: {why}", "run the same again")
-
-    def protect(self, kind: str, resource: Resource, *, on: bool) -> None:
-        """Sets the delete protection, and a server's rebuild protection: both must be equal."""
-        if resource["protection"]["delete"] != on:
-            self.act(
-                kind, resource, "change_protection", **dict.fromkeys(resource["protection"], on)
-            )
+    def _send_once(self, method: str, path: str, body: Any) -> Any:
+        """Send one request. After a late response, the SDK would reboot a server a second time."""
+        headers = {"Authorization": f"Bearer {self._token}"}
+        response = requests.request(
+            method, self._url + path, json=body, headers=headers, timeout=self._timeout
+        )
+        if response.ok:
+            return response.json() if response.content else {}
+        try:
+            error = response.json()["error"]
+            code, message = error["code"], error["message"]
+        except (ValueError, LookupError, TypeError):
+            code, message = response.status_code, response.reason
+        raise hcloud.APIException(code, message, details=None)
 
     @waiting_for("Hetzner")
-    def call(self, method: str, path: str, body: Resource | None = None) -> Any:
-        attempt = 0
+    def _call(
+        self, task: str, request: Callable[[], Result], can_retry: Callable[[Exception], bool]
+    ) -> Result:
+        """Run the request with retries, and convert its final error to an OpsError."""
+        delays = [] if self._optional else [2, 4, 8, 16, 20]
         while True:
-            attempt += 1
             try:
-                return self._client.request(method, path, json=body)
-            except (hcloud.APIException, OSError) as error:
-                if attempt == self._tries or not _may_repeat(method, getattr(error, "code", None)):
-                    raise _explain(error, f"{method} {path.partition('?')[0]}") from None
-            time.sleep(min(2.0**attempt, 20.0))
+                return request()
+            except (hcloud.HCloudException, OSError) as error:
+                if not (delays and can_retry(error)):
+                    raise _explain(error, task) from None
+            time.sleep(delays.pop(0))
 
 
-def _may_repeat(method: str, code: object) -> bool:
-    """An order is repeated only when Hetzner says that it has not carried it out."""
-    if code in ("conflict", "locked", "rate_limit_exceeded"):
-        return True
-    silent = not isinstance(code, str) or code in ("server_error", "timeout", "unavailable")
-    return silent and method == "GET"
+def is_protected(resource: Server | PrimaryIP) -> bool:
+    return bool(resource.protection and resource.protection["delete"])
 
 
-def _explain(error: Exception, request: str) -> OpsError:
+def _with_deadline(read: Callable[[], Result]) -> Result:
+    """Return the result of a read, or raise TimeoutError while the SDK is still retrying it."""
+    result: Future[Result] = Future()
+
+    def run() -> None:
+        try:
+            result.set_result(read())
+        except Exception as error:
+            result.set_exception(error)
+
+    Thread(target=run, daemon=True).start()  # An executor's thread would delay the process's exit.
+    return result.result(OPTIONAL_SECONDS + 1)
+
+
+def _can_retry_read(error: Exception) -> bool:
+    """Return True for the transient errors that the SDK has not already retried."""
+    if isinstance(error, hcloud.APIException):
+        return error.code in ("locked", "server_error", "unavailable", 429, 500, 503)
+    return isinstance(error, OSError) and not isinstance(error, requests.Timeout)
+
+
+def _can_retry_write(error: Exception) -> bool:
+    """Return True only if Hetzner confirms that the write was not executed."""
+    not_executed = ("conflict", "locked", "rate_limit_exceeded")
+    return isinstance(error, hcloud.APIException) and error.code in not_executed
+
+
+def _explain(error: Exception, task: str) -> OpsError:
+    if isinstance(error, ActionException):
+        reason = error.action.error["message"] if error.action.error else "the action timed out"
+        return UnreachableError(f"Hetzner failed to {task}: {reason}", "rerun the command")
     if not isinstance(error, hcloud.APIException):
-        return UnreachableError(f"Hetzner does not answer {request}", "check your network")
-    if not isinstance(error.code, str):  # a proxy has answered
-        return UnreachableError(f"Hetzner answers {request} with HTTP {error.code}", _LATER)
-    what = f"Hetzner refuses {request}: {error.message} ({error.code})"
-    return RefusedError(what, FIXES.get(error.code, "correct that, then try again"), error.code)
+        fix = "check your network"
+        if isinstance(error, TimeoutError):  # The SDK does not reveal why it is still retrying.
+            fix += ". If Hetzner is down or is rate limiting this project, try again in ten minutes"
+        return UnreachableError(f"Hetzner did not respond to the request to {task}", fix)
+    if not isinstance(error.code, str):  # The response came from a proxy.
+        what = f"Hetzner returned HTTP {error.code} for the request to {task}"
+        return UnreachableError(what, _LATER)
+    what = f"Hetzner rejected the request to {task}: {error.message} ({error.code})"
+    return RefusedError(what, _fix(error.code), error.code)
+
+
+def _fix(code: str) -> str:
+    """Return the advice for an error code (https://docs.hetzner.cloud/reference/cloud#errors)."""
+    set_token = commands.pulumi("config set --secret honeydue:hcloudToken")
+    return {
+        "unauthorized": set_token,
+        "token_readonly": f"create a token with Read & Write permission, then: {set_token}",
+        "forbidden": f"check your role in the project: {CONSOLE}",
+        "resource_limit_exceeded": f"request an increase at {CONSOLE}, under Limits",
+        "uniqueness_error": commands.ops("repair"),
+        "protected": f"if this change is intended, disable the protection at {CONSOLE}",
+        "not_found": commands.ops("status"),
+        "locked": "wait for the other action on this resource to finish, then rerun the command",
+        "conflict": "rerun the command",
+        "rate_limit_exceeded": "try again in ten minutes",
+        "deprecated_api_endpoint": commands.make("update"),
+        **dict.fromkeys(("maintenance", "unavailable", "resource_unavailable"), _LATER),
+        **dict.fromkeys(("server_error", "service_error", "timeout"), _LATER),
+    }.get(code, "correct that error, then rerun the command")

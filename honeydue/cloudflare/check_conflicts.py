@@ -51,16 +51,16 @@ class HostClaim:
         for host in self.hosts:
             by_owner = defaultdict(list)
             for record in others:
-                if record["name"] == host:
+                if record.name == host:
                     by_owner[_owner(record)].append(record)
             for owner, records in by_owner.items():
                 problem = (
-                    f"{host} also leads to {', '.join(record['content'] for record in records)}"
+                    f"{host} also leads to {', '.join(str(record.content) for record in records)}"
                 )
                 if owner is None and not self.dns.manage_zone:
                     raise OpsError(problem, f"choose another host in Pulumi.{self.stack}.yaml")
                 if owner is None:
-                    warnings.append(_made_by_hand(problem, records[0]["type"]))
+                    warnings.append(_made_by_hand(problem, records[0].type))
                 elif owner == (self.cluster, self.stack):
                     left = f"{problem}, which a broken run of this stack has left"
                     fix = f"ops repair; if it stays, delete it at {CONSOLE}"
@@ -92,10 +92,10 @@ def _made_by_hand(problem: str, type_: str) -> str:
 
 def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
     ours = {(record["name"], record["content"]) for record in state.of_type(":DnsRecord")}
-    return [record for record in records if (record["name"], record["content"]) not in ours]
+    return [record for record in records if (record.name, record.content) not in ours]
 
 
 def _owner(record: Record) -> tuple[str, str] | None:
     """The cluster and the stack that made the record. None when this program did not."""
-    match = re.fullmatch(rf"(.+)-\d+{CREATED_BY}(.+)", record.get("comment") or "")
+    match = re.fullmatch(rf"(.+)-\d+{CREATED_BY}(.+)", record.comment or "")
     return (match[1], match[2]) if match else None

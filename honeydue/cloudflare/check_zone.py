@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import pulumi
 
@@ -15,6 +15,8 @@ from honeydue.clients.cloudflare import Cloudflare, is_ours
 from honeydue.clients.pulumi_internals import when_unknown
 from honeydue.config.mode import is_rollback
 from honeydue.errors import OpsError, RefusedError, UnreachableError
+
+Result = TypeVar("Result")
 
 LEFT: Final = "exists at Cloudflare already, probably from an interrupted run\n  fix: ops repair"
 
@@ -54,7 +56,7 @@ def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value
         records = cloudflare.records()
     except OpsError as error:
         return f"could not look for other hosts that the zone's {setting} changes: {error.what}"
-    proxied = {record["name"] for record in records if record["proxied"] and not is_ours(record)}
+    proxied = {record.name for record in records if record.proxied and not is_ours(record)}
     if now == value or not (hosts := sorted(proxied.difference(ours))):
         return ""
     warning = f"the zone's {setting} changes from {now} to {value}, also for {', '.join(hosts)}"
@@ -85,12 +87,12 @@ def before_creating(
 def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str:
     """Says why the zone cannot get our rate limit. Empty when it can, or Cloudflare is silent."""
     off = f"pulumi config set -s {stack} --path honeydue:dns.clientLimit 0"
-    ruleset, lacks = _ask(zone, "rulesets/phases/http_ratelimit/entrypoint")
+    ruleset, lacks = _query(lambda: zone.client().ruleset("http_ratelimit"))
     if lacks:
         return f"{lacks}\n  To do without a limit: {off}"
     if not ruleset:
         return ""
-    if ruleset["name"] == cluster or not ruleset.get("rules"):
+    if ruleset.name == cluster or not ruleset.rules:
         return LEFT
     return (
         "would take the place of the zone's own rate limiting rules, and the free plan has one\n"
@@ -100,21 +102,20 @@ def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str:
 
 def access_problem(zone: ZoneAccess, stack: str, host: str) -> str:
     """Says why Cloudflare Access would not protect the host. Empty when it would, or is silent."""
-    applications, lacks = _ask(zone, f"access/apps?domain={host}")
+    application, lacks = _query(lambda: zone.client().access_application_id(host))
     if lacks:
         return (
             f"{lacks}\n  If it has that: choose a team and the free plan at "
             "https://one.dash.cloudflare.com\n  To do without: "
             f"pulumi config rm -s {stack} --path honeydue:dns.adminEmails"
         )
-    domains = [application.get("domain") for application in applications or ()]
-    return LEFT if host in domains else ""
+    return LEFT if application else ""
 
 
-def _ask(zone: ZoneAccess, path: str) -> tuple[Any, str]:
+def _query(request: Callable[[], Result]) -> tuple[Result | None, str]:
     """Returns Cloudflare's answer or None, and the permission that the token lacks or ""."""
     try:
-        return zone.client().call("GET", f"zones/{{zone}}/{path}"), ""
+        return request(), ""
     except RefusedError as error:
         lacks = f"needs one more permission of the Cloudflare token\n  fix: {error.fix}"
         return None, lacks if error.code == "forbidden" else ""

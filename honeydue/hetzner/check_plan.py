@@ -7,13 +7,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import count
-from typing import Final
+from typing import Any, Final
 
 import pulumi
+from hcloud.server_types import ServerType
+from hcloud.servers import Server
 from pydantic import SecretStr
 
 from honeydue.clients import state
-from honeydue.clients.hetzner import CONSOLE, Hetzner, Resource
+from honeydue.clients.hetzner import CONSOLE, Hetzner
+from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import is_known
 from honeydue.config.cluster import ClusterSettings
 from honeydue.config.mode import is_rebuild, is_rollback
@@ -30,22 +33,22 @@ class Project:
     """The servers in Hetzner's project: the `names` of all, and this stack's own by name."""
 
     names: frozenset[str]
-    ours: Mapping[str, Resource]
+    ours: Mapping[str, Server]
 
     @staticmethod
     def read(hetzner: Hetzner, labels: Mapping[str, str]) -> Project:
-        servers = hetzner.all("servers")
+        servers = hetzner.servers()
         ours = {
-            server["name"]: server
-            for server in servers
-            if labels.items() <= server["labels"].items()
+            name: server
+            for name, server in servers.items()
+            if labels.items() <= filled(server.labels).items()
         }
-        return Project(frozenset(server["name"] for server in servers), ours)
+        return Project(frozenset(servers), ours)
 
     @property
-    def managers(self) -> Mapping[str, Resource]:
+    def managers(self) -> Mapping[str, Server]:
         ours = self.ours.items()
-        return {name: server for name, server in ours if server["labels"]["role"] == "manager"}
+        return {name: server for name, server in ours if filled(server.labels)["role"] == "manager"}
 
 
 async def read_project(
@@ -98,9 +101,9 @@ def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
     for node in cluster.nodes:
         if server := project.ours.get(node.name):
             now = {
-                "role": (server["labels"]["role"], node.role),
-                "serverType": (server["server_type"]["name"], node.server_type),
-                "location": (server["location"]["name"], cluster.location_of(node)),
+                "role": (filled(server.labels)["role"], node.role),
+                "serverType": (filled(server.server_type).name, node.server_type),
+                "location": (filled(server.location).name, cluster.location_of(node)),
             }
             if changes := [
                 f"the {setting} of {node.name} is {old}, and cannot become {new}"
@@ -135,17 +138,17 @@ async def describe_new(
         )
     if new:
         with suppress(OpsError):
-            types = await asyncio.to_thread(hetzner.all, "server_types")
+            types = await asyncio.to_thread(hetzner.server_types)
             for warning in sold_out(new, types):
                 pulumi.log.warn(warning)
-            pricing = (await asyncio.to_thread(hetzner.call, "GET", "/pricing"))["pricing"]
+            pricing = await asyncio.to_thread(hetzner.pricing)
             pulumi.log.info(
                 f"The new servers cost {pricing['currency']} {cost(new, pricing):.2f} a month "
                 "with their addresses (today's prices, without VAT)."
             )
 
 
-def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Resource]) -> Iterator[str]:
+def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[ServerType]) -> Iterator[str]:
     """Names the server types that are sold out, and the alternatives. `wanted`: node → its server
     type and location."""
     for name, placement in wanted.items():
@@ -158,10 +161,10 @@ def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[Resource]) -
             )
 
 
-def cost(wanted: Mapping[str, tuple[str, str]], pricing: Resource) -> float:
+def cost(wanted: Mapping[str, tuple[str, str]], pricing: Mapping[str, Any]) -> float:
     """The price of a month for these servers and their IPv4 addresses."""
     return sum(
-        stock.monthly_price(product, location)
+        stock.monthly_price(product["prices"], location)
         for server_type, location in wanted.values()
         for product in (*pricing["server_types"], *pricing["primary_ips"])
         if product.get("name") == server_type or product.get("type") == "ipv4"

@@ -9,10 +9,12 @@ from ipaddress import IPv4Address
 from typing import Final
 
 import pulumi
+from hcloud.servers import Server
 
 from honeydue.clients import state
 from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
-from honeydue.clients.hetzner import CONSOLE, Hetzner, Resource
+from honeydue.clients.hetzner import CONSOLE, Hetzner, is_protected
+from honeydue.clients.objects import filled
 from honeydue.clients.pulumi_internals import peek
 from honeydue.clients.waiting import Report, wait_until
 from honeydue.config.cluster import ClusterSettings
@@ -46,9 +48,9 @@ def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv
     run count too: they may be the only ones that know the cluster."""
     wanted = {node.name: cluster.private_ip(node) for node in cluster.managers}
     running = {
-        name: IPv4Address(network["ip"])
+        name: IPv4Address(network.ip)
         for name, server in (project.managers if project else {}).items()
-        for network in server["private_net"]
+        for network in filled(server.private_net)
     }
     return wanted | running
 
@@ -108,14 +110,14 @@ def _say(line: str) -> None:
 
 
 def refuse_undrained_deletion(
-    cluster: ClusterSettings, servers: Mapping[str, Resource], nodes: Mapping[str, Node]
+    cluster: ClusterSettings, servers: Mapping[str, Server], nodes: Mapping[str, Node]
 ) -> None:
     """Only a server that was protected has the hook by which its node leaves the cluster.
     `nodes` is empty when the cluster does not answer. Then every server counts as a node."""
     stay = [node.name for node in cluster.nodes]
     for name, server in servers.items():
         is_node = name in nodes or not nodes
-        if name not in stay and is_node and not server["protection"]["delete"]:
+        if name not in stay and is_node and not is_protected(server):
             raise NodeError(
                 f"{name} was removed from honeydue:cluster.nodes, and would be deleted before it "
                 "has left the cluster, because honeydue:protect is false\n"
@@ -148,8 +150,8 @@ async def wait(
 async def _wait_for_new(
     hetzner: Hetzner, names: Sequence[str], api: Cluster, agent_key: str
 ) -> None:
-    servers = await asyncio.to_thread(hetzner.all, "servers")
-    ages = {server["name"]: _age(server) for server in servers}
+    servers = await asyncio.to_thread(hetzner.servers)
+    ages = {name: _age(server) for name, server in servers.items()}
     if new := {name: ages[name] for name in names if ages.get(name, BOOT_SECONDS) < BOOT_SECONDS}:
         left = BOOT_SECONDS - min(new.values())
         await asyncio.to_thread(_wait, api, [*new], left, agent_key)
@@ -166,10 +168,10 @@ async def reinstall(
 
     def reinstall_one(name: str) -> None:
         _say(f"reinstalling {name}")
-        server = hetzner.call("GET", f"/servers/{ids[name]}")["server"]
-        hetzner.protect("servers", server, on=False)
+        server = hetzner.server_by_id(int(ids[name]))
+        hetzner.protect(server, on=False)
         hetzner.reinstall(server, NODE_IMAGE, user_data[name])
-        hetzner.act("servers", server, "change_protection", **server["protection"])
+        hetzner.protect(hetzner.server_by_id(int(ids[name])), on=is_protected(server))
 
     old = ids.keys() & {server["name"] for server in state.of_type("server:Server")}
     await asyncio.to_thread(power_off, hetzner, old, _say)
@@ -180,25 +182,23 @@ async def reinstall(
 
 def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
     """Power off these servers, so that no old node meets the new cluster. Raises NodeError."""
-    for server in hetzner.all("servers"):
-        if server["name"] in names and server["status"] != "off":
+    for name, server in hetzner.servers().items():
+        if name in names and server.status != Server.STATUS_OFF:
             try:
-                hetzner.act("servers", server, "poweroff")
+                hetzner.power(server, "poweroff")
             except OpsError as error:
-                fix = (
-                    f"if its host is down, delete {server['name']} at {CONSOLE}; then: ops rebuild"
-                )
+                fix = f"if its host is down, delete {name} at {CONSOLE}; then: ops rebuild"
                 raise NodeError(error.what, fix) from None
-            report(f"{server['name']} is powered off.")
+            report(f"{name} is powered off.")
 
 
 def _is_old(project: Project, name: str) -> bool:
     return name in project.ours and _age(project.ours[name]) >= BOOT_SECONDS
 
 
-def _age(server: Resource) -> float:
+def _age(server: Server) -> float:
     """In seconds."""
-    return (datetime.now(UTC) - datetime.fromisoformat(server["created"])).total_seconds()
+    return (datetime.now(UTC) - filled(server.created)).total_seconds()
 
 
 def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> None:

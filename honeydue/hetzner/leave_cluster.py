@@ -78,10 +78,10 @@ class NodeRemoval:
             if nodes[name].ready:
                 cluster.drain(name, say)
             cluster.remove(name, say)
-        if server := self._hetzner.named("servers", name):
-            # At once: K3s starts again after five seconds, and would join as a new member.
-            self._hetzner.act("servers", server, "poweroff")
-        addresses = [("primary_ips", f"{name}-{family}") for family in ("ipv4", "ipv6")]
-        for kind, named in [("servers", name), *addresses]:
-            if resource := self._hetzner.named(kind, named):
-                self._hetzner.protect(kind, resource, on=False)
+        if server := self._hetzner.server(name):
+            # Do this immediately: K3s restarts after five seconds and would rejoin as a new member.
+            self._hetzner.power(server, "poweroff")
+            self._hetzner.protect(server, on=False)
+        for family in ("ipv4", "ipv6"):
+            if address := self._hetzner.primary_ip(f"{name}-{family}"):
+                self._hetzner.protect(address, on=False)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Final, NamedTuple
+from collections.abc import Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
-from honeydue.clients.hetzner import Resource
+from hcloud.server_types import ServerType
+
+from honeydue.clients.objects import filled
 from honeydue.config.cluster import ZONES
 
 CORES: Final = 4
@@ -30,15 +32,15 @@ class Offer(NamedTuple):
     size: str
 
 
-def is_available(wanted: Placement, types: Sequence[Resource]) -> bool:
+def is_available(wanted: Placement, types: Sequence[ServerType]) -> bool:
     return any(
-        Placement(kind["name"], place["name"]) == wanted and place.get("available")
+        (kind.name, place.location.name) == wanted and place.available
         for kind in types
-        for place in kind["locations"]
+        for place in filled(kind.locations)
     )
 
 
-def alternatives(wanted: Placement, types: Sequence[Resource]) -> list[Offer]:
+def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
     """Return the cheapest offers in the same location, then those in the same network zone."""
     offers = sorted(offer for kind in types for offer in _offers(kind) if offer.placement != wanted)
     local = [one for one in offers if one.placement.location == wanted.location]
@@ -50,18 +52,20 @@ def alternatives(wanted: Placement, types: Sequence[Resource]) -> list[Offer]:
     return local[:_SUGGESTIONS] + nearby[:_SUGGESTIONS]
 
 
-def _offers(kind: Resource) -> list[Offer]:
-    if kind["architecture"] != "x86" or kind["cores"] < CORES or kind["memory"] < MEMORY_GB:
+def _offers(kind: ServerType) -> list[Offer]:
+    if kind.architecture != "x86" or filled(kind.cores) < CORES or filled(kind.memory) < MEMORY_GB:
         return []
-    size = f"{kind['cores']} vCPU, {kind['memory']:g} GB"
-    return [
-        Offer(monthly_price(kind, place["name"]), Placement(kind["name"], place["name"]), size)
-        for place in kind["locations"]
-        if place.get("available") and not place["deprecation"]
+    size = f"{kind.cores} vCPU, {kind.memory:g} GB"
+    placements = [
+        Placement(filled(kind.name), filled(place.location.name))
+        for place in filled(kind.locations)
+        if place.available and not place.deprecation
     ]
+    prices = filled(kind.prices)
+    return [Offer(monthly_price(prices, one.location), one, size) for one in placements]
 
 
-def monthly_price(product: Resource, location: str) -> float:
-    """Return the net price, or infinity if the product is not sold in that location."""
-    prices = [price for price in product["prices"] if price["location"] == location]
-    return float(prices[0]["price_monthly"]["net"]) if prices else float("inf")
+def monthly_price(prices: Sequence[Mapping[str, Any]], location: str) -> float:
+    """Return a product's net price, or infinity if it is not sold in that location."""
+    local = [price for price in prices if price["location"] == location]
+    return float(local[0]["price_monthly"]["net"]) if local else float("inf")

@@ -28,10 +28,10 @@ def side_of(record: Record) -> Side:
 
 def users_of(host: str, records: Sequence[Record], zone: str) -> Side | None:
     """The cluster that this host leads to. None when neither has a record for it."""
-    sides = {side_of(record) for record in records if record["name"] == host}
+    sides = {side_of(record) for record in records if record.name == host}
     if sides:
         return "new" if "new" in sides else "old"
-    return "old" if any(record["name"] == parked("new", host, zone) for record in records) else None
+    return "old" if any(record.name == parked("new", host, zone) for record in records) else None
 
 
 def renames(
@@ -40,17 +40,17 @@ def renames(
     """The new names that send users to this cluster. Raises OpsError if no record would be left for
     the first host, which is the primary's."""
     changes = []
-    wildcard = to == "old" and any(record["name"] == f"*.{zone}" for record in records)
+    wildcard = to == "old" and any(record.name == f"*.{zone}" for record in records)
     for host in hosts:
         names = (host, parked(to, host, zone))
-        target = [record for record in records if record["name"] in names and side_of(record) == to]
-        source = [record for record in records if record["name"] == host and side_of(record) != to]
+        target = [record for record in records if record.name in names and side_of(record) == to]
+        source = [record for record in records if record.name == host and side_of(record) != to]
         if host == hosts[0] and source and not target and not wildcard:
             what = f"users stay where they are: the {to} cluster has no DNS record {names[1]}"
             raise OpsError(what, f"look at honeydue:move, and at the records: {CONSOLE}")
-        coming = [(record, host) for record in target if record["name"] != host]
+        coming = [(record, host) for record in target if record.name != host]
         leaving = [(record, parked(side_of(record), host, zone)) for record in source]
         # Cloudflare allows no other record beside a CNAME.
-        has_cname = any(record["type"] == "CNAME" for record in (*source, *target))
+        has_cname = any(record.type == "CNAME" for record in (*source, *target))
         changes += leaving + coming if has_cname else coming + leaving
     return changes

@@ -60,7 +60,7 @@ def read(settings: Settings) -> Standby:
     if (records := _records(settings)) is not None:
         check_users(move, users_of(hosts[0], records, zone))
         # A host that is added to the table later waits for the next `ops move`, too.
-        old = {record["name"] for record in records if side_of(record) == "old"}
+        old = {record.name for record in records if side_of(record) == "old"}
         waiting = [host for host in hosts if host in old or users_of(host, records, zone) == "old"]
     kubeconfig = state.outputs().get("adminKubeconfig")
     written = progress(Kubernetes(kubeconfig)) if kubeconfig else {}

@@ -6,8 +6,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from hcloud.servers import Server
+
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.hetzner import Resource
+from honeydue.clients.objects import filled
 from honeydue.clients.state import Entry
 from honeydue.errors import OpsError
 from honeydue.hetzner import outage
@@ -36,7 +38,7 @@ class Losses:
     def of(stack: Stack) -> Losses:
         """Raises OpsError when Hetzner does not tell."""
         hetzner = stack.settings.hetzner(optional=True)
-        project = {server["name"]: server for server in hetzner.all("servers")}
+        project = hetzner.servers()
         servers = _own_servers(stack, project)
         resources = stack.backend.state()["resources"]
         if not stack.outputs() or outage.is_discarded(resources):
@@ -46,7 +48,7 @@ class Losses:
         nodes = stack.outputs()["nodes"]
         lost = [name for name in nodes if name not in project]
         _require_silence(cluster, lost)
-        off = [name for name in servers if name in nodes and project[name]["status"] == "off"]
+        off = [name for name in servers if name in nodes and project[name].status == "off"]
         return Losses(servers, lost, off, majority_lost=2 * len(managers - lost) <= len(managers))
 
     @property
@@ -80,9 +82,9 @@ def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -
     )
 
 
-def _own_servers(stack: Stack, project: Mapping[str, Resource]) -> list[str]:
+def _own_servers(stack: Stack, project: Mapping[str, Server]) -> list[str]:
     labels = {"cluster": stack.settings.cluster_name, "stack": stack.name}.items()
-    return sorted(name for name in project if labels <= project[name]["labels"].items())
+    return sorted(name for name in project if labels <= filled(project[name].labels).items())
 
 
 def _require_silence(cluster: Cluster, lost: Sequence[str]) -> None:

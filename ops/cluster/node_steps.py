@@ -8,13 +8,13 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from hcloud.servers import Server
 from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet
 
 from honeydue.clients.cluster import WHERE_TO_LOOK, Node
-from honeydue.clients.hetzner import Resource
 from honeydue.clients.kubernetes import SYSTEM, TRAEFIK_PODS
-from honeydue.clients.objects import annotation, label, node_of
+from honeydue.clients.objects import annotation, filled, label, node_of
 from honeydue.clients.waiting import wait_until, waiting_for
 from honeydue.config.versions import NODE_IMAGE
 from honeydue.errors import OpsError, UnreachableError
@@ -50,8 +50,8 @@ class Maintenance:
             self._leave(name, for_good=False)
             with phase("Hetzner reboots it"):
                 # A system that hangs does not hear that it should reboot.
-                how = "reboot" if self.cluster.nodes()[name].ready else "reset"
-                self._hetzner.act("servers", self._server(name), how)
+                is_ready = self.cluster.nodes()[name].ready
+                self._hetzner.power(self._server(name), "reboot" if is_ready else "reset")
         self._come_back(name, boot_id)
 
     def rebuild(self, name: str, boot_id: str) -> None:
@@ -69,7 +69,7 @@ class Maintenance:
             self._leave(name, for_good=True)
             with phase("it leaves etcd, and Hetzner rebuilds it"):
                 server = self._server(name)
-                self._hetzner.protect("servers", server, on=False)
+                self._hetzner.protect(server, on=False)
                 self.cluster.remove(name)
                 self._hetzner.reinstall(server, NODE_IMAGE, new)
         self._come_back(name, boot_id)
@@ -116,7 +116,7 @@ class Maintenance:
             # Traefik that is starting has no certificate. Only a new pod's status is certain.
             self.cluster.terminate_traefik(name)
             _wait_for_node(lambda: self.cluster.unready_pods(name))
-            self._hetzner.protect("servers", self._server(name), on=self._settings.protect)
+            self._hetzner.protect(self._server(name), on=self._settings.protect)
             self.cluster.patch(core_v1.Node, name, spec={"unschedulable": None})
         with phase("Cloudflare sends users to it again"):
             self._send_users(name, serves=True)
@@ -126,8 +126,8 @@ class Maintenance:
 
     # Hetzner
 
-    def _server(self, name: str) -> Resource:
-        server = self._hetzner.named("servers", name)
+    def _server(self, name: str) -> Server:
+        server = self._hetzner.server(name)
         if server is None:
             raise OpsError(f"Hetzner has no server {name}", "ops status")
         return server
@@ -136,12 +136,11 @@ class Maintenance:
         """True when Hetzner has done this since the plan was made, and the node may still start by
         it. Otherwise it is ordered again."""
         since = max(self.began, datetime.now(UTC) - timedelta(seconds=BOOT_SECONDS))
-        path = f"/servers/{self._server(name)['id']}/actions?sort=id:desc"
         return any(
-            action["command"] in ACTIONS[work]
-            and action["status"] != "error"
-            and datetime.fromisoformat(action["started"]) >= since
-            for action in self._hetzner.call("GET", path)["actions"]
+            action.command in ACTIONS[work]
+            and action.status != "error"
+            and filled(action.started) >= since
+            for action in self._hetzner.recent_actions(self._server(name))
         )
 
     # What is behind
@@ -149,11 +148,12 @@ class Maintenance:
     @waiting_for("the nodes")
     def behind(self, nodes: Mapping[str, Node]) -> dict[str, tuple[str, str]]:
         """Node → what brings it up to date, and why."""
-        servers = {server["name"]: server for server in self._hetzner.all("servers")}
+        servers = self._hetzner.servers()
+        images = {name: server.image.name for name, server in servers.items() if server.image}
         old_traefik = self._old_traefik()
         work = {}
         for name, node in nodes.items():
-            image = (servers.get(name, {}).get("image") or {}).get("name", NODE_IMAGE)
+            image = images.get(name, NODE_IMAGE)
             newest = newest_kernel(self._log(name)) or node.kernel
             if numbers(node.k3s) < numbers(self.k3s.version):
                 work[name] = "rebuild", f"K3s {self.k3s.version}"

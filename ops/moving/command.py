@@ -148,9 +148,9 @@ class Mover:
     def _unreachable(self) -> list[str]:
         """Asks the old cluster by its parked names. If Cloudflare reaches it, it answers 404."""
         hosts = {
-            r["name"]
+            r.name
             for r, _ in self._renames
-            if side_of(r) == self.target.name == "old" and r["proxied"]
+            if side_of(r) == self.target.name == "old" and r.proxied
         }
         answers = urls.check([urls.UrlCheck(host, f"https://{host}") for host in hosts])
         return [
@@ -210,11 +210,9 @@ class Mover:
         """Phones remember a record that is not proxied: for its TTL, or five minutes for "auto"."""
         hosts = self._settings.hosts
         direct = [
-            r
-            for r in self._records
-            if re.sub(r"^old[-.]", "", r["name"]) in hosts and not r["proxied"]
+            r for r in self._records if re.sub(r"^old[-.]", "", r.name) in hosts and not r.proxied
         ]
-        return max([EDGE_SECONDS, *(max(int(record["ttl"]), 300) for record in direct)])
+        return max([EDGE_SECONDS, *(max(int(record.ttl), 300) for record in direct)])
 
     # The steps
 

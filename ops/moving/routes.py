@@ -184,12 +184,12 @@ def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) 
     """Every host of the zone that leads to the old cluster, also by a CNAME or a wildcard: to one
     of its nodes, or to where `host` leads or has led."""
     nodes = [node["status"].get("addresses") or () for node in cluster.all("Node")]
-    ours = {record["name"] for record in records if is_ours(record)}
+    ours = {record.name for record in records if is_ours(record)}
     theirs = [record for record in records if not is_ours(record)]
     addresses = {address["address"] for node in nodes for address in node}
     for name in (host, f"old-{host}", f"old.{host}"):
         addresses |= _resolve(name, theirs) if name not in ours else set()
-    names = {record["name"] for record in theirs} | {rule.host for rule in rules_of(cluster)}
+    names = {record.name for record in theirs} | {rule.host for rule in rules_of(cluster)}
     return sorted(
         name
         for name in names - ours
@@ -201,9 +201,10 @@ def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) 
 def _resolve(name: str, records: Sequence[Record], hops: int = 8) -> set[str]:
     """The addresses, and the names outside of the zone, to which a name leads."""
     wildcard = f"*.{name.partition('.')[2]}"
-    own = [record for record in records if record["name"] == name]
+    own = [record for record in records if record.name == name]
     return {
         end
-        for record in own or [record for record in records if record["name"] == wildcard]
-        for end in (hops and _resolve(record["content"], records, hops - 1)) or [record["content"]]
+        for record in own or [record for record in records if record.name == wildcard]
+        if record.content
+        for end in (hops and _resolve(record.content, records, hops - 1)) or [record.content]
     }

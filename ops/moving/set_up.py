@@ -128,7 +128,7 @@ def report(settings: Settings, kubeconfig: str) -> str:
 def _names(old: OldApplication, config: dict[str, Any], hetzner: Hetzner) -> dict[str, Any]:
     """Images are named after the cluster. Servers too, and the old ones may have such names."""
     name = old.prefix.rpartition("/")[2] or config["honeydue:cluster"]["name"]
-    servers = [server["name"] for server in hetzner.all("servers")]
+    servers = list(hetzner.servers())
     free = (node for number in count(1) if (node := f"{name}-{number}") not in servers)
     nodes = [{**node, "name": next(free)} for node in config["honeydue:cluster"]["nodes"]]
     return {"honeydue:cluster.name": name, "honeydue:cluster.nodes": nodes}

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from honeydue.clients.hetzner import CONSOLE
+from honeydue.clients.objects import filled
 from honeydue.config import changes
 from honeydue.config.cluster import SERVER_TYPES, ZONES
 from honeydue.config.validators import one_of
@@ -96,8 +97,8 @@ def _hetzner(rebuild: Rebuild) -> None:
         for node in cluster.nodes
         if node.name not in project.names
     }
-    rebuild.project_is_empty = not hetzner.named("networks", cluster.name)
-    tokens.require_hetzner_write_access(hetzner)
+    rebuild.project_is_empty = not hetzner.network(cluster.name)
+    hetzner.require_write_access()
     refuse_changed(cluster, project)
 
 
@@ -155,7 +156,7 @@ def _downloads(rebuild: Rebuild) -> None:
 
 
 def _stock(rebuild: Rebuild) -> Iterator[OpsError]:
-    types = rebuild.stack.settings.hetzner(optional=True).all("server_types")
+    types = rebuild.stack.settings.hetzner(optional=True).server_types()
     _apply_choice(rebuild)
     for placement in rebuild.to_order.values():
         if not stock.is_available(placement, types):
@@ -177,8 +178,8 @@ def _apply_choice(rebuild: Rebuild) -> None:
         name: Placement(options.server_type or old.server_type, options.location or old.location)
         for name, old in rebuild.to_order.items()
     }
-    addresses = rebuild.stack.settings.hetzner(optional=True).all("primary_ips")
-    bound = {(one["name"].rpartition("-")[0], one["location"]["name"]) for one in addresses}
+    addresses = rebuild.stack.settings.hetzner(optional=True).primary_ips()
+    bound = {(name.rpartition("-")[0], filled(ip.location).name) for name, ip in addresses.items()}
     rebuild.relocated = [
         name
         for name, new in rebuild.to_order.items()
@@ -210,7 +211,7 @@ def other_servers(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) 
 
 
 def _offer_rows(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> list[list[str]]:
-    currency = rebuild.stack.settings.hetzner().call("GET", "/pricing")["pricing"]["currency"]
+    currency = rebuild.stack.settings.hetzner().pricing()["currency"]
     return [
         [
             str(offer.placement),

@@ -41,12 +41,12 @@ from ops.rebuild.preflight import Result
 from ops.release.apply import progress_in
 from ops.terminal import Clock, confirmed, say, url_table, waiting
 from ops.vendors import dns, firewall
-from ops.vendors.inventory import KINDS
+from ops.vendors.inventory import SERVER
 from ops.vendors.state import DEPLOYMENT, complete_state, forget
 
 _TIMEOUT_SECONDS: Final = 300.0
 _PHASES: Final = {
-    KINDS["servers"]: "ordering servers",
+    SERVER: "ordering servers",
     "kubernetes:": "creating the cluster's objects",
     f"{DEPLOYMENT} workloads-": "starting the services",
 }
@@ -201,10 +201,10 @@ def _prepare(plan: Rebuild) -> None:
 
 def _power_on(stack: Stack, names: Sequence[str]) -> None:
     hetzner = stack.settings.hetzner()
-    for server in hetzner.all("servers"):
-        if server["name"] in names:
-            stack.changes.append(server["name"])
-            hetzner.act("servers", server, "poweron")
+    for name, server in hetzner.servers().items():
+        if name in names:
+            stack.changes.append(name)
+            hetzner.power(server, "poweron")
 
     def problems() -> list[str]:
         cluster = stack.connect()
@@ -239,13 +239,13 @@ def _release_addresses(plan: Rebuild) -> None:
     """A primary IP cannot change its location, and its successor needs its name."""
     hetzner = plan.stack.settings.hetzner()
     for name in _old_addresses(plan):
-        if not (address := hetzner.named("primary_ips", name)):
+        if not (address := hetzner.primary_ip(name)):
             continue
         try:
-            hetzner.delete("primary_ips", address)
+            hetzner.delete_primary_ip(address)
         except OpsError as error:  # Its location may be down.
-            retired = f"retired-{address['id']}"
-            hetzner.call("PUT", f"/primary_ips/{address['id']}", {"name": retired})
+            retired = f"retired-{address.id}"
+            hetzner.rename_primary_ip(address, retired)
             say(f"{error.what}. Delete the primary IP {retired} later, at {CONSOLE}", "yellow")
 
 
@@ -286,8 +286,8 @@ def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
     hetzner = plan.stack.settings.hetzner()
     for name, placement in plan.to_order.items():
         with suppress(OpsError):
-            if error.urn.endswith(f"Server::{name}") and not hetzner.named("servers", name):
-                offers = stock.alternatives(placement, hetzner.all("server_types"))
+            if error.urn.endswith(f"Server::{name}") and not hetzner.server(name):
+                offers = stock.alternatives(placement, hetzner.server_types())
                 return preflight.other_servers(plan, placement, offers)
     if error.fix in ("", "ops status") and not plan.stack.outputs():
         # The keys are already replaced, and `ops status` would only advise another rebuild.

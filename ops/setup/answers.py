@@ -15,6 +15,7 @@ from pydantic import TypeAdapter, ValidationError
 from honeydue.clients import processes, registry
 from honeydue.clients.cloudflare import TOKENS, Cloudflare, is_ours
 from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.objects import filled
 from honeydue.config import services, validators
 from honeydue.config.cluster import HcloudToken
 from honeydue.config.dns import CloudflareToken
@@ -47,7 +48,7 @@ def hetzner_token() -> str:
     def check(token: str) -> str:
         rule(HcloudToken)(token)
         try:
-            tokens.require_hetzner_write_access(Hetzner(token))
+            Hetzner(token).require_write_access()
         except RefusedError as error:
             if error.code == "unauthorized":
                 raise ValueError("is no token that Hetzner knows") from None
@@ -75,7 +76,7 @@ def cloudflare_token() -> str:
         if not zones:
             raise ValueError("opens no zone: it needs Zone Read, and your zone")
         cloudflare = Cloudflare(token, next(iter(zones.values())))
-        if lacking := tokens.missing_permissions(cloudflare):
+        if lacking := cloudflare.missing_permissions():
             raise ValueError(f"lacks the permission {', '.join(lacking)}")
         return token
 
@@ -171,10 +172,10 @@ def own_address() -> str:
 
 def ssh_key(stack: Stack) -> str:
     """Yours, unless the Hetzner project has it already: it takes no key twice. Then a new one."""
-    keys = stack.settings.hetzner().all("ssh_keys")
+    keys = stack.settings.hetzner().ssh_keys()
     cluster = stack.settings.cluster_name
     own = f"{cluster}-operator"
-    in_use = {key["public_key"].split()[1] for key in keys if key["name"] != own}
+    in_use = {filled(key.public_key).split()[1] for key in keys if key.name != own}
     check = _content(validators.ssh_public_key)
     public_key = ""
     for name in ("id_ed25519", "id_ecdsa", "id_rsa", cluster):
@@ -215,8 +216,6 @@ def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
 def keep_encryption(stack: Stack, zone_id: str) -> None:
     """The zone keeps its mode when other servers are behind it."""
     cloudflare = Cloudflare(stack.settings.cloudflare_token, zone_id)
-    others = [
-        record for record in cloudflare.records() if record["proxied"] and not is_ours(record)
-    ]
+    others = [record for record in cloudflare.records() if record.proxied and not is_ours(record)]
     if others or stack.settings.get("honeydue:dns.manageZone") is False:
         stack.settings.set("honeydue:dns.ssl", cloudflare.setting("ssl").replace("off", "flexible"))

@@ -350,7 +350,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         return
     zone = snapshot.stack.settings.cloudflare(optional=True)
     try:
-        names = {record["id"]: record["name"] for record in zone.records()}
+        names = {record.id: record.name for record in zone.records()}
     except OpsError as error:
         yield unreachable("Cloudflare's API", error, critical=False)
         return

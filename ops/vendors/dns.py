@@ -18,8 +18,8 @@ def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
     cloudflare = stack.settings.cloudflare()
     comments = {f"{node}{CREATED_BY}{stack.name}" for node in nodes}
     name_of = parked_name if parked else public_name
-    records = [one for one in cloudflare.records() if one.get("comment") in comments]
-    cloudflare.rename((one, name_of(one)) for one in records if one["name"] != name_of(one))
+    records = [one for one in cloudflare.records() if one.comment in comments]
+    cloudflare.rename((one, name_of(one)) for one in records if one.name != name_of(one))
 
 
 def note_parked(stack: Stack, nodes: Collection[str]) -> None:

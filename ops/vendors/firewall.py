@@ -10,8 +10,10 @@ from ipaddress import ip_address, ip_network
 from typing import Final
 
 import httpx
+from hcloud.firewalls import Firewall, FirewallRule
 
-from honeydue.clients.hetzner import Hetzner, Resource
+from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.objects import filled
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.changes import value
 from honeydue.config.cluster import API_PORT
@@ -59,8 +61,8 @@ def allow(stack: Stack, address: str) -> None:
     cidr = f"{address}/32"
     hetzner, firewall = _find(stack)
     if firewall and not _admits(firewall, address):
-        rule = {"direction": "in", "protocol": "tcp", "port": str(API_PORT), "source_ips": [cidr]}
-        hetzner.act("firewalls", firewall, "set_rules", rules=[*firewall["rules"], rule])
+        rule = FirewallRule(direction="in", protocol="tcp", port=str(API_PORT), source_ips=[cidr])
+        hetzner.set_rules(firewall, [*filled(firewall.rules), rule])
         say(f"The firewall now allows {address}.")
     try:
         configured = stack.settings.get(API_CIDRS) or []
@@ -71,7 +73,7 @@ def allow(stack: Stack, address: str) -> None:
         say(f"The config file is invalid. Correct it, and add {cidr} to {API_CIDRS}.", "yellow")
 
 
-def _find(stack: Stack) -> tuple[Hetzner, Resource | None]:
+def _find(stack: Stack) -> tuple[Hetzner, Firewall | None]:
     """Use the token in the config file, or if that is unreadable, the last applied one."""
     try:
         config = stack.settings.decrypted()
@@ -79,12 +81,13 @@ def _find(stack: Stack) -> tuple[Hetzner, Resource | None]:
         config = stack.releases().infrastructure
     hetzner = Hetzner(value(config, "honeydue:hcloudToken") or "", optional=True)
     name = value(config, "honeydue:cluster.name") or stack.settings.cluster_name
-    firewall = hetzner.named("firewalls", name)
-    return hetzner, firewall if firewall and firewall["labels"].get("stack") == stack.name else None
+    firewall = hetzner.firewall(name)
+    is_ours = firewall and filled(firewall.labels).get("stack") == stack.name
+    return hetzner, firewall if is_ours else None
 
 
-def _admits(firewall: Resource, address: str) -> bool:
+def _admits(firewall: Firewall, address: str) -> bool:
     return any(
-        rule["port"] == str(API_PORT) and contains(rule["source_ips"], address)
-        for rule in firewall["rules"]
+        rule.port == str(API_PORT) and contains(rule.source_ips, address)
+        for rule in filled(firewall.rules)
     )

@@ -14,22 +14,25 @@ from typing import Any, Final
 from cryptography import x509
 
 from honeydue.clients.cloudflare import Record, public_name
-from honeydue.errors import OpsError, RefusedError
+from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.objects import filled
+from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
 
 HETZNER: Final = "hcloud:"
 CLOUDFLARE: Final = "cloudflare:"
 VENDORS: Final = (HETZNER, CLOUDFLARE)
 """The prefixes of the vendors' resource types."""
-KINDS: Final = {
-    "firewalls": "hcloud:index/firewall:Firewall",
-    "networks": "hcloud:index/network:Network",
-    "placement_groups": "hcloud:index/placementGroup:PlacementGroup",
-    "primary_ips": "hcloud:index/primaryIp:PrimaryIp",
-    "servers": "hcloud:index/server:Server",
-    "ssh_keys": "hcloud:index/sshKey:SshKey",
+SERVER: Final = "hcloud:index/server:Server"
+_GET_BY_NAME: Final[Mapping[str, Callable[[Hetzner, str], Any]]] = {
+    "hcloud:index/firewall:Firewall": Hetzner.firewall,
+    "hcloud:index/network:Network": Hetzner.network,
+    "hcloud:index/placementGroup:PlacementGroup": Hetzner.placement_group,
+    "hcloud:index/primaryIp:PrimaryIp": Hetzner.primary_ip,
+    SERVER: Hetzner.server,
+    "hcloud:index/sshKey:SshKey": Hetzner.ssh_key,
 }
-"""The path in Hetzner's API → the resource type, for all types that have a unique name."""
+"""The lookup method for each Hetzner resource type that has unique names."""
 Inputs = Mapping[str, Any]
 """A resource's, as Pulumi's state has them."""
 
@@ -56,7 +59,7 @@ class Vendors:
         is silent or refuses the token, and its error."""
         settings = self._settings
         questions: dict[str, Callable[[], object]] = {
-            HETZNER: lambda: settings.hetzner(optional=True).call("GET", "/servers?per_page=1"),
+            HETZNER: lambda: settings.hetzner(optional=True).servers(),
             CLOUDFLARE: lambda: settings.cloudflare(optional=True).setting("ssl"),
         }
         errors = {}
@@ -72,9 +75,8 @@ class Vendors:
         that could be lost."""
         type_ = resource["type"]
         inputs = resource.get("inputs") or {}
-        for kind, named in KINDS.items():
-            if type_ == named:
-                return self._named(kind, inputs)
+        if type_ in _GET_BY_NAME:
+            return self._named(type_, inputs)
         find = {
             "hcloud:index/networkSubnet:NetworkSubnet": self._subnet,
             "cloudflare:index/dnsRecord:DnsRecord": self._record,
@@ -84,29 +86,29 @@ class Vendors:
         }.get(type_)
         return find(inputs) if find else None
 
-    def _named(self, kind: str, inputs: Inputs) -> Existing | None:
-        resource = self._hetzner.named(kind, inputs["name"])
+    def _named(self, type_: str, inputs: Inputs) -> Existing | None:
+        resource = _GET_BY_NAME[type_](self._hetzner, inputs["name"])
         if resource is None:
             return None
         wanted = {key: inputs["labels"][key] for key in ("cluster", "stack")}
-        lacks = [f"{k}={v}" for k, v in wanted.items() if resource["labels"].get(k) != v]
-        return Existing(id=str(resource["id"]), lacks=f"labels {', '.join(lacks)}" if lacks else "")
+        lacks = [f"{k}={v}" for k, v in wanted.items() if resource.labels.get(k) != v]
+        return Existing(id=str(resource.id), lacks=f"labels {', '.join(lacks)}" if lacks else "")
 
     def _subnet(self, inputs: Inputs) -> Existing | None:
         id_ = int(inputs["networkId"])
         cidr = inputs["ipRange"]
-        subnets = self._hetzner.call("GET", f"/networks/{id_}")["network"]["subnets"]
-        return next((Existing(id=f"{id_}-{cidr}") for s in subnets if s["ip_range"] == cidr), None)
+        subnets = filled(self._hetzner.network_by_id(id_).subnets)
+        return next((Existing(id=f"{id_}-{cidr}") for s in subnets if s.ip_range == cidr), None)
 
     def _record(self, inputs: Inputs) -> Existing | None:
         """Find it by its comment, because it may be parked or point to a former address."""
         for record in self._records:
-            if (public_name(record), record["type"]) != (public_name(inputs), inputs["type"]):
+            if (public_name(record), record.type) != (public_name(inputs), inputs["type"]):
                 continue
-            if record.get("comment") == inputs["comment"]:
-                return Existing(id=record["id"])
-            if record["content"] == inputs["content"]:
-                return Existing(id=record["id"], lacks=f"comment {inputs['comment']}")
+            if record.comment == inputs["comment"]:
+                return Existing(id=record.id)
+            if record.content == inputs["content"]:
+                return Existing(id=record.id, lacks=f"comment {inputs['comment']}")
         return None
 
     @cached_property
@@ -115,31 +117,23 @@ class Vendors:
 
     def _panel(self, inputs: Inputs) -> Existing | None:
         """The login in front of the admin panel. Each host has at most one."""
-        applications = self._cloudflare.all("zones/{zone}/access/apps")
-        return next(
-            (Existing(id=e["id"]) for e in applications if e.get("domain") == inputs["domain"]),
-            None,
-        )
+        id_ = self._cloudflare.access_application_id(inputs["domain"])
+        return Existing(id=id_) if id_ else None
 
     def _ruleset(self, inputs: Inputs) -> Existing | None:
         """A zone has one ruleset for each phase. An empty one belongs to nobody."""
-        path = f"zones/{{zone}}/rulesets/phases/{inputs['phase']}/entrypoint"
-        try:
-            ruleset = self._cloudflare.call("GET", path)
-        except RefusedError as error:
-            if error.code == "not_found":
-                return None
-            raise
-        ours = ruleset["name"] == inputs["name"] or not ruleset.get("rules")
-        return Existing(id=ruleset["id"]) if ours else None
+        ruleset = self._cloudflare.ruleset(inputs["phase"])
+        if ruleset and (ruleset.name == inputs["name"] or not ruleset.rules):
+            return Existing(id=ruleset.id)
+        return None
 
     def _certificate(self, inputs: Inputs) -> Existing | None:
         """Found by its public key: Cloudflare does not give the signing request back."""
         ours = x509.load_pem_x509_csr(inputs["csr"].encode()).public_key()
-        for certificate in self._cloudflare.all("certificates", zone_id=self._settings.zone_id):
-            key = x509.load_pem_x509_certificate(certificate["certificate"].encode()).public_key()
-            if key == ours and not certificate.get("revoked_at"):
-                return Existing(id=certificate["id"])
+        for certificate in self._cloudflare.origin_certificates():
+            pem = filled(certificate.certificate).encode()
+            if x509.load_pem_x509_certificate(pem).public_key() == ours:
+                return Existing(id=filled(certificate.id))
         return None
 
 

@@ -34,12 +34,12 @@ def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) 
         assert not lab.differences()
 
         hetzner, cloudflare = Hetzner("h" * 64), Cloudflare("c" * 40, *ZONES)
-        server = hetzner.all("servers")[0]
-        for order in ("poweroff", "poweron", "reboot", "reset"):
-            hetzner.act("servers", server, order)
-        hetzner.protect("servers", server, on=False)
-        hetzner.act("servers", server, "rebuild", image="ubuntu-24.04", user_data="#cloud-config")
-        hetzner.call("GET", f"/servers/{server['id']}/actions?sort=id:desc")
+        server, *_ = hetzner.servers().values()
+        for action in ("poweroff", "poweron", "reboot", "reset"):
+            hetzner.power(server, action)
+        hetzner.protect(server, on=False)
+        hetzner.reinstall(server, "ubuntu-24.04", "#cloud-config")
+        hetzner.recent_actions(server)
         cloudflare.rename([(cloudflare.records()[0], f"waiting.{min(cloudflare.zones())}")])
 
         stack.settings.set("honeydue:dns.adminEmails", ["you@honeydue.test"])

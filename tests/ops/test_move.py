@@ -10,6 +10,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from werkzeug.test import Client
 
 from honeydue.clients import cloudflare
 from honeydue.errors import OpsError
@@ -220,19 +221,26 @@ def test_move_renames_records_of_any_type_in_both_directions(
     old: tuple[str, str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cloud = FakeCloudflare(tmp_path / "cloudflare.json", None, {ZONE: DNS.zone})
-    monkeypatch.setenv("CLOUDFLARE_BASE_URL", f"{Listener(cloud.wsgi_app).start().url}/client/v4")
+    url = f"{Listener(cloud.wsgi_app).start().url}/client/v4"
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", url)
+    api = Client(cloud.wsgi_app)
     zone = cloudflare.Cloudflare("c" * 40, ZONE)
     others = [(f"host-{number}", "A", OLD) for number in range(30)]  # more than one page
     for name, type_, content in (*others, ("servers", "A", OLD), old, ("standby-api", "A", NEW)):
         record = {"name": name, "type": type_, "content": content, "proxied": True, "ttl": 1}
         comment = f"honeydue-1{cloudflare.CREATED_BY}prod" if content == NEW else None
-        zone.call("POST", "zones/{zone}/dns_records", record | {"comment": comment})
+        created = api.post(
+            f"/client/v4/zones/{ZONE}/dns_records",
+            json=record | {"comment": comment},
+            headers={"Authorization": "Bearer " + "c" * 40},
+        )
+        assert created.status_code == 200
     ways: list[records.Side] = ["new", "new", "old", "new"]
     for to in ways:
         zone.rename(records.renames(zone.records(), DNS.zone, HOSTS, to))
         assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (OLD if to == "old" else NEW,)
         assert records.users_of(HOSTS[0], zone.records(), DNS.zone) == to
-    ours = [record for record in zone.records() if record["content"] == NEW]
+    ours = [record for record in zone.records() if record.content == NEW]
     with pytest.raises(OpsError, match="users stay"):  # the old records were deleted
         records.renames(ours, DNS.zone, HOSTS, "old")
 

@@ -21,7 +21,7 @@ from tests.program.fake_cluster import FakeCluster
 NOBODY: Final = "http://127.0.0.1:1"
 REQUESTS: Final[dict[str, Callable[[], object]]] = {
     "the cluster": lambda: FakeCluster(listed={}).text("/api/v1/nodes"),
-    "Hetzner": lambda: Hetzner("token", optional=True).all("servers"),
+    "Hetzner": lambda: Hetzner("token", optional=True).servers(),
     "Cloudflare": lambda: Cloudflare("token", optional=True).zones(),
     "the registry": lambda: Credentials("registry.test", "anna", "token").answers("GET", "/v2/"),
     "the public URLs": lambda: urls.check([urls.UrlCheck("api", NOBODY)]),

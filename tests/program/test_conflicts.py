@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from functools import partial
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from cloudflare.types.dns.record_response import ARecord
 
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.cloudflare import check_zone
@@ -21,7 +23,7 @@ access_problem = partial(check_zone.access_problem, ZONE, "prod")
 
 
 def record(name: str, content: str, comment: str = "", type_: str = "A") -> Record:
-    return Record(
+    return ARecord.construct(
         id="", name=name, type=type_, content=content, ttl=1, comment=comment, proxied=True
     )
 
@@ -55,26 +57,27 @@ def zone_has(monkeypatch: pytest.MonkeyPatch, answer: Any) -> None:
             raise answer
         return answer
 
-    monkeypatch.setattr(Cloudflare, "call", get)
+    monkeypatch.setattr(Cloudflare, "ruleset", get)
+    monkeypatch.setattr(Cloudflare, "access_application_id", get)
 
 
 def test_zone_check_names_missing_permissions_and_spares_foreign_rules(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    zone_has(monkeypatch, [])
+    zone_has(monkeypatch, None)
     assert rate_limit_problem() == access_problem(PANEL) == ""
     zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
     assert "give the token more" in rate_limit_problem()
     assert "give the token more" in access_problem(PANEL)
     for theirs in ("default", "honeydue-staging"):
-        zone_has(monkeypatch, {"name": theirs, "rules": ["theirs"]})
+        zone_has(monkeypatch, SimpleNamespace(name=theirs, rules=["theirs"]))
         assert "the zone's own rate limiting rules" in rate_limit_problem()
 
 
 def test_leftover_zone_rules_do_not_block_repair(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    zone_has(monkeypatch, {"name": "honeydue", "rules": ["ours"]})
+    zone_has(monkeypatch, SimpleNamespace(name="honeydue", rules=["ours"]))
     assert rate_limit_problem() == check_zone.LEFT
-    zone_has(monkeypatch, [{"domain": PANEL}])
+    zone_has(monkeypatch, "application-id")
     assert access_problem(PANEL) == check_zone.LEFT

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from unittest import mock
+
 import pytest
+from hcloud.servers import Server
 
 from honeydue.cloudflare.fetch_ranges import PINNED
 from honeydue.hetzner.check_plan import Project
@@ -97,8 +100,12 @@ def test_only_the_first_node_of_a_new_cluster_founds(monkeypatch: pytest.MonkeyP
 def test_new_manager_may_join_through_a_leaving_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    old = {"labels": {"role": "manager"}, "private_net": [{"ip": "10.10.1.11"}]}
-    old["protection"] = {"delete": True}
+    old = Server(
+        1,
+        labels={"role": "manager"},
+        private_net=[mock.Mock(ip="10.10.1.11")],
+        protection={"delete": True, "rebuild": True},
+    )
     project = Project(frozenset(["honeydue-1"]), {"honeydue-1": old})
     monkeypatch.setattr(Project, "read", lambda *_: project)
     renumbered = sample.config("cluster.nodes", [{"name": "honeydue-4"}])

@@ -12,7 +12,7 @@ import pulumi
 import pytest
 
 from honeydue.clients import state
-from honeydue.clients.hetzner import Hetzner
+from honeydue.clients.hetzner import Hetzner, is_protected
 from honeydue.clients.kubernetes import NAME
 from honeydue.errors import NodeError
 from honeydue.hetzner import check_plan, join_cluster
@@ -93,13 +93,13 @@ def test_each_server_that_cannot_change_is_given_a_number_of_its_own(
 
 def test_sold_out_server_type_is_named_with_alternatives(hetzner: Running) -> None:
     hetzner.operate("PUT", "/sold-out/cx33/nbg1")
-    types = client().all("server_types")
+    types = client().server_types()
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
     (lack,) = check_plan.sold_out(wanted, types)
     assert "cx33 in nbg1 is unavailable for honeydue-4" in lack
-    assert "cx43 in nbg1 (18.99 a month)" in lack
+    assert "cx43 in nbg1 (15.99 a month)" in lack
     assert "cx32" not in lack, "it ends soon"
-    pricing = client().call("GET", "/pricing")["pricing"]
+    pricing = client().pricing()
     assert check_plan.cost(wanted, pricing) == pytest.approx(2 * (8.49 + 0.5))
 
 
@@ -184,7 +184,7 @@ def test_a_server_without_the_hook_is_not_dropped(fake_cluster: FakeCluster) -> 
     """It was made with honeydue:protect false."""
     begin(fake_cluster, nodes(1))
     for server in project().ours.values():
-        client().protect("servers", server, on=False)
+        client().protect(server, on=False)
     begin(fake_cluster)
     with pytest.raises(NodeError, match="honeydue-2 was removed from"):
         begin(fake_cluster, nodes(1))
@@ -251,7 +251,7 @@ def test_a_node_leaves_and_only_then_may_its_server_be_deleted(
     for name in ("honeydue-2", "honeydue-3"):
         leave(name)
     assert [*fake_cluster.nodes()] == ["honeydue-1"]
-    protected = {name: server["protection"]["delete"] for name, server in project().ours.items()}
+    protected = {name: is_protected(server) for name, server in project().ours.items()}
     assert protected == {"honeydue-1": True, "honeydue-2": False, "honeydue-3": False}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from cloudflare.types.dns.record_response import ARecord
 
 from honeydue.clients.cloudflare import CREATED_BY, Cloudflare
 from honeydue.config.mode import ROLLBACK
@@ -21,8 +22,8 @@ def move(users: str, worker: str) -> sample.Change:
 
 
 def dns(monkeypatch: pytest.MonkeyPatch, *, ours: list[str], theirs: list[str]) -> None:
-    records = [{"name": name, "comment": CREATED_BY} for name in ours]
-    records += [{"name": name} for name in theirs]
+    records = [ARecord.construct(name=name, comment=CREATED_BY) for name in ours]
+    records += [ARecord.construct(name=name) for name in theirs]
     monkeypatch.setattr(Cloudflare, "records", lambda _: records)
 
 
