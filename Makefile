@@ -15,7 +15,7 @@ unexport PYTHONDONTWRITEBYTECODE
 ON       = $(if $(STACK),--stack $(STACK))
 
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-rehearsal update rehearse test test-gate test-program lint bench faults drill picture down reset kubeconfig
+.PHONY: help setup setup-rehearsal update rehearse test test-gate test-program lint reference bench faults drill picture down reset kubeconfig
 
 help: ## what there is to do
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -96,6 +96,9 @@ lint: $(STAMP) ## ruff, import-linter, and mypy --strict, for a Mac too
 	@$(BIN)/lint-imports --no-cache --no-logo
 	@$(BIN)/mypy
 	@$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/mac __main__.py honeydue ops
+
+reference: $(STAMP) ## regenerate docs/reference from the code
+	@$(BIN)/python -m tests.reference
 
 down: $(STAMP) ## end every process of the rehearsal, keep its state
 	@$(BIN)/python -m rehearsal down

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=docs/reference/stack.schema.json
 # Production. `ops init` asks for each CHANGE_ME and for the secrets. `pulumi preview` names
 # every setting that is missing or wrong, with the command that sets it, and changes nothing before
 # all are right. The other settings are in docs/book/07-configuration-and-secrets.md.

@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=docs/reference/stack.schema.json
 # The rehearsal: production's program against stand-ins on this machine, no account anywhere.
 # Every value is fit to be published. The secrets are encrypted in the CLI's own format, with the
 # passphrase "rehearsal" (PULUMI_CONFIG_PASSPHRASE).

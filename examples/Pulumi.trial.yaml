@@ -1,3 +1,4 @@
+# yaml-language-server: $schema=docs/reference/stack.schema.json
 # The trial of docs/trial.md. `ops init --stack trial` copies this file, and fills in the rest.
 config:
   honeydue:services:

@@ -18,10 +18,9 @@ from honeydue.config.settings import Settings
 from ops import cli
 from ops.pulumi.stack import Stack
 from rehearsal.cli import app
-from tests.golden import agrees
 
 ROOT: Final = Path(__file__).resolve().parent.parent
-WRITTEN_BY_MAKE: Final = {"benchmarks.md", "drill.md"}
+WRITTEN_BY_MAKE: Final = {"benchmarks.md", "drill.md", "commands.md"}
 PAGES: Final = [
     ROOT / "README.md",
     ROOT / "CHANGELOG.md",
@@ -146,12 +145,10 @@ def test_every_setting_exists(page: Path) -> None:
 
 
 def test_the_page_for_a_theft_lists_every_secret_of_the_settings() -> None:
-    """GOLDEN=write writes the table."""
-    rows = ""
-    for place, field in fields(Settings).items():
-        if is_secret(field) and place != ("inherited",):  # it opens nothing
-            assert field.description, place
-            name = ".".join(map(str, place)).replace("Auth.", "Auth[0].")
-            rows += f"| `{name if ':' in name else f'honeydue:{name}'}` | {field.description} |\n"
-    page = ROOT / "docs/stolen-laptop.md"
-    agrees(page, re.sub(r"(?m)(^\| `.*\n)+", rows, page.read_text()))
+    secrets = {
+        ".".join(map(str, place)).replace("Auth.", "Auth[0].")
+        for place, field in fields(Settings).items()
+        if is_secret(field) and place != ("inherited",)  # not a credential
+    }
+    page = (ROOT / "docs/stolen-laptop.md").read_text()
+    assert {*re.findall(r"(?m)^\| `(?:honeydue:)?(\S+)` \| \w", page)} == secrets

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Annotated, Final, Self
 
-from pydantic import Field, SecretStr, model_validator
+from pydantic import SecretStr, model_validator
 
 from honeydue.config.base import Section, is_off, refuse, secret
 from honeydue.config.changes import ALERTS, BACKUPS, Config, value
@@ -26,8 +26,10 @@ SAFEGUARDS: Final = {
 class Alerts(Section):
     """The two checks at Healthchecks that the heartbeat reports to."""
 
-    urgent_url: PingUrl = Field(description="Healthchecks: the ping URL of a new check")
-    warning_url: PingUrl = Field(description="Healthchecks: the ping URL of another new check")
+    urgent_url: PingUrl
+    """Ping URL of the Healthchecks check that reports outages."""
+    warning_url: PingUrl
+    """Ping URL of a second Healthchecks check, for problems that are not outages."""
 
     @model_validator(mode="after")
     def _two_checks(self) -> Self:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from pydantic import (
@@ -62,9 +63,16 @@ def errors_of(failure: ValidationError) -> Iterator[Error]:
         yield error["loc"], _CAUSES.get(error["type"], cause), error.get("ctx", {}).get("value", "")
 
 
-def text(pattern: str, wanted: str) -> AfterValidator:
-    """Requires the whole value to match. `wanted` completes the error "must be …"."""
-    return AfterValidator(matching(pattern, wanted))
+@dataclass(frozen=True)
+class Matches(AfterValidator):
+    """A validator that exposes its regular expression, so that the JSON Schema can include it."""
+
+    pattern: str
+
+
+def text(pattern: str, expected: str) -> Matches:
+    """Require the whole value to match. `expected` completes the error "must be …"."""
+    return Matches(matching(pattern, expected), pattern)
 
 
 def as_text(value: object) -> object:
@@ -104,7 +112,11 @@ Folder = Annotated[str, text(r"[^~].*", "a path without ~, which only a shell kn
 
 
 class Section(BaseModel):
-    """A part of the settings: immutable, in camelCase, and without unknown keys."""
+    """Base class of the config models: immutable, with camelCase keys, rejecting unknown keys.
+
+    `make reference` publishes each field's docstring. If a default is computed elsewhere, end the
+    docstring with "Default: …".
+    """
 
     model_config = ConfigDict(
         frozen=True,

@@ -18,7 +18,7 @@ from pydantic import (
 
 from honeydue.config import networks, validators, versions
 from honeydue.config.base import Error, Section, refuse, secret, text
-from honeydue.config.validators import matching, one_of
+from honeydue.config.validators import matching
 
 # Hetzner's locations, with their network zones (docs.hetzner.com, 2026-11).
 ZONES: Final = {
@@ -35,7 +35,7 @@ _OWN_ADDRESS: Final = "\"$(curl -4s https://cloudflare.com/cdn-cgi/trace | sed -
 
 
 OperatorNetwork = Annotated[IPv4Network | IPv6Network, BeforeValidator(validators.operator_network)]
-Location = Annotated[str, AfterValidator(one_of(*ZONES))]
+Location = Annotated[str, text("|".join(ZONES), " or ".join(ZONES))]
 SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
 ClusterName = Annotated[
     str, text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
@@ -55,9 +55,12 @@ class Operator(Section):
     """Who may reach the API server (6443) and ssh (22), and the key that every server gets."""
 
     api_cidrs: tuple[OperatorNetwork, ...] = Field(examples=[_OWN_ADDRESS])
-    # Empty: port 22 is closed.
+    """Public CIDR ranges that may reach the Kubernetes API (port 6443). At least one must be
+    IPv4."""
     ssh_cidrs: tuple[OperatorNetwork, ...] = Field(default=(), examples=[_OWN_ADDRESS])
+    """Public CIDR ranges that may reach SSH (port 22). If the list is empty, the port is closed."""
     ssh_public_key: SshPublicKey = Field(examples=['"$(cat ~/.ssh/id_ed25519.pub)"'])
+    """SSH public key that is installed on every server."""
 
     @field_validator("api_cidrs")
     @classmethod
@@ -74,11 +77,16 @@ class NodeSettings(Section):
     """One server. Its number (`honeydue-2` → 2) gives its private address: host 10 + number."""
 
     name: NodeName
-    # A manager has a member of etcd and an API server, and runs pods too. An agent only runs pods.
+    """Server name: the cluster name and a unique number from 1 to 200. The number determines the
+    private IP address: `honeydue-2` gets 10.10.1.12."""
     role: Literal["manager", "agent"] = "manager"
-    # A server keeps both. For another one, the node leaves, and a new number joins.
+    """A manager runs etcd, the Kubernetes API server and pods. An agent runs only pods."""
     server_type: ServerType = "cx33"
-    location: Location | None = None  # None: the cluster's
+    """Hetzner server type: x86, with at least 4 GB of memory. To change it, replace the node with
+    one that has a new number."""
+    location: Location | None = None
+    """Hetzner location, within the cluster's network zone. To change it, replace the node with one
+    that has a new number. Default: `cluster.location`."""
 
     @property
     def number(self) -> int:
@@ -88,10 +96,13 @@ class NodeSettings(Section):
 class ClusterSettings(Section):
     """honeydue:cluster: the nodes, and where they stand."""
 
-    # Servers, network and images are named after it. Each stack needs its own.
     name: ClusterName
+    """Prefix for the names of servers, the network and images. It must be unique to the stack.
+    Default: `honeydue` in prod, otherwise `honeydue-STACK`."""
     location: Location = "nbg1"
-    nodes: tuple[NodeSettings, ...]  # by default three managers
+    """Hetzner location of the nodes that do not set their own. It determines the network zone."""
+    nodes: tuple[NodeSettings, ...]
+    """The servers of the cluster. There must be 1, 3, 5 or 7 managers. Default: three managers."""
 
     @model_validator(mode="after")
     def _one_cluster(self) -> Self:

@@ -33,36 +33,52 @@ Name = Annotated[str, AfterValidator(validators.filled_in)]
 class DatabaseBackups(Section):
     """The bucket where restic keeps the backups of the database."""
 
-    endpoint: HostAndPort  # s3.us-west-004.backblazeb2.com
+    endpoint: HostAndPort
+    """S3 endpoint as `host` or `host:port`, such as `s3.us-west-004.backblazeb2.com`."""
     region: S3Region
-    access_key: Secret = Field(description="the id of a new key, at the bucket's vendor")
-    secret_key: Secret = Field(description="that key")
+    """S3 region of the bucket, such as `us-west-004`."""
+    access_key: Secret
+    """S3 access key ID."""
+    secret_key: Secret
+    """S3 secret access key."""
     bucket: Annotated[str, AfterValidator(validators.bucket)]
-    password: BackupPassword = Field(
-        examples=["openssl rand -base64 48 |"],
-        description="a random one. Take a new bucket with it: the old backups keep the old one",
-    )
-    session_pooler: YesOrNo = False  # The pooler gives each client its own session.
-    # How long a statement that needs a table for itself waits for a dump. Then the dump gives way.
+    """Name of the bucket that stores the backups."""
+    password: BackupPassword = Field(examples=["openssl rand -base64 48 |"])
+    """Password that restic encrypts the backups with: at least 32 random characters."""
+    session_pooler: YesOrNo = False
+    """Confirms that the connection pooler gives each client its own session, so that backups can
+    run through it."""
     lock_seconds: WholeNumber = Field(default=5, ge=0)
+    """Seconds that a statement may wait for a table lock held by a backup. After that, the backup
+    is aborted."""
 
 
 class DatabaseSettings(Section):
     """With the preset, honeyDue's own variables say the first six."""
 
     host: Annotated[str, AfterValidator(validators.host_or_public_address)] | None = None
+    """Hostname or public IPv4 address of the PostgreSQL server or its connection pooler."""
     port: WholeNumber = Field(default=5432, ge=1, le=65535)
+    """TCP port of `host`."""
     name: Name | None = None
+    """Name of the database."""
     user: Name | None = None
-    password: Secret | None = Field(default=None, description="a new one, at the database's vendor")
+    """PostgreSQL user that the services and the backups connect as."""
+    password: Secret | None = None
+    """Password of `user`."""
     ssl_mode: Literal["disable", "require", "verify-ca", "verify-full"] = "verify-full"
-    # The server itself (host or host:port) when `host` is a pooler. Backups, restores and
-    # migrations connect to it.
+    """TLS mode of the connection, as in libpq's `sslmode`."""
     direct_host: HostAndPort | None = None
-    # None: a CA that everybody trusts has signed its certificate.
+    """Address of the server itself (`host` or `host:port`) if `host` is a connection pooler.
+    Backups, restores, migrations and `ops database psql` connect to it."""
     ca: Authorities | None = Field(default=None, examples=["< ca.pem"])
-    max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)  # SHOW max_connections
+    """CA certificates, in PEM format, that verify the server. Default: the public root CAs."""
+    max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)
+    """The server's connection limit (`SHOW max_connections`). The preset uses it to size each pod's
+    connection pool."""
     backups: Annotated[DatabaseBackups | None, MAY_BE_OFF] = None
+    """The S3 bucket for database backups. Set it to `false` to disable backups without a
+    warning."""
 
     @property
     def connection(self) -> Connection:

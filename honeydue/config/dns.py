@@ -20,19 +20,27 @@ CloudflareToken = Annotated[
 
 
 class DnsSettings(Section):
-    zone_id: ZoneId  # Cloudflare's dashboard, the zone's overview
-    zone: Host  # myhoneydue.com
-    # Added to the name of each host: api-staging. By default none in prod, else the stack's name.
+    zone_id: ZoneId
+    """Cloudflare zone ID, shown on the domain's overview page in the dashboard."""
+    zone: Host
+    """Domain name of the zone, such as `example.com`."""
     suffix: Annotated[str, Field(pattern=r"^([a-z0-9]([a-z0-9-]*[a-z0-9])?)?$")] = ""
-    # For the whole zone. flexible: clear text to the nodes. full: any certificate is believed.
+    """Suffix for short hostnames: with `staging`, the host `api` becomes `api-staging`. Default:
+    none in prod, otherwise the stack name."""
     ssl: Literal["flexible", "full", "strict"] = "strict"
-    # False: no zone-wide setting is changed, and `ssl` must be the zone's current mode.
+    """Encryption between Cloudflare and the nodes, for the whole zone. `flexible` uses plaintext,
+    `full` accepts any certificate, and `strict` verifies the certificate."""
     manage_zone: YesOrNo = True
-    # Requests to the API in ten seconds from one address. More get 429. 0: no limit.
+    """Whether zone-wide Cloudflare settings are managed. If `false`, they are left unchanged, and
+    `ssl` must match the zone's current mode."""
     client_limit: WholeNumber | None = Field(default=None, ge=0, le=10_000, examples=["100"])
-    # Who may open `adminHosts`, by Cloudflare Access. Empty: everybody gets to their login.
+    """Maximum number of requests to the API from one IP address in ten seconds. Cloudflare responds
+    to further requests with 429. `0` disables the limit."""
     admin_emails: tuple[Email, ...] = Field(default=(), examples=['"$(git config user.email)"'])
+    """Email addresses that Cloudflare Access admits to `adminHosts`. If the list is empty, those
+    hosts are public."""
     admin_hosts: tuple[HostAndPath, ...] = ()
+    """Hosts that Cloudflare Access protects, in the same format as a service's `hosts`."""
 
     @field_validator("client_limit")
     @classmethod

@@ -20,9 +20,12 @@ class RegistryAuth(Section):
     """The registry, with the credentials of everything that only reads images: nodes, pods,
     look-ups, and Pulumi's docker plugin, which wants it under this name and in this form."""
 
-    address: Annotated[str, AfterValidator(validators.registry)]  # gitea.treytartt.com
+    address: Annotated[str, AfterValidator(validators.registry)]
+    """Hostname of the registry, with an optional port."""
     username: UserName
-    password: Secret = Field(description="the registry: a token that may only pull")
+    """Registry user name, for both pulling and pushing."""
+    password: Secret
+    """Registry token with pull-only access."""
 
     @property
     def server(self) -> str:
@@ -33,12 +36,15 @@ class RegistryAuth(Section):
 class Registry(Section):
     """honeydue:registry: where builds push their images."""
 
-    namespace: Namespace  # admin
-    token: Secret = Field(description="the registry: a token that may push")
+    namespace: Namespace
+    """Registry user or organization that owns the images."""
+    token: Secret
+    """Registry token with push access."""
 
 
 class App(Section):
     """honeydue:app: the application's repository."""
 
-    # The checkout: absolute, or relative to this repository. Read only when a release is built.
     path: Folder = Field(examples=["../honeyDueAPI-go"])
+    """Path of the local Git checkout, absolute or relative to this repository. It is read only when
+    a release is built."""

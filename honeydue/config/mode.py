@@ -6,17 +6,19 @@ import os
 from typing import Final
 
 COMMAND: Final = "HONEYDUE_COMMAND"
-"""The action of the revision, such as `repair` or `rebuild`. `ops` sets it."""
+"""The action that is recorded in the revision, such as `repair` or `rebuild`."""
 ROLLBACK: Final = "HONEYDUE_ROLLBACK"
-"""A revision number, set by `ops`. The program then queries no vendor and builds nothing."""
+"""The revision to roll back to. The program then queries no vendor API and builds nothing."""
 CODE_ONLY: Final = "HONEYDUE_CODE_ONLY"
-"""The rollback takes only that revision's images."""
+"""Roll back only the images, and keep the current settings."""
 NO_BACKUP: Final = "HONEYDUE_NO_BACKUP"
+"""Skip the database backup that precedes a release."""
 NO_MIGRATION: Final = "HONEYDUE_NO_MIGRATION"
 """Skip every `preDeploy`, for example because the database is newer than the images."""
 NO_VERIFY: Final = "HONEYDUE_NO_VERIFY"
-"""Skip the canary and the observation. The smoke test still runs."""
+"""Skip the canary and the observation of new pods. The smoke test still runs."""
 IGNORE_LOCK: Final = "HONEYDUE_IGNORE_LOCK"
+"""Ignore the lock that an `ops` command holds. Use it only if that command was killed."""
 
 
 def is_set(option: str) -> bool:

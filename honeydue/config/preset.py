@@ -69,57 +69,59 @@ _apple_id = matching(r"[A-Z0-9]{10}", "ten capital letters and digits")
 
 
 def _optional(
-    name: str, check: Check, example: str = "", targets: tuple[Target, ...] = _BOTH
+    name: str, check: Check, example: str = "", targets: tuple[Target, ...] = _BOTH, *, meaning: str
 ) -> Variable:
-    """A variable for which the application has its own default."""
-    return Variable(name, check, example=example, targets=targets, required=False)
+    """Declare a variable for which the application has its own default."""
+    return Variable(name, check, example=example, meaning=meaning, targets=targets, required=False)
 
 
 # fmt: off
 ENVIRONMENT: Final = (
     # Web
-    Variable("DEBUG", _switch, "false"),
-    Variable("ALLOWED_HOSTS", validators.plain, "{hosts}", meaning="the hosts that the API answers for", targets=("api",)),
+    Variable("DEBUG", _switch, "false", meaning="whether the application runs in debug mode"),
+    Variable("ALLOWED_HOSTS", validators.plain, "{hosts}", meaning="the hostnames that the API accepts", targets=("api",)),
     Variable("CORS_ALLOWED_ORIGINS", validators.plain, "{origins}", meaning="the origins whose scripts may call the API", targets=("api",)),
-    Variable("BASE_URL", validators.https_url, "https://{api}", meaning="the beginning of links in mails"),
-    Variable("NEXT_PUBLIC_API_URL", validators.https_url, "https://{api}", meaning="where the admin panel finds the API", targets=("admin",)),
+    Variable("BASE_URL", validators.https_url, "https://{api}", meaning="the base URL of links in emails"),
+    Variable("NEXT_PUBLIC_API_URL", validators.https_url, "https://{api}", meaning="the API URL that the admin panel uses", targets=("admin",)),
     # PostgreSQL, which runs outside of the cluster
     Variable("DB_HOST", validators.host_or_public_address, example="pg1.provider.net", meaning="the database server"),
-    Variable("DB_PORT", _port, "5432"),
-    Variable("POSTGRES_DB", _name, "{database}"),
-    Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's own user"),
-    Variable("DB_SSLMODE", one_of("disable", "allow", "prefer", "require", "verify-ca", "verify-full"), "verify-full"),
-    Variable(CONNECTIONS, number(1, 100_000), "{connections}", meaning="of each pod; fewer by default when all pods would not fit into database.maxConnections"),
-    _optional("DB_MAX_IDLE_CONNS", number(0, 100_000), "10"),
-    _optional("DB_MAX_LIFETIME", validators.plain, "600s"),
+    Variable("DB_PORT", _port, "5432", meaning="the port of the database server"),
+    Variable("POSTGRES_DB", _name, "{database}", meaning="the name of the database"),
+    Variable("POSTGRES_USER", _name, example="honeydue_app", meaning="the application's database user"),
+    Variable("DB_SSLMODE", one_of("disable", "allow", "prefer", "require", "verify-ca", "verify-full"), "verify-full", meaning="the TLS mode of the database connection"),
+    Variable(CONNECTIONS, number(1, 100_000), "{connections}", meaning="the maximum number of database connections per pod"),
+    _optional("DB_MAX_IDLE_CONNS", number(0, 100_000), "10", meaning="the maximum number of idle database connections per pod"),
+    _optional("DB_MAX_LIFETIME", validators.plain, "600s", meaning="the maximum lifetime of a database connection"),
     # Mail
     Variable("EMAIL_HOST", validators.host, example="smtp.provider.net", meaning="the mail server"),
-    Variable("EMAIL_PORT", _port, "587"),
-    Variable("EMAIL_USE_TLS", _switch, "true"),
-    Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the user at the mail server"),
-    Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>"),
+    Variable("EMAIL_PORT", _port, "587", meaning="the SMTP port of the mail server"),
+    Variable("EMAIL_USE_TLS", _switch, "true", meaning="whether the SMTP connection uses TLS"),
+    Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the SMTP user name"),
+    Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>", meaning="the sender address of emails"),
     # Push messages of Apple; the key itself is the secret APNS_AUTH_KEY
     Variable("APNS_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the ten characters in the name of Apple's .p8 file"),
-    Variable("APNS_TEAM_ID", _apple_id, example="AB12CD34EF", meaning="your team at developer.apple.com, under Membership"),
+    Variable("APNS_TEAM_ID", _apple_id, example="AB12CD34EF", meaning="your team ID at developer.apple.com, under Membership"),
     Variable("APNS_TOPIC", matching(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", "a bundle identifier, such as com.example.app"), example="com.myhoneydue.app", meaning="the app's bundle identifier"),
-    Variable("APNS_USE_SANDBOX", _switch, "false"),
+    Variable("APNS_USE_SANDBOX", _switch, "false", meaning="whether push notifications use Apple's sandbox"),
     # Push messages of Google, with the secret FCM_SERVER_KEY
-    _optional("FCM_PROJECT_ID", validators.plain),
+    _optional("FCM_PROJECT_ID", validators.plain, meaning="the Firebase project for push notifications"),
     # Uploads to Backblaze B2, with the secrets B2_KEY_ID and B2_APP_KEY
-    _optional("B2_BUCKET_NAME", validators.bucket),
-    _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com"),
-    _optional("B2_REGION", validators.plain, "us-west-004"),
+    _optional("B2_BUCKET_NAME", validators.bucket, meaning="the Backblaze B2 bucket for uploads"),
+    _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com", meaning="the S3 endpoint of the upload bucket"),
+    _optional("B2_REGION", validators.plain, "us-west-004", meaning="the region of the upload bucket"),
     # When the worker sends, as an hour of the day in UTC
-    *(_optional(f"{task}_HOUR", _hour, hour, ("worker",)) for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
-    *(_optional(f"FEATURE_{name}_ENABLED", _switch, "true") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
+    *(_optional(f"{task}_HOUR", _hour, hour, ("worker",), meaning="the hour (UTC) at which the worker sends this notification") for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
+    *(_optional(f"FEATURE_{name}_ENABLED", _switch, "true", meaning="whether this feature is enabled") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
 )
 
 SECRETS: Final = (
-    Variable("SECRET_KEY", validators.random_secret, meaning="signs sessions and tokens", source="openssl rand -base64 48 |"),
+    Variable("SECRET_KEY", validators.random_secret, meaning="the key that signs sessions and tokens", source="openssl rand -base64 48 |"),
     Variable("POSTGRES_PASSWORD", validators.password, meaning="the password of POSTGRES_USER"),
     Variable("EMAIL_HOST_PASSWORD", validators.secret, meaning="the password of EMAIL_HOST_USER"),
     Variable("APNS_AUTH_KEY", validators.pem("PRIVATE KEY"), meaning="the .p8 file from Apple", source="< AuthKey_….p8"),
-    *(_optional(name, validators.secret) for name in ("FCM_SERVER_KEY", "B2_KEY_ID", "B2_APP_KEY")),
+    _optional("FCM_SERVER_KEY", validators.secret, meaning="the Firebase Cloud Messaging server key"),
+    _optional("B2_KEY_ID", validators.secret, meaning="the key ID for the upload bucket"),
+    _optional("B2_APP_KEY", validators.secret, meaning="the application key for the upload bucket"),
 )
 # fmt: on
 

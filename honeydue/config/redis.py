@@ -16,9 +16,10 @@ class RedisSettings(Section):
     """Redis' `maxmemory` and `maxmemory-policy`. Its pod gets half as much again."""
 
     memory: Annotated[str, text(r"[1-9]\d*[MG]i", "a size such as 256Mi or 1Gi")] = "256Mi"
-    # Cache and queue share the memory. The queue's locks expire as the cache's keys do, so any
-    # other policy may delete a lock to make room, and a task without its lock runs twice.
+    """Redis `maxmemory`, in `Mi` or `Gi`. The pod gets 50% more."""
     eviction_policy: EvictionPolicy = "noeviction"
+    """Redis `maxmemory-policy`. Any policy other than `noeviction` can evict a task queue's locks
+    along with cache keys, so that a task runs twice."""
 
     @property
     def mebibytes(self) -> int:

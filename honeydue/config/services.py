@@ -82,12 +82,19 @@ class Build(Section):
     """How an image is built. Without `path`, from the application's repository and release."""
 
     target: Annotated[str, text(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
+    """Dockerfile stage to build. Default: the last stage."""
     context: Annotated[str, text(r"(?!.*\.\.)[^/~].*", "a folder of the repository")] = "."
+    """Build context, as a directory relative to the repository root."""
     dockerfile: Annotated[str, text(r"[^/~].*", "a path from the context")] = "Dockerfile"
+    """Path of the Dockerfile, relative to `context`."""
     args: Variables = {}
+    """Build arguments. Changing one rebuilds the image."""
     secrets: tuple[VariableName, ...] = ()
+    """Names in `honeydue:secrets` that the Dockerfile can mount with `RUN --mount=type=secret`."""
     path: Folder | None = Field(default=None, examples=["../web"])
+    """Path of another Git checkout to build from. Default: `app.path`."""
     commit: Commit | None = None
+    """Commit to build from `path`, and required with it. `ops deploy --service NAME` updates it."""
 
     def key(self, row: str) -> str:
         """Return `api/237c6b8/5d41402abc`. An image whose key has a digest is not built again."""
@@ -107,9 +114,14 @@ class PreDeploy(Section):
     """A command that must succeed before the rollout. A list is the command alone."""
 
     command: Annotated[Words, Field(min_length=1)]
+    """Command to run. It replaces the image's CMD."""
     entrypoint: Words = ()
+    """Replaces the image's ENTRYPOINT. Default: the service's `entrypoint`."""
     environment: Variables = {}
-    calls: tuple[ServiceName, ...] | None = None  # None: all that its row calls
+    """Environment variables that are added to those of the service."""
+    calls: tuple[ServiceName, ...] | None = None
+    """The subset of the service's `calls` that the command needs. Default: the service's
+    `calls`."""
 
     @model_validator(mode="before")
     @classmethod
@@ -121,8 +133,12 @@ class MountedFile(Section):
     """What is at a path of the container: one secret, a folder with all of them, or a text."""
 
     secret: VariableName | None = None
+    """Name of the secret to mount as a file."""
     secrets: Literal["all"] | None = None
+    """Mounts a directory with one file for each of the service's secrets. The Redis secrets also
+    remain environment variables."""
     text: Text | None = None
+    """Literal content of the file."""
 
     @model_validator(mode="before")
     @classmethod
@@ -137,9 +153,13 @@ class Middleware(Section):
     requests that it gets."""
 
     kind: str
+    """Traefik's name for the middleware, taken from the entry's key."""
     options: dict[str, Any] = {}
+    """The middleware's options, which are passed to Traefik."""
     host: HostAndPath | None = None
+    """Applies the middleware only to this host. Default: all hosts of the service."""
     path: Annotated[str, text(r"(/[\w.~-]+)*/?", "a path such as /login")] = "/"
+    """Applies the middleware only to this path prefix."""
 
     @model_validator(mode="before")
     @classmethod
@@ -173,44 +193,90 @@ class Middleware(Section):
 class Row(Section):
     """One row, as the operator writes it."""
 
-    # Its image: one of these three.
     build: Build | None = None
+    """Builds the image from a Dockerfile. `{}` builds the one in the repository root. Set exactly
+    one of `build`, `image` and `extends`."""
     image: Image | None = None
+    """Existing image to run, pinned by digest: `name:tag@sha256:digest`."""
     extends: ServiceName | None = None
-    # What it runs, and when.
+    """Service from which to inherit the image, `entrypoint`, `secrets`, `database`, `calls`,
+    `egress`, `user`, `writable`, `cpu`, `memory` and `disk`. `environment` and `files` are
+    merged."""
     entrypoint: Words = ()
+    """Replaces the image's ENTRYPOINT and discards its CMD, as in Compose. Default: from the
+    image."""
     command: Words = ()
+    """Replaces the image's CMD, as in Compose. Default: from the image."""
     pre_deploy: PreDeploy | None = None
+    """Job that must succeed before the rollout, such as a database migration. A list is shorthand
+    for `{ command: [...] }`."""
     schedule: Annotated[str, AfterValidator(validators.cron_line)] | None = Field(
         default=None, examples=["'0 3 * * *'"]
     )
+    """Cron expression, in UTC. The service runs as a CronJob, one run at a time."""
     replicas: WholeNumber = Field(default=1, ge=0)
+    """Number of pods."""
     singleton: YesOrNo = False
+    """Stops the old pod before the new one starts during a rollout. It allows only one replica."""
     primary: YesOrNo = False
-    # Who reaches it, and whom it reaches.
+    """Marks the one service that rolls out first, gets a canary, and has a higher pod priority."""
     port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
-    expose: Ports = ()  # more ports, for its callers
-    healthcheck: str | tuple[str, ...] = "/"  # a path, or without a port a command
+    """HTTP port that the container listens on. It is also passed as the variable `PORT`."""
+    expose: Ports = ()
+    """Additional ports for the services that call this one. They are not routed from any host."""
+    healthcheck: str | tuple[str, ...] = "/"
+    """With a `port`: the HTTP path to probe, using the first host as `Host` and
+    `X-Forwarded-Proto: https`. Without a `port`: an optional command, as a list, that must exit
+    with 0 within 15 seconds. Compose's `CMD` and `CMD-SHELL` prefixes are accepted. After the
+    command fails three times, 30 seconds apart, the container is restarted."""
     smoke_test: tuple[Annotated[str, text(r"/\S*", "a path that begins with /")], ...] = ()
+    """Additional paths that a deploy and `ops status` request on the service's hosts. Each request
+    must succeed."""
     hosts: tuple[HostAndPath, ...] = ()
+    """Public hosts that route to the service: a subdomain such as `app`, or `"@"` for the domain
+    itself. A path prefix may follow, as in `"@/ingest"`."""
     middlewares: tuple[Middleware, ...] = ()
+    """Traefik middlewares that requests pass through, in order. Each entry has one middleware and
+    its options, such as `{ rateLimit: { average: 5 } }`."""
     calls: tuple[ServiceName, ...] = ()
-    egress: Ports = ()  # outside of the cluster, besides 443 and the database
+    """Services that this one may connect to, at `http://NAME`. Listing `redis` deploys Redis and
+    provides the secrets `REDIS_URL` and `REDIS_PASSWORD`."""
+    egress: Ports = ()
+    """TCP ports that the service may connect to outside the cluster, in addition to 443 and the
+    port of its `database`."""
     reads_pods: YesOrNo = False
-    # What it gets.
+    """Allows the service to list the pods in its namespace and read their logs."""
     environment: Variables = {}
+    """Environment variables of this service. `$(NAME)` expands to another variable or a secret.
+    Quote values such as `"1.10"`, which YAML would read as numbers."""
     secrets: Literal["all"] | tuple[str, ...] = ()
+    """Names in `honeydue:secrets` to pass as environment variables. `all` passes every secret, and
+    also `honeydue:environment`."""
     database: dict[VariableName, DatabaseForm] = {}
+    """Secret variables that are filled from the database settings. Each value is `host`, `port`,
+    `name`, `user`, `password`, `sslMode`, `url`, or a URL scheme with an optional query, such as
+    `ecto://?ssl=true`."""
     files: dict[AbsolutePath, MountedFile] = {}
-    # Its container.
+    """Files to mount, by absolute path. Each sets exactly one of `secret`, `secrets` and `text`. A
+    mounted secret is not passed as a variable, unless `environment` has `NAME: $(NAME)`."""
     user: WholeNumber = Field(default=1000, ge=1, lt=2**31)
-    writable: tuple[AbsolutePath, ...] = ()  # besides /tmp
-    cpu: Cpu = "100m"  # requested, and not limited: a limit throttles a pod while the node idles
-    memory: Size = "512Mi"  # request and limit
-    disk: Size = "256Mi"  # the limit of each writable folder; above it the pod is evicted
+    """Numeric user ID that the container runs as. Root is not allowed."""
+    writable: tuple[AbsolutePath, ...] = ()
+    """Writable directories in addition to `/tmp`. `/` makes the whole filesystem writable."""
+    cpu: Cpu = "100m"
+    """CPU request of each pod. There is no limit, because it would throttle pods on an idle
+    node."""
+    memory: Size = "512Mi"
+    """Memory request and limit of each pod."""
+    disk: Size = "256Mi"
+    """Size limit of each writable directory. A pod that exceeds it is evicted."""
     start_seconds: WholeNumber = Field(default=120, ge=1)
+    """Seconds that a container may take to start before it is restarted."""
     stop_seconds: WholeNumber = Field(default=45, ge=1)
+    """Seconds that a pod may take to terminate before it is killed."""
     patch: dict[str, Any] = {}
+    """Patch that is merged into the pod spec, as by `kubectl patch`. The main container is named
+    after the service."""
 
     @field_validator("secrets", mode="before")
     @classmethod

@@ -30,48 +30,85 @@ class Move(Section):
     `users` and `worker` before it moves them."""
 
     users: Literal["old", "new"]
-    worker: Literal["old", "none", "new"]  # none: while the queue is copied
-    kubeconfig: str  # the file that opens the old cluster
-    # The rows that run in one cluster at a time → their Deployment or CronJob in the old one.
+    """The cluster that receives user traffic."""
+    worker: Literal["old", "none", "new"]
+    """The cluster that runs the `workers`. It is `none` while the task queue is being copied."""
+    kubeconfig: str
+    """Path of the old cluster's kubeconfig."""
     workers: dict[str, str] = {}
-    accepted: tuple[str, ...] = ()  # differences between the clusters, by `ops move --accept`
+    """The services that run in only one cluster at a time, each with the name of its Deployment or
+    CronJob in the old cluster."""
+    accepted: tuple[str, ...] = ()
+    """Differences between the two clusters that were accepted with `--accept`."""
 
 
 class Settings(Section):
     """Everything in Pulumi.<stack>.yaml, validated. `parsing.parse` makes it."""
 
-    hcloud_token: HcloudToken = Field(description="Hetzner: your project, Security, API tokens")
-    cloudflare_token: CloudflareToken = Field(description="Cloudflare: your profile, API tokens")
-    protect: YesOrNo = True  # False, then `up`, is the documented first half of `destroy`
-    preset: Literal["honeydue"] | None = None  # its defaults and checks (preset.py)
-    # How long the new pods of a release are observed. 0 turns that and the canary off.
+    hcloud_token: HcloudToken
+    """Hetzner Cloud API token, with read and write access to the project."""
+    cloudflare_token: CloudflareToken
+    """Cloudflare API token for the zone."""
+    protect: YesOrNo = True
+    """Protects the stack from deletion. Set it to `false` and run `pulumi up` before
+    `pulumi destroy`."""
+    preset: Literal["honeydue"] | None = None
+    """Enables the defaults and validation for honeyDue's variables, and allows egress to `DB_PORT`,
+    `EMAIL_PORT` and Apple's push port 2197. It applies only if a service builds the stage `api`."""
     verify_seconds: int = Field(default=60, ge=0, le=3600)
+    """Seconds for which a deploy observes the new pods. `0` disables the observation and the
+    canary."""
     move: Move | None = None
-    # Fingerprints of the variables that ran in the old cluster. No rule refuses these values.
+    """State of the move, the migration from an existing cluster. `ops init` and `ops move` maintain
+    it for as long as the old cluster exists."""
     inherited: SecretStr = SecretStr("")
+    """Fingerprints of the variables that `ops init` imported from the old cluster. Those values are
+    exempt from validation."""
     operator: Operator
+    """Administrative access to the cluster: firewall allowlists and the SSH key."""
     cluster: ClusterSettings
-    # What new nodes install. `init` and `nodes upgrade` write it.
+    """The cluster's name, location and nodes. Default: three managers."""
     k3s: K3sRelease = Field(default=versions.K3S, alias="k3s")
-    services: dict[str, Service]  # what the application is made of (services.py)
+    """K3s release that new nodes install, as `version@sha256:checksum`. `ops init` and
+    `ops nodes upgrade` set it."""
+    services: dict[str, Service]
+    """The application's services, by name. Images, workloads, DNS records and network policies are
+    derived from them."""
     dns: DnsSettings
+    """The Cloudflare zone and its security settings."""
     database: DatabaseSettings
+    """The external PostgreSQL database and its backups. With the preset, the six connection
+    settings come from `DB_HOST`, `DB_PORT`, `POSTGRES_DB`, `POSTGRES_USER`, `POSTGRES_PASSWORD` and
+    `DB_SSLMODE` instead. Default: none."""
     alerts: Annotated[Alerts | None, MAY_BE_OFF] = None
+    """The Healthchecks checks that the cluster reports its health to. Set it to `false` to disable
+    alerts without a warning."""
     redis: RedisSettings = RedisSettings()
-    # A table that builds nothing needs none of these four.
+    """Memory settings of Redis, which is deployed if a service lists `redis` in `calls`."""
     registry_auth: tuple[RegistryAuth] | None = Field(default=None, alias="docker:registryAuth")
+    """The container registry and its read-only credentials, as a list with one entry. Required if a
+    service has a `build`."""
     registry: Registry | None = None
+    """Where builds push their images. Required if a service has a `build`."""
     app: App | None = None
-    # The application's commit that runs. Its images are built when it changes.
+    """The application's repository. Required if a service has a `build` without a `path`."""
     release: Commit | None = Field(
         default=None, examples=['"$(git -C ../honeyDueAPI-go rev-parse --short HEAD)"']
     )
-    # Written by `ops deploy`: these images are not built again.
+    """Commit of `app` to deploy, and required with it. Changing it builds new images. `ops deploy`
+    updates it."""
     images: Digests = {}
-    # Who has a kubeconfig. Another number makes a new one, and the old one opens nothing any more.
-    kubeconfigs: dict[Person, WholeNumber] = {}  # the operator always has one
-    environment: dict[str, str]  # the variables that the rows share, with honeyDue's defaults
-    secrets: dict[str, SecretStr] = Field(description="each one where it came from")
+    """Digests of the images that are already built and will not be rebuilt. `ops deploy` maintains
+    it."""
+    kubeconfigs: dict[Person, WholeNumber] = {}
+    """The people who get a kubeconfig, each with a serial number. Changing the number issues a new
+    kubeconfig and revokes the old one. `operator` always has one. Default: `{ operator: 1 }`."""
+    environment: dict[str, str]
+    """Shared environment variables, passed to services with `secrets: all`. With the preset, each
+    honeyDue service gets the variables that it reads. Default: none."""
+    secrets: dict[str, SecretStr]
+    """Application secrets, by name. A service gets those that it selects in `secrets` or `files`.
+    Default: none."""
     _stack: str = ""
     _config: dict[str, Any] = {}
 

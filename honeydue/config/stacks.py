@@ -9,6 +9,8 @@ from typing import Final
 PRODUCTION: Final = "prod"
 TRIAL: Final = "trial"
 APPLICATION: Final = "honeydue"
+SCHEMA_COMMENT: Final = "# yaml-language-server: $schema=docs/reference/stack.schema.json"
+"""The first line of a stack file. It enables completion and validation in editors."""
 
 
 def cluster(stack: str) -> str:

@@ -36,7 +36,7 @@ def copy_settings(stack: Stack) -> Mapping[str, str]:
         _review(stack.name, copied, preset.is_honeydue(production.settings.services))
         text = go_yaml.dump({"config": copied})
         stack.settings.file.write_text(
-            f"# Beside production. Pulumi.prod.yaml explains the settings.\n{text}"
+            f"{stacks.SCHEMA_COMMENT}\n# Settings: docs/reference/settings.md\n{text}"
         )
         print(f"{stack.name} gets one node, one pod per service, and no alerts or backups.")
     try:

@@ -1,0 +1,19 @@
+"""Write the files in docs/reference."""
+
+from pathlib import Path
+from typing import Final
+
+from tests.reference import commands, environment, schema, settings
+
+ROOT: Final = Path(__file__).parents[2]
+DIRECTORY: Final = ROOT / "docs/reference"
+FILES: Final = {
+    "settings.md": settings.render,
+    "commands.md": commands.render,
+    "environment.md": environment.render,
+    "stack.schema.json": schema.render,
+}
+
+if __name__ == "__main__":
+    for name, render in FILES.items():
+        (DIRECTORY / name).write_text(render(), encoding="utf-8")

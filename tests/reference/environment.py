@@ -1,0 +1,85 @@
+"""The environment variable reference."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from honeydue import commands
+from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
+from honeydue.config import mode, overrides
+from honeydue.config.overrides import OVERRIDES
+from honeydue.images import build
+from tests.reference.markdown import page, table
+from tests.reference.models import docstrings
+
+_MODES: Final = {getattr(mode, name): text for name, text in docstrings(mode).items()}
+_FLAGS: Final = (mode.NO_BACKUP, mode.NO_MIGRATION, mode.NO_VERIFY, mode.IGNORE_LOCK)
+_STANDARD: Final = {
+    "PULUMI_STACK": "The stack to use without `--stack`. Default: the selected stack.",
+    "PULUMI_CONFIG_PASSPHRASE": "The passphrase that encrypts the stack's secrets.",
+    "PULUMI_CONFIG_PASSPHRASE_FILE": "A file that contains the passphrase. If neither variable is"
+    " set, `ops` reads `~/.config/honeydue/passphrase`.",
+    "PULUMI_BACKEND_URL": "Pulumi's state backend. Default: the one chosen with `pulumi login`.",
+    "BUILDX_BUILDER": "The Docker Buildx builder for images. Default: a dedicated builder.",
+    "DOCKER_HOST": "The address of the Docker daemon. Default: the local socket.",
+    "NO_COLOR": "Disables colored output.",
+    "XDG_STATE_HOME": "Logs and other local files are stored in its subdirectory `honeydue`."
+    " Default: `~/.local/state`.",
+    **dict.fromkeys(
+        OTHER_CREDENTIALS,
+        "Must be unset for `pulumi up`, or the provider would send it. `ops` ignores it.",
+    ),
+}
+_REHEARSAL: Final = {
+    "HONEYDUE_REHEARSAL_HOME": "The state directory. Default: `.rehearsal` in this repository.",
+    "HONEYDUE_REHEARSAL_CACHE": "The directory for downloaded and compiled tools."
+    " Default: `honeydue-rehearsal` in `XDG_CACHE_HOME`.",
+    "XDG_CACHE_HOME": "The base directory for caches. Default: `~/.cache`.",
+    "CONTAINER": "Runs the rehearsal in a container on Linux too, as it does on other systems.",
+    "PULUMI_PYTHON_CMD": "The Python interpreter, if the project has no virtualenv.",
+    "GOLDEN": "With the value `write`, tests update their golden files.",
+}
+_INTERNAL: Final = {
+    **{name: text for name, text in _MODES.items() if name not in _FLAGS},
+    commands.STACK: "The stack that suggested commands must specify.",
+    commands.DIRECTORY: "The project directory that suggested commands must specify.",
+    build.READER: "The read-only registry credentials, passed to an image build.",
+    f"{build.SECRET}NAME": "The value of the build secret NAME, passed to an image build.",
+    overrides.REHEARSAL_BACKEND: docstrings(overrides)["REHEARSAL_BACKEND"],
+    "HONEYDUE_REHEARSAL_PORT": "The port that the rehearsal's container publishes for browsers.",
+    "HONEYDUE_ROOT": "In tests of the node script: a prefix for every file path.",
+    "HONEYDUE_PAUSE": "In tests of the node script: the seconds to sleep between attempts.",
+    "CONFIG": "In the heartbeat pod: its configuration, as JSON.",
+    "URGENT_URL": "In the heartbeat pod: the value of `honeydue:alerts.urgentUrl`.",
+    "WARNING_URL": "In the heartbeat pod: the value of `honeydue:alerts.warningUrl`.",
+}
+
+
+def render() -> str:
+    return page(
+        "Environment variable reference",
+        "These variables affect `pulumi`, `ops` and the rehearsal. For the variables of your"
+        " application, see the [settings reference](settings.md).",
+        "## Deploy options",
+        "Set these for a single run, as in `HONEYDUE_NO_BACKUP=1 pulumi up`. An empty value, `0`,"
+        " `false` and `no` count as unset.",
+        _table({name: _MODES[name] for name in _FLAGS}),
+        "## Standard variables",
+        "Tools such as Docker, Git and Trivy also receive the proxy variables, and the variables"
+        " that start with their own name, such as `TRIVY_DB_REPOSITORY`.",
+        _table(_STANDARD),
+        "## Rehearsal and tests",
+        "The rehearsal is a simulated production on your machine.",
+        _table(_REHEARSAL),
+        "`python -m rehearsal env` sets the following variables to redirect requests to fake"
+        " vendors. Commands for a real stack fail if any of them is set.",
+        _table(OVERRIDES),
+        "## Internal variables",
+        "These are set automatically. Do not set them yourself.",
+        _table(_INTERNAL),
+    )
+
+
+def _table(variables: dict[str, str]) -> str:
+    rows = ((f"`{name}`", description) for name, description in variables.items())
+    return table(("Variable", "Description"), rows)
