@@ -1,1 +1,1 @@
-"""From a commit to the digests of its images."""
+"""Builds the images of a commit, and resolves them to digests."""

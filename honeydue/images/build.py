@@ -1,13 +1,13 @@
-"""The images of one commit: found in the registry, or built, pushed and scanned.
+"""Finds a commit's images in the registry, and builds, pushes and scans the missing ones.
 
     python -m honeydue.images.build '{"commit": "237c6b8", "images": [{"service": …, …}], …}'
 
-honeydue/images/images.py runs it with a `BuildRequest` as JSON. An image without a known digest is
-built. A tag is never trusted: whoever may write to the registry can push anything under the next
-commit's tag.
+honeydue/images/images.py runs this module with a `BuildRequest` as JSON. Any image without a known
+digest is built. Tags are never trusted, because anyone with write access to the registry could push
+an image under the next commit's tag.
 
-git, docker and trivy are called as you would by hand, each with credentials in its environment.
-So no secret is on a command line or on the disk.
+git, docker and trivy run as subprocesses and receive credentials through environment variables, so
+no secret appears on a command line or on disk.
 """
 
 from __future__ import annotations
@@ -31,6 +31,7 @@ from pathlib import Path
 from textwrap import shorten
 from typing import Any, Final
 
+from honeydue import commands
 from honeydue.clients import processes
 from honeydue.clients.registry import (
     Credentials,
@@ -47,19 +48,19 @@ from honeydue.errors import OpsError
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
 READER: Final = "READER_AUTH_CONFIG"  # read-only credentials, in the form of DOCKER_AUTH_CONFIG
-SECRET: Final = "BUILD_SECRET_"  # begins the variable of a build secret, which may be called PATH
-SUBMODULE: Final = "160000"  # git's mode
+SECRET: Final = "BUILD_SECRET_"  # a prefix, so that a secret named PATH overrides nothing
+SUBMODULE: Final = "160000"  # git's file mode for a submodule
 AS_COMMITTED: Final = "* -export-ignore -export-subst -text -ident -filter !working-tree-encoding\n"
 PREDEFINED: Final = r"(?i:(HTTPS?|FTP|NO|ALL)_PROXY)|BUILDKIT_\w+|SOURCE_DATE_EPOCH"
 """The build arguments that need no ARG."""
 LFS_POINTER_BYTES: Final = 1024  # A pointer is smaller.
 LFS_POINTER: Final = rb"version https://git-lfs\S+\n(?:ext-.*\n)*oid sha256:(\w+)\nsize \d+\n"
 
-# How buildx sums up a step that failed: its name, and its last lines. FROM only pulls an image.
+# Matches buildx's summary of a failed step: its name and last lines. FROM only pulls, so skip it.
 FAILED_STEP: Final = r"(?m)^------\n > (\[[^]\n]*\d+/\d+\] (?!FROM ).*):\n((?:.*\n)*?)------$"
 
-# A program, a pattern of its own error in lower case, the cause, and the fix. The first that fits
-# counts. The fields of the BuildRequest are filled in.
+# Known failures: the tool, a pattern for its lowercased error, the cause, and the fix. The first
+# match wins. Placeholders are the fields of BuildRequest, and `config_set`.
 CAUSES: Final = (
     (
         "git",
@@ -70,33 +71,33 @@ CAUSES: Final = (
     (
         "git",
         "not a git repository|cannot change to",
-        "{setting} names {checkout}, which is no git checkout",
-        "clone the repository there, or: pulumi config set --path {setting} FOLDER",
+        "{setting} points to {checkout}, which is not a git checkout",
+        "clone the repository there, or: {config_set} --path {setting} FOLDER",
     ),
     (
         "docker",
-        "connect to the docker ",  # daemon, or API: the newer form
+        "connect to the docker ",  # followed by "daemon", or "API" in newer versions
         "Docker is not running, and a new release has to be built",
-        "start Docker, or name your own builder: export BUILDX_BUILDER=<name>",
+        "start Docker, or use your own builder: export BUILDX_BUILDER=<name>",
     ),
     (
         "docker",
         "target stage",
-        "the Dockerfile in {checkout} does not have the stage that a row's build.target names",
-        "correct the row; or write `FROM … AS <target>`, commit, and deploy that commit",
+        "the Dockerfile in {checkout} is missing the stage specified in a service's build.target",
+        "correct build.target; or add `FROM … AS <target>`, commit, and deploy that commit",
     ),
     (
         "docker",
         r"docker\.io.*(unauthorized|incorrect username)",
-        "Docker Hub refuses your credentials, and the build needs an image from there",
+        "Docker Hub rejects your credentials, and the build needs an image from there",
         "docker login",
     ),
     (
         "docker",
         # The error of a pull has the image's name after "failed to solve".
         "(failed to push|failed to solve: failed to (fetch|authorize)).*(unauthorized|denied)",
-        "the registry refuses honeydue:registry.token",
-        "make a token that may push, then: pulumi config set --secret --path "
+        "the registry rejects honeydue:registry.token",
+        "create a token with push access, then: {config_set} --secret --path "
         "honeydue:registry.token; `docker buildx version` must be 0.26 or newer to use it",
     ),
 )
@@ -104,35 +105,35 @@ CAUSES: Final = (
 
 @dataclass(frozen=True, kw_only=True)
 class Image:
-    """The image of one row."""
+    """The build parameters of one service's image."""
 
     service: str
     target: str | None = None
     context: str = "."
     dockerfile: str = "Dockerfile"
-    """Both are paths from the top of the repository."""
+    """`context` and `dockerfile` are relative to the repository root."""
     arguments: Mapping[str, str] = field(default_factory=dict)
     shared: Sequence[str] = ()
-    """The arguments that come from honeydue:environment. Every image gets them, needed or not."""
+    """The build arguments from honeydue:environment, which are passed to every image."""
     secrets: Sequence[str] = ()
-    """Their names. The values are in the environment."""
+    """The names of the build secrets. Their values are passed as environment variables."""
     has_pages: bool = False
-    """The shared arguments are meant for such an image."""
+    """True if the image contains web pages, which the shared arguments are compiled into."""
     serves_browsers: bool = False
     digest: str = ""
-    """Empty when this commit was never built that way."""
+    """The known digest, or "" if this commit has not been built with these parameters."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class BuildRequest:
-    """The images that are needed of one commit."""
+    """The images to find or build for one commit."""
 
     commit: str
     prefix: str
-    """`gitea.treytartt.com/admin/honeydue`; `-<row>` follows."""
+    """The image name without `-<service>`, such as `gitea.treytartt.com/admin/honeydue`."""
     checkout: str
     setting: str
-    """The one that names the checkout."""
+    """The setting that specifies `checkout`, for error messages."""
     images: Sequence[Image]
 
     def as_json(self) -> str:
@@ -150,37 +151,39 @@ class BuildRequest:
 def credentials(
     *, reader: Credentials, writer: Credentials, secrets: Mapping[str, str]
 ) -> dict[str, str]:
-    """The environment of a build: what docker and trivy log in with, and the build secrets."""
+    """Return a build's environment variables: registry credentials and build secrets."""
     return {
         **{SECRET + name: value for name, value in secrets.items()},
         "DOCKER_AUTH_CONFIG": writer.docker_config,
         READER: reader.docker_config,
-        # Where there is no ~/.docker/config.json, trivy looks at the variable above only if this
-        # names some file.
+        # Without ~/.docker/config.json, trivy reads DOCKER_AUTH_CONFIG only if this variable points
+        # to an existing file.
         "REGISTRY_AUTH_FILE": "/dev/null",
     }
 
 
 class BuildError(Exception):
-    """The last lines of the program that failed, then what is wrong and how to fix it."""
+    """A failed build. The message has the tool's last output lines, the cause and the fix."""
 
-    def __init__(self, cause: str, fix: str, output: str = "", *, program: str = "") -> None:
+    def __init__(self, cause: str, fix: str, output: str = "", *, tool: str = "") -> None:
         lines = [line for line in output.splitlines() if line.strip()][-40:]
         super().__init__("\n".join([*lines, f"error: {cause}", f"  fix: {fix}"]))
         self.output = output
-        self.program = program
-        """The one that failed, as long as the cause is not known."""
+        self.tool = tool
+        """The tool that failed. Empty once the cause has been identified."""
 
     @property
     def last_error(self) -> str:
-        """The program's own words. Before them, docker repeats what the build's steps print."""
+        """The tool's final error message, without the build output that precedes it."""
         return "".join(f"\n{self.output}".rpartition("\nERROR: ")[1:]).strip()
 
 
 def main(request: BuildRequest) -> dict[str, Any]:
-    """Returns `images`: row → `<prefix>-<row>@sha256:…`, all of them ready to run. `pushed`: the
-    rows whose images were built now. `built`: when, in Unix time, or 0. After a build,
-    `warnings` lists the scan findings that do not block it. Raises BuildError.
+    """Build the images that are not in the registry. Raises BuildError.
+
+    In the result, `images` maps each service to `<prefix>-<service>@sha256:…`, `pushed` lists the
+    services that were built, and `built` is the Unix time of the build, or 0. After a build,
+    `warnings` lists the non-blocking scan findings.
     """
     names = {image.service: f"{request.name(image)}@{image.digest}" for image in request.images}
     known = [names[image.service] for image in request.images if image.digest]
@@ -190,22 +193,25 @@ def main(request: BuildRequest) -> dict[str, Any]:
         return {"images": names, "pushed": [], "built": 0}
     if is_rollback():
         raise BuildError(
-            f"the registry has lost the image of {missing[0].service}, and a rollback builds nothing",
-            f"ops deploy {request.commit}",
+            f"the image of {missing[0].service} is missing from the registry, "
+            "and a rollback does not build images",
+            commands.ops(f"deploy {request.commit}"),
         )
     if request.commit == INHERITED:
         raise BuildError(
-            f"the old cluster's images name no commit, so that of {missing[0].service} cannot be "
-            "built. The registry has lost it, or the row's build has changed",
-            "release a commit: ops deploy",
+            f"cannot build {missing[0].service}, because the old cluster's commit is unknown. "
+            "Its image is missing from the registry, or its build settings have changed",
+            f"deploy a commit: {commands.ops('deploy')}",
         )
     with explained(request):
-        rows = ", ".join(image.service for image in missing)
+        services = ", ".join(image.service for image in missing)
         warnings = left_out(request.checkout)
-        print(f"building {rows} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
+        print(f"building {services} of {request.commit}", *warnings, sep="\n", file=sys.stderr)
         with build_lock():
             pushed = build_all(request, missing)
-            findings = [*filter(None, map(scan, pushed.values()))]  # in turn: trivy locks its cache
+            findings = [
+                *filter(None, map(scan, pushed.values()))
+            ]  # serially: trivy locks its cache
     return {
         "images": names | pushed,
         "pushed": [*pushed],
@@ -216,47 +222,48 @@ def main(request: BuildRequest) -> dict[str, Any]:
 
 @contextmanager
 def explained(request: BuildRequest) -> Iterator[None]:
-    """Gives the failure of a program its cause, if that is one of CAUSES."""
+    """Add a cause and a fix to any BuildError that matches an entry of CAUSES."""
     try:
         yield
     except BuildError as failed:
-        for program, words, *texts in CAUSES:
-            if program == failed.program and re.search(words, failed.last_error.lower()):
-                cause, fix = (text.format_map(vars(request)) for text in texts)
+        for tool, pattern, *texts in CAUSES:
+            if tool == failed.tool and re.search(pattern, failed.last_error.lower()):
+                values = {**vars(request), "config_set": commands.pulumi("config set")}
+                cause, fix = (text.format_map(values) for text in texts)
                 raise BuildError(cause, fix, failed.output) from None
         raise
 
 
 @contextmanager
-def naming_the_step(image: Image) -> Iterator[None]:
-    """A step of the Dockerfile that fails is the cause, whatever it prints."""
+def reporting_failed_step(image: Image) -> Iterator[None]:
+    """Report a failed Dockerfile step as the cause, even if its output matches CAUSES."""
     try:
         yield
     except BuildError as failed:
         if not (step := re.search(FAILED_STEP, failed.output)):
             raise
         raise BuildError(
-            f"the build of {image.service} failed in {image.dockerfile}, at {shorten(step[1], 200)}",
-            "correct what that step says above, and deploy again: "
-            "docs/book/08-registry-and-images.md",
+            f"the build of {image.service} failed in {image.dockerfile}, "
+            f"at {shorten(step[1], 200)}",
+            "fix the error shown above, and deploy again: docs/book/08-registry-and-images.md",
             step[2] + failed.last_error.partition("\n")[0],
         ) from None
 
 
 @contextmanager
 def build_lock() -> Iterator[None]:
-    """One build at a time on this machine. The build of a killed `pulumi up` may still run."""
+    """Hold this machine's build lock. A killed `pulumi up` may have left a build running."""
     with Path(tempfile.gettempdir(), f"honeydue-build-{os.getuid()}.lock").open("a") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            print("waiting until another build has ended", file=sys.stderr, flush=True)
+            print("waiting for another build to finish", file=sys.stderr, flush=True)
             fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
 
 def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
-    """Row → its pushed image, by digest."""
+    """Build and push the images. Return each service's image reference, pinned by digest."""
     require_secure_login()
     choose_builder()
     with tempfile.TemporaryDirectory() as folder, ThreadPoolExecutor() as pool:
@@ -271,22 +278,25 @@ def build_all(request: BuildRequest, images: Sequence[Image]) -> dict[str, str]:
 
 
 def in_registry(images: Sequence[str]) -> Sequence[str]:
-    """Those that it has. Without an answer all count as there, because nodes may have them."""
+    """Return the images that exist in the registry.
+
+    If the registry is unreachable, return all of them, because the nodes may have them cached.
+    """
     registry = replace(Credentials.read(os.environ[READER]), timeout=OPTIONAL_SECONDS)
     try:
         return [image for image in images if registry.has(image)]
     except RegistryError as error:
         if isinstance(error, CredentialsError) and not is_rollback():
             raise BuildError(
-                f"{registry.server} refuses the token that pulls",
-                "pulumi config set --secret --path 'docker:registryAuth[0].password'",
+                f"{registry.server} rejects the pull token",
+                commands.pulumi("config set --secret --path 'docker:registryAuth[0].password'"),
             ) from None
-        print(f"warning: {registry.server} does not answer: {error}", file=sys.stderr)
+        print(f"warning: {registry.server} is unreachable: {error}", file=sys.stderr)
         return images
 
 
 def choose_builder() -> None:
-    """The operator's BUILDX_BUILDER, else our own, which is made on the first build."""
+    """Use BUILDX_BUILDER if it is set. Otherwise use our own builder, creating it if needed."""
     if not os.environ.get("BUILDX_BUILDER"):
         try:
             buildx("inspect", BUILDER)
@@ -296,9 +306,9 @@ def choose_builder() -> None:
 
 
 def export(app: str, release: str, folder: Path) -> Path:
-    """Return a folder with the commit's own files, with the same bytes and modes on every machine.
+    """Extract the commit into a build context that is identical on every machine, and return it.
 
-    Nothing else can get into an image: no `.env` in the checkout, and no uncommitted change.
+    Uncommitted changes and untracked files, such as `.env`, therefore never end up in an image.
     """
     archive = folder / "commit.tar"
     write_archive(app, release, archive)
@@ -311,7 +321,7 @@ def export(app: str, release: str, folder: Path) -> Path:
         members = [member for member in opened if not member.isdir()]
     if len(members) != sum(path.is_symlink() or path.is_file() for path in context.rglob("*")):
         raise BuildError(
-            "this disk cannot hold all files of the commit beside each other",
+            "some file names in the commit collide on this file system",
             "rename one of two files that differ only in case, and deploy that commit",
         )
     for member in members:
@@ -323,12 +333,12 @@ def export(app: str, release: str, folder: Path) -> Path:
 def write_archive(app: str, release: str, archive: Path) -> None:
     """Run `git archive` in an empty repository that borrows the checkout's objects.
 
-    Its own attributes win over .gitattributes, by which git would drop and change files.
+    That repository overrides .gitattributes, which could make git omit or modify files.
     """
     git = ("git", "-C", app, "--no-replace-objects")
-    run(*git, "ls-tree", "-r", "--long", release)  # A partial clone fetches its files for that.
-    asked = ("--show-object-format", "--git-path", "objects")
-    hashes, objects, tree = run(*git, "rev-parse", *asked, f"{release}:./").splitlines()
+    run(*git, "ls-tree", "-r", "--long", release)  # Makes a partial clone fetch the blobs.
+    options = ("--show-object-format", "--git-path", "objects")
+    hashes, objects, tree = run(*git, "rev-parse", *options, f"{release}:./").splitlines()
     bare = archive.with_name("repository")
     run("git", "init", "--bare", "--template=", f"--object-format={hashes}", str(bare))
     (bare / "objects/info/alternates").write_text(f"{Path(app, objects).resolve()}\n")
@@ -338,7 +348,7 @@ def write_archive(app: str, release: str, archive: Path) -> None:
 
 
 def fetch_from_lfs(app: str, name: str, file: Path) -> None:
-    """If this file is a pointer of Git LFS, replace it with what it stands for."""
+    """If the file is a Git LFS pointer, replace it with the actual content."""
     content = file.read_bytes()
     if not (pointer := re.fullmatch(LFS_POINTER, content)):
         return
@@ -357,15 +367,15 @@ def fetch_from_lfs(app: str, name: str, file: Path) -> None:
 
 
 def left_out(app: str) -> list[str]:
-    """Warnings about files in the checkout that a build by hand would see, and ours does not."""
+    """Return warnings about files that a manual `docker build` would include, but ours omits."""
     git = ("git", "--no-optional-locks", "-C", app)  # a commit may run meanwhile
     lines = run(*git, "status", "--porcelain", "--ignored", ".").splitlines()
     changed = [line[3:] for line in lines if not line.startswith("!!")]
-    # Ignored folders, such as node_modules/, are made by the build.
+    # Skip ignored directories, such as node_modules/, which the build generates.
     ignored = [line[3:] for line in lines if re.fullmatch(r"!! .*(?<!/)(?<!\.DS_Store)", line)]
     submodules = re.findall(rf"(?m)^{SUBMODULE} .*\t(.*)", run(*git, "ls-files", "--stage"))
     reasons = {
-        "it is in no commit": changed,
+        "it is not committed": changed,
         "git ignores it": ignored,
         "it is a submodule": submodules,
     }
@@ -377,13 +387,17 @@ def left_out(app: str) -> list[str]:
 
 
 def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Image]) -> None:
-    """Docker drops a build argument that no stage of the image declares. A page would then have no
-    API, or another stack's."""
+    """Raise BuildError if a Dockerfile is missing or does not declare a required build argument.
+
+    Docker silently drops undeclared arguments, which could leave a web page with no API URL, or
+    with that of another stack.
+    """
     for image in request.images:
         if not (context / image.dockerfile).is_file():
+            setting = f"honeydue:services.{image.service}.build.dockerfile"
             raise BuildError(
                 f"the commit has no file {image.dockerfile}, from which {image.service} is built",
-                f"pulumi config set --path honeydue:services.{image.service}.build.dockerfile FILE",
+                commands.pulumi(f"config set --path {setting} FILE"),
             )
     with_pages = [image for image in request.images if image.has_pages]
     for image in missing:
@@ -392,16 +406,20 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
 
 
 def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> None:
-    """`others`: the other images with pages. A shared argument may be meant for one of them."""
+    """Raise BuildError if Docker would drop a build argument that this image needs.
+
+    `others` are the other images with web pages. A shared argument may be meant for one of them.
+    """
     stage = f"the stage {image.target}" if image.target else "the last stage"
     cause = f"does not reach {stage} of {image.dockerfile}, from which {image.service} is built"
     for name in dropped_arguments(context, image):
         fix = f"write `ARG {name}` in the stage that uses it, after FROM; deploy that commit"
         if name not in image.shared:
             setting = f"honeydue:services.{image.service}.build.args"
+            remove = commands.pulumi(f"config rm --path '{setting}[\"{name}\"]'")
             raise BuildError(
                 f"{name} of {setting} {cause}",
-                f"{fix}. If nothing uses it: pulumi config rm --path '{setting}[\"{name}\"]'",
+                f"{fix}. If nothing uses it: {remove}",
             )
         is_needed = image.has_pages and is_read(context, name)
         if is_needed and all(name in dropped_arguments(context, other) for other in others):
@@ -409,12 +427,12 @@ def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> Non
 
 
 def dropped_arguments(context: Path, image: Image) -> list[str]:
-    """Ask the builder which arguments neither the image's stage sees, nor one that it needs."""
+    """Return the build arguments that neither the target stage nor its dependencies declare."""
     if not image.arguments:
         return []
     try:
         outline = json.loads(buildx(*build_command(image, context), "--call=outline,format=json"))
-    except BuildError as failed:  # If the Dockerfile is wrong, the build says so.
+    except BuildError as failed:  # The build itself will report an invalid Dockerfile.
         why = shorten(failed.last_error, 200)
         print(
             f"warning: the build arguments of {image.service} are not checked: {why}",
@@ -428,20 +446,20 @@ def dropped_arguments(context: Path, image: Image) -> list[str]:
 
 
 def is_read(context: Path, variable: str) -> bool:
-    """True when Next.js would compile the variable into a page."""
+    """Return True if Next.js would compile the variable into a page."""
     use = re.compile(rf"process\.env\.{variable}\b".encode())
     return any(use.search(file.read_bytes()) for file in context.rglob("*") if file.is_file())
 
 
 def build(context: Path, image: Image, tag: str) -> str:
-    """Pushes the image as `tag`, and returns its digest.
+    """Build the image, push it as `tag`, and return its digest.
 
-    The same files give the same digest, and a Deployment whose digest is the same does not roll:
-    every date in the image is 1970. Only an image that serves browsers has a date that follows
-    from its content, because web servers tell them by date and size whether a file has changed.
+    All timestamps are set to 1970, so identical files produce the same digest and cause no rollout.
+    An image that serves browsers gets a timestamp derived from its content instead, because web
+    servers use a file's date and size for cache validation.
     """
     push = f"name={tag},push=true"
-    with naming_the_step(image):
+    with reporting_failed_step(image):
         if not image.serves_browsers:
             return export_image(image, context, push)
         content = export_image(image, context, "push=false").removeprefix("sha256:")
@@ -450,7 +468,7 @@ def build(context: Path, image: Image, tag: str) -> str:
 
 
 def build_command(image: Image, context: Path) -> list[str]:
-    """Return the words for buildx that say what is built."""
+    """Return the buildx arguments for the context, Dockerfile, target and build arguments."""
     return [
         "build", str(context / image.context),
         *(("--target", image.target) if image.target else ()),
@@ -460,15 +478,15 @@ def build_command(image: Image, context: Path) -> list[str]:
 
 
 def export_image(image: Image, context: Path, output: str) -> str:
-    """Its digest. What is built already comes from the builder's cache."""
+    """Run `docker buildx build` with these output options, and return the image's digest."""
     metadata = context.parent / f"{image.service}.json"
     buildx(
         *build_command(image, context),
         *(f"--secret=id={name},env={SECRET}{name}" for name in image.secrets),
-        # No provenance, which would say when it was built.
+        # Provenance would include the build time, and so change the digest.
         "--build-arg", "SOURCE_DATE_EPOCH=0", "--provenance=false",
-        # Most of a small change's build is to compress the layers: zstd is faster than gzip here
-        # and on the nodes, and there is less to push.
+        # Layer compression dominates small builds. Compared with gzip, zstd is faster to compress
+        # and to extract, and its layers are smaller.
         "--output", f"type=image,{output},"
         "oci-mediatypes=true,rewrite-timestamp=true,compression=zstd",
         "--progress=plain", "--metadata-file", str(metadata),
@@ -487,7 +505,7 @@ def scan(image: str) -> str:
         found = ", ".join(dict.fromkeys(re.findall(r"\b(?:CVE|GHSA)-[\w-]+", failed.output)))
         if is_rebuild():
             return f"{image} did not pass the scan, and will be used anyway. {found}".strip()
-        if failed.program or not failed.output:  # The scan itself has failed.
+        if failed.tool or not failed.output:  # The scan itself has failed.
             raise
         trivy(image, "--ignore-unfixed")
         return f"{image} has critical vulnerabilities for which no fix exists yet: {found}"
@@ -502,7 +520,10 @@ def trivy(image: str, *options: str) -> None:
 
 
 def require_secure_login() -> None:
-    """Check before Docker and trivy get the credentials. They report any other problem."""
+    """Raise BuildError if logging in to the registry would send credentials without TLS.
+
+    Docker and trivy report all other registry problems themselves.
+    """
     registry = replace(Credentials.read(os.environ[READER]), timeout=OPTIONAL_SECONDS)
     try:
         registry.request("GET", "/v2/")
@@ -518,14 +539,14 @@ def buildx(*arguments: str, **secret: str) -> str:
 
 
 def run(*command: str, **secret: str) -> str:
-    """Returns its output. `secret`: variables that this program alone gets. Raises BuildError."""
+    """Run a command with the extra variables `secret`, and return stdout. Raises BuildError."""
     return run_binary(command, secret).decode(errors="replace")
 
 
 def run_binary(
     command: Sequence[str], secret: Mapping[str, str] | None = None, stdin: bytes = b""
 ) -> bytes:
-    """As `run`, with bytes. The output in an error has `secret` masked."""
+    """Run a command, and return stdout as bytes. Values of `secret` are masked in errors."""
     try:
         done = processes.run(*command, stdin=stdin, variables=secret)
     except OpsError as error:
@@ -535,17 +556,21 @@ def run_binary(
     output = masked((done.stdout + done.stderr).decode(errors="replace"), secret or {})
     if command[0] == "trivy" and done.returncode == VULNERABLE:
         raise BuildError(
-            f"{command[-1]} has critical vulnerabilities, and is not released",
+            f"{command[-1]} has critical vulnerabilities, and will not be deployed",
             "update the package; or ignore it, with an expiry date, in honeydue/trivyignore.yaml",
             output,
         )
     what = " ".join(command[:3])
-    raise BuildError(f"{what} failed", "read what it says above", output, program=command[0])
+    raise BuildError(f"{what} failed", "see the output above", output, tool=command[0])
 
 
 def masked(output: str, secret: Mapping[str, str]) -> str:
-    """Hides each line of a secret, because docker puts the time before it. And each long word,
-    because a step may print only the token of an .npmrc. A line such as `}` tells nothing."""
+    """Return the output with the secrets masked.
+
+    Each line of a secret is masked separately, because docker prefixes lines with a timestamp. So
+    is each long word, because a step may print only the token from an .npmrc. Very short lines,
+    such as `}`, reveal nothing and are kept.
+    """
     values = "\n".join(secret.values())
     parts = {*re.findall(r"\S.{2,}\S", values), *re.findall(r"[\w+/-]{16,}", values)}
     for part in sorted(parts, key=len, reverse=True):
@@ -554,7 +579,7 @@ def masked(output: str, secret: Mapping[str, str]) -> str:
 
 
 if __name__ == "__main__":
-    # Ctrl-C in `pulumi up` sends SIGTERM: the exported files are deleted all the same.
+    # Ctrl-C in `pulumi up` sends SIGTERM. Exit cleanly, so that the exported files are deleted.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     try:
         print(json.dumps(main(BuildRequest.read(sys.argv[1]))))

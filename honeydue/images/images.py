@@ -1,9 +1,9 @@
-"""From the commits that the settings name to the images that run.
+"""Declares the resources that build the images of the configured commits.
 
-The application's repository has one command, and so has each row of another repository. While
-their commits and builds are the same, Pulumi has the answer in its state, and neither a checkout
-nor Docker nor the registry is needed. An image resource of pulumi-docker would ask the Docker
-daemon in every preview (docs/decisions.md).
+There is one Command for the application's repository, and one for each service with its own
+repository. While the commit and build settings are unchanged, the digests come from the state, so
+no checkout, Docker or registry is needed. A pulumi-docker Image would contact the Docker daemon in
+every preview (docs/decisions.md).
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from honeydue.config.services import Build
 from honeydue.config.settings import Settings
 from honeydue.images import build
 
-# Where Pulumi's docker plugin looks for Docker.
+# The socket paths that Pulumi's Docker provider tries.
 SOCKETS: Final = (
     "/var/run/docker.sock",
     "~/.docker/run/docker.sock",
@@ -41,13 +41,15 @@ SOCKETS: Final = (
 
 
 class Images(pulumi.ComponentResource):
-    """Every image is ready before the first Deployment changes. `known` ones are not built."""
+    """Builds all images before the first Deployment changes. Images in `known` are reused."""
 
     images: dict[str, pulumi.Output[str]]
-    """Built row → `gitea.treytartt.com/admin/honeydue-web@sha256:…`. Without the tag: a commit that
-    did not change the image must not restart its pods."""
+    """Each built service's image, such as `gitea.treytartt.com/admin/honeydue-web@sha256:…`.
+
+    The tag is omitted so that a commit that does not change the image restarts no pods.
+    """
     digests: dict[str, pulumi.Output[str]]
-    """The same, as honeydue:images has them."""
+    """The image digests, in the format of honeydue:images."""
 
     def __init__(
         self,
@@ -67,59 +69,63 @@ class Images(pulumi.ComponentResource):
                 triggers=_triggers(settings, builds),
                 opts=pulumi.ResourceOptions(
                     parent=self,
-                    # Only the triggers run it again. A new token, key or path is used by the next
-                    # run: a change of the triggers replaces the command, with all values.
+                    # Only a changed trigger reruns the build. That replaces the Command, which then
+                    # picks up any new token, key or path.
                     ignore_changes=["create", "environment"],
-                    # Any other change, such as a newer plugin's, would run with the old token.
+                    # An in-place update, as after a provider upgrade, would use the old token.
                     replace_on_changes=["*"],
-                    # No secret is printed; should one ever be, the state must not hold it in clear.
+                    # A precaution: a secret that is printed must not be stored in plaintext.
                     additional_secret_outputs=["stderr"],
                 ),
             )
             printed: pulumi.Output[dict[str, Any]] = run.stdout.apply(json.loads)
-            images: pulumi.Output[dict[str, str]] = printed.apply(partial(self._as_served, builds))
-            self.images |= {row: images[row] for row in builds}
+            images: pulumi.Output[dict[str, str]] = printed.apply(
+                partial(self._verified_images, builds)
+            )
+            self.images |= {service: images[service] for service in builds}
         self.digests = {
-            source.key(row): self.images[row].apply(lambda image: image.partition("@")[2])
-            for row, source in settings.builds.items()
+            source.key(service): self.images[service].apply(lambda image: image.partition("@")[2])
+            for service, source in settings.builds.items()
         }
         self.register_outputs({"images": self.images})
 
-    async def _as_served(
+    async def _verified_images(
         self, builds: Mapping[str, Build], printed: dict[str, Any]
     ) -> dict[str, str]:
-        """After a build, checks that the registry serves the pushed digests. Only then, because
-        Pulumi's docker plugin fails without Docker."""
+        """Return the images, after verifying that the registry serves the pushed digests.
+
+        The check runs only after a build, because Pulumi's Docker provider fails without Docker.
+        """
         images: dict[str, str] = printed["images"]
         for warning in printed["warnings"] if printed["built"] > self._began else ():
             pulumi.log.warn(warning)
         if printed["built"] > self._began and docker_is_here():
-            import pulumi_docker as docker  # noqa: PLC0415 - for builds alone
+            import pulumi_docker as docker  # noqa: PLC0415 - only needed after a build
 
-            for row in printed["pushed"]:
-                name, _, digest = images[row].partition("@")
-                tag = f"{name}:{builds[row].commit}"
+            for service in printed["pushed"]:
+                name, _, digest = images[service].partition("@")
+                tag = f"{name}:{builds[service].commit}"
                 served = await peek(docker.get_registry_image_output(name=tag).sha256_digest)
                 if served != digest:
                     raise pulumi.RunError(
-                        f"{tag} was pushed as {digest}, and the registry now has "
-                        f"{served} there: somebody else pushes to it\n  fix: replace the tokens "
-                        "that may write to the registry, then run this again"
+                        f"{tag} was pushed as {digest}, but now points to {served}: "
+                        "somebody else pushes to this repository\n  fix: rotate the tokens "
+                        "that have write access to the registry, then rerun the command"
                     )
         return images
 
 
 def by_command(settings: Settings) -> dict[str, dict[str, Build]]:
-    """The end of a command's name → the rows that it builds."""
+    """Group the builds by the name suffix of the Command resource that runs them."""
     commands: dict[str, dict[str, Build]] = {}
-    for row, source in settings.builds.items():
-        suffix = f"-{row}" if settings.services[row].repository else ""
-        commands.setdefault(suffix, {})[row] = source
+    for service, source in settings.builds.items():
+        suffix = f"-{service}" if settings.services[service].repository else ""
+        commands.setdefault(suffix, {})[service] = source
     return commands
 
 
 def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> build.BuildRequest:
-    """`builds`: those of one command."""
+    """Return the BuildRequest for the builds of one Command resource."""
     first, source = next(iter(builds.items()))
     own = f"services.{first}.build" if settings.services[first].repository else "app"
     with_hosts = {service.image_service for service in settings.services.values() if service.hosts}
@@ -130,36 +136,36 @@ def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> 
         setting=f"honeydue:{own}.path",
         images=[
             build.Image(
-                service=row,
+                service=service,
                 target=source.target,
                 context=source.context,
                 dockerfile=posixpath.normpath(f"{source.context}/{source.dockerfile}"),
                 arguments=source.args,
-                shared=sorted(source.args.keys() - _own_arguments(settings, row)),
+                shared=sorted(source.args.keys() - _own_arguments(settings, service)),
                 secrets=source.secrets,
-                has_pages=_has_pages(settings, row, serves_browsers=row in with_hosts),
-                serves_browsers=row in with_hosts,
-                digest=known.get(source.key(row), ""),
+                has_pages=_has_pages(settings, service, serves_browsers=service in with_hosts),
+                serves_browsers=service in with_hosts,
+                digest=known.get(source.key(service), ""),
             )
-            for row, source in builds.items()
+            for service, source in builds.items()
         ],
     )
 
 
-def _own_arguments(settings: Settings, row: str) -> set[str]:
-    written = settings.services[row].build
+def _own_arguments(settings: Settings, service: str) -> set[str]:
+    written = settings.services[service].build
     return {*written.args} if written else set()
 
 
-def _has_pages(settings: Settings, row: str, *, serves_browsers: bool) -> bool:
-    service = settings.services[row]
+def _has_pages(settings: Settings, name: str, *, serves_browsers: bool) -> bool:
+    service = settings.services[name]
     return preset.has_pages(service) if service.stage else serves_browsers
 
 
 def credentials(settings: Settings, builds: Mapping[str, Build]) -> dict[str, str]:
-    """The environment of a build."""
+    """Return a build's environment variables: registry credentials and build secrets."""
     reader = read_only_credentials(settings)
-    assert reader  # a table that builds has both
+    assert reader  # Validation requires both if any service is built.
     assert settings.registry
     writer = replace(reader, token=settings.registry.token.get_secret_value())
     values = settings.secret_values
@@ -173,17 +179,20 @@ def _command_line(settings: Settings, builds: Mapping[str, Build], known: Digest
 
 
 def _triggers(settings: Settings, builds: Mapping[str, Build]) -> list[str]:
-    fingerprints = {row: source.fingerprint(row) for row, source in builds.items()}
+    fingerprints = {service: source.fingerprint(service) for service, source in builds.items()}
     everything = content_hash(fingerprints)
     shared = {*fingerprints.values()}
-    # Existing states have this trigger for honeyDue's rows. Another one would run the build.
+    # Keep the trigger that existing honeyDue stacks have stored. Changing it would rerun the build.
     if builds.keys() == {*preset.TARGETS} and len(shared) == 1:
         (everything,) = shared
     return [str(next(iter(builds.values())).commit), settings.image_prefix, everything]
 
 
 def docker_is_here() -> bool:
-    """True when Pulumi's plugin finds Docker. Colima and a remote builder work without that."""
+    """Return True if Pulumi's Docker provider can find a daemon.
+
+    With Colima or a remote builder, builds can work even if it cannot.
+    """
     return "DOCKER_HOST" in os.environ or any(
         Path(socket).expanduser().exists() for socket in SOCKETS
     )

@@ -1,1 +1,1 @@
-"""K3s on a node: its releases, the keys of the cluster, and what cloud-init writes."""
+"""K3s node setup: versions, the cluster's PKI, and the cloud-init configuration."""

@@ -1,10 +1,10 @@
-"""A node's user_data: everything that turns Hetzner's Ubuntu image into a K3s node, without ssh.
+"""Renders the user_data that turns Hetzner's Ubuntu image into a K3s node, without SSH.
 
-A pure function from `NodeBoot` to text; no pulumi here. The steps that need a shell are one script,
-`node.sh`, which is the same on every node and is tested by itself.
+Rendering is a pure function of `NodeBoot`, and does not use Pulumi. Steps that need a shell are in
+`node.sh`, which is the same on every node and is tested separately.
 
-The text holds the cluster's keys: it is a secret in Pulumi, and `node.sh metadata` keeps pods from
-reading it back from Hetzner's metadata service.
+The user_data contains the cluster's keys. It is a Pulumi secret, and `node.sh metadata` prevents
+pods from reading it from Hetzner's metadata service.
 """
 
 from __future__ import annotations
@@ -26,32 +26,33 @@ from honeydue.k3s import go_yaml
 from honeydue.k3s.releases import K3s
 
 LIMIT: Final = 32 * 1024
-"""Bytes of user_data that Hetzner takes."""
+"""Hetzner's maximum size of user_data, in bytes."""
 
 TLS: Final = "/var/lib/rancher/k3s/server/tls"
 SCRIPT: Final = "/usr/local/lib/honeydue/node.sh"
 NETWORK_SECONDS: Final = 600  # Hetzner attaches the private NIC after the start, usually in seconds
 
-# A node counts as lost after three missed heartbeats of 10 s. With fewer, the few seconds in which
-# etcd elects a new leader could look like a lost node.
+# A node is considered lost after three missed 10 s heartbeats. With fewer, an etcd leader election
+# could be mistaken for a lost node.
 LOST_SECONDS: Final = 30
-# How long pods stay on a lost node (default: 300). A restart of K3s moves no pod: it takes about
-# 20 s, less than the 30 above.
+# The delay before pods are evicted from a lost node (default: 300). Restarting K3s evicts nothing,
+# because it takes about 20 s, which is less than LOST_SECONDS.
 STAY_SECONDS: Final = 15
 
 
 @dataclass(frozen=True, kw_only=True)
 class NodeBoot:
-    """The values of one node. Addresses have no prefix length; `tls_files` is PEM by path below
-    K3s's `server/tls`; `peers` are the other managers' private addresses, all of them.
+    """The inputs for one node's user_data.
 
-    An agent gets no key of the cluster: of `tls_files` the CA's certificate alone.
+    Addresses have no prefix length. `peers` are the private addresses of all other managers.
+    `tls_files` maps paths under K3s's `server/tls` to PEM data. For an agent it contains only the
+    CA certificate, and no private keys.
     """
 
     name: str
     k3s: K3s
     agent: bool = False
-    bootstrap: bool  # of a new cluster; a first node that is replaced joins like the others
+    bootstrap: bool  # Only in a new cluster. A replaced first node joins like any other.
     private_ip: IPv4Address
     public_ipv4: str
     peers: tuple[IPv4Address, ...]
@@ -64,11 +65,11 @@ class NodeBoot:
 
 
 class UserDataTooLargeError(ValueError):
-    """More than Hetzner takes; the message says how much and what to do."""
+    """The rendered user_data exceeds Hetzner's size limit."""
 
 
 def render(node: NodeBoot) -> str:
-    """The `#cloud-config`. Raises UserDataTooLargeError above 32 KiB."""
+    """Return the node's `#cloud-config` document. Raises UserDataTooLargeError above 32 KiB."""
     document = {
         # Ubuntu's default would replace root's key by a note to log in as `ubuntu`.
         "disable_root": False,
@@ -76,14 +77,14 @@ def render(node: NodeBoot) -> str:
         # A reinstalled server gets its original key from Hetzner again, which may have been stolen.
         "allow_public_ssh_keys": False,
         "ssh_authorized_keys": [node.ssh_public_key],
-        # node.sh needs them. Today's image has all but the last.
+        # Required by node.sh. The current image already includes all but the last.
         "packages": ["curl", "iptables", "openssl", "unattended-upgrades"],
         "write_files": [_entry(file) for file in files(node)],
         "runcmd": [
             ["sysctl", "--system"],
             ["systemctl", "try-restart", "ssh"],
             ["systemctl", "daemon-reload"],
-            # --no-block: or cloud-init would wait until K3s is ready.
+            # Without --no-block, cloud-init would wait until K3s is ready.
             ["systemctl", "enable", "--now", "--no-block", "k3s.service"],
         ],
     }
@@ -91,7 +92,7 @@ def render(node: NodeBoot) -> str:
     size = len(text.encode())
     if size > LIMIT:
         raise UserDataTooLargeError(
-            f"{node.name}'s user_data has {size} bytes, Hetzner takes {LIMIT}: shorten what "
+            f"{node.name}'s user_data has {size} bytes, but the limit is {LIMIT}: shorten what "
             "honeydue/k3s/cloud_init.py writes, or fetch the longest file at boot"
         )
     return text
@@ -108,11 +109,11 @@ class File:
     content: str
     mode: str = "0644"
     exact: bool = False
-    """Sent as base64, so that no byte changes: the token contains a hash of the CA's file."""
+    """Send as base64 to preserve every byte. The join token contains a hash of the CA file."""
 
 
 def files(node: NodeBoot) -> list[File]:
-    """Every file that cloud-init writes, owned by root."""
+    """Return the files that cloud-init writes. All are owned by root."""
     managers = [
         File(path="/etc/rancher/k3s/admission.yaml", content=_yaml(ADMISSION), mode="0600"),
         File(path="/etc/rancher/k3s/audit-policy.yaml", content=_yaml(AUDIT_POLICY), mode="0600"),
@@ -131,7 +132,7 @@ def files(node: NodeBoot) -> list[File]:
             content=_yaml(registries(node.registry)),
             mode="0600",
         ),
-        # K3s keeps its hash. It refuses a replaced node that comes with another password.
+        # K3s stores a hash of this password, and rejects a replacement node with a different one.
         File(path="/etc/rancher/node/password", content=node.node_password, mode="0600"),
         *(
             File(path=f"{TLS}/{path}", content=pem, mode="0600", exact=True)
@@ -146,7 +147,7 @@ def files(node: NodeBoot) -> list[File]:
 
 
 def node_env(node: NodeBoot) -> str:
-    """`node.sh`'s settings, as shell assignments. No secret."""
+    """Return the settings for `node.sh` as shell assignments. They contain no secrets."""
     values = {
         "NODE_NAME": node.name,
         "AGENT": "true" if node.agent else "false",
@@ -161,44 +162,45 @@ def node_env(node: NodeBoot) -> str:
 
 
 def k3s_config(node: NodeBoot) -> dict[str, Any]:
-    """/etc/rancher/k3s/config.yaml. What must be equal on all servers does not depend on the node.
+    """Return the contents of /etc/rancher/k3s/config.yaml.
 
-    `flannel-iface` and, when a peer answers, `server` come from `node.sh` as drop-ins beside it.
+    Options that must match on all servers do not depend on `node`. `node.sh` adds drop-in files for
+    `flannel-iface` and, once a peer responds, for `server`.
     """
     # An agent has no control plane, and takes 275 MB (docs.k3s.io/reference/resource-profiling).
     k3s = "cpu=250m,memory=512Mi" if node.agent else "cpu=750m,memory=2048Mi"
     config: dict[str, Any] = {
         "node-name": node.name,
         "token": node.token,
-        # IPv4 only, as Hetzner's private networks. The cluster has one family.
+        # The cluster is IPv4-only, like Hetzner's private networks.
         "node-ip": str(node.private_ip),
         "node-external-ip": node.public_ipv4,
         "resolv-conf": RESOLV_CONF,
         "protect-kernel-defaults": True,
         "kubelet-arg": [
-            # If deleting images is not enough, an event warns the heartbeat before any eviction.
+            # If image garbage collection fails, its event triggers an alert before any eviction.
             "image-gc-high-threshold=75",
             "image-gc-low-threshold=70",
-            # For K3s, etcd, Ubuntu, and what evictions keep free: 2560 MiB on a manager. Otherwise
-            # the pods of a full node starve its control plane. A test assumes these numbers.
+            # A manager reserves 2560 MiB for K3s, etcd, Ubuntu and the eviction threshold, so that
+            # pods cannot starve the control plane. A test assumes these numbers.
             f"kube-reserved={k3s}",
             "system-reserved=cpu=250m,memory=256Mi",
-            # The flag replaces all defaults. K3s's own has no limit for memory, and then the
-            # kernel's OOM killer decides which process ends.
+            # This flag replaces all defaults. K3s sets no memory threshold, which would let the
+            # kernel's OOM killer choose which process to kill.
             "eviction-hard=memory.available<256Mi,nodefs.available<10%,nodefs.inodesFree<5%,"
             "imagefs.available<15%,imagefs.inodesFree<5%",
         ],
     }
     if node.agent:
-        return config  # `k3s agent` does not start with a key that only a server has
+        return config  # `k3s agent` fails to start if given a server-only option.
     config |= {
         "advertise-address": str(node.private_ip),
         "tls-san": list(node.tls_sans),
-        "flannel-backend": "wireguard-native",  # encrypts what pods say to those of other nodes
+        "flannel-backend": "wireguard-native",  # encrypts pod traffic between nodes
         "cluster-cidr": str(networks.PODS),
         "service-cidr": str(networks.SERVICES),
-        # Traefik takes ports 80 and 443 of each node itself; Cloudflare is the load balancer.
-        # Nothing uses volumes, and whoever makes them may start privileged pods anywhere.
+        # Traefik binds ports 80 and 443 on each node; Cloudflare is the load balancer.
+        # Nothing uses volumes, and their provisioner could start privileged pods on any node.
         "disable": ["servicelb", "local-storage"],
         "secrets-encryption": True,
         "write-kubeconfig-mode": "0600",
@@ -227,8 +229,11 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
 
 
 def registries(registry: Credentials | None) -> dict[str, Any]:
-    """/etc/rancher/k3s/registries.yaml: containerd's credentials for the registry. Our pods have a
-    pull secret, too; this also serves pods without one, and a node that boots alone."""
+    """Return /etc/rancher/k3s/registries.yaml, which has containerd's registry credentials.
+
+    Our pods also have a pull secret. This file covers pods without one, and a node that boots
+    alone.
+    """
     if registry is None:
         return {}
     return {
@@ -238,8 +243,8 @@ def registries(registry: Credentials | None) -> dict[str, Any]:
     }
 
 
-# For every namespace. The application's own has labels that ask for more: `restricted`. kube-system
-# is exempt, because K3s's Traefik there uses the host's network.
+# The default for all namespaces. The application's namespace enforces `restricted` through labels.
+# kube-system is exempt because Traefik runs there on the host network.
 ADMISSION: Final[Mapping[str, Any]] = {
     "apiVersion": "apiserver.config.k8s.io/v1",
     "kind": "AdmissionConfiguration",
@@ -267,7 +272,7 @@ ADMISSION: Final[Mapping[str, Any]] = {
     ],
 }
 
-# The cluster's own programs. Most requests are theirs, and what they read is not worth a line.
+# Kubernetes and K3s components. They make most requests, and their reads are not worth logging.
 _COMPONENTS: Final = (
     "system:apiserver",
     "system:kube-controller-manager",
@@ -279,7 +284,7 @@ _COMPONENTS: Final = (
 )
 _COMPONENT_GROUPS: Final = ("system:nodes", "system:serviceaccounts:kube-system")
 
-# Logs who did what, but no secret's content, and not what the cluster's own programs read.
+# Logs who did what, but omits the contents of Secrets and reads by cluster components.
 AUDIT_POLICY: Final[Mapping[str, Any]] = {
     "apiVersion": "audit.k8s.io/v1",
     "kind": "Policy",
@@ -300,7 +305,7 @@ AUDIT_POLICY: Final[Mapping[str, Any]] = {
                 {"group": "authentication.k8s.io", "resources": ["tokenreviews"]},
             ],
         },
-        # Only that they wrote. The objects show what.
+        # Omit request bodies for components. The objects themselves show what was written.
         {"level": "Metadata", "users": [*_COMPONENTS]},
         {"level": "Metadata", "userGroups": [*_COMPONENT_GROUPS]},
         {"level": "Request", "verbs": ["create", "update", "patch", "delete", "deletecollection"]},
@@ -309,7 +314,7 @@ AUDIT_POLICY: Final[Mapping[str, Any]] = {
 }
 
 # Hetzner's resolvers by IPv4 (docs.hetzner.com/dns-console/dns/general/recursive-name-servers).
-# The image has four with those by IPv6, of which pods get the first three and cannot reach two.
+# The image lists four resolvers. Pods would get the first three, two of them unreachable (IPv6).
 RESOLV_CONF: Final = "/etc/rancher/k3s/resolv.conf"
 RESOLVERS: Final = "nameserver 185.12.64.1\nnameserver 185.12.64.2\n"
 
@@ -332,7 +337,7 @@ X11Forwarding no
 """
 
 # Security updates only, and no reboot: three managers that reboot in the same night lose quorum.
-# `ops nodes` shows a pending one, and `nodes restart` reboots one after the other.
+# `ops nodes` shows pending reboots, and `ops nodes restart` reboots one node at a time.
 UPGRADES: Final = """\
 APT::Periodic::Update-Package-Lists "1";
 APT::Periodic::Unattended-Upgrade "1";
@@ -344,22 +349,24 @@ Unattended-Upgrade::Automatic-Reboot "false";
 """
 
 
-# From now on there is a cluster. Without its data this node joins it, and never founds another.
-FOUNDED: Final = "ExecStartPost=-/bin/sed -i s/FOUNDER=true/FOUNDER=false/ /etc/honeydue/node.env"
+# Clear the bootstrap flag, so that a node that loses its data never creates a second cluster.
+BOOTSTRAPPED: Final = (
+    "ExecStartPost=-/bin/sed -i s/FOUNDER=true/FOUNDER=false/ /etc/honeydue/node.env"
+)
 
 
 def k3s_unit(*, agent: bool) -> str:
-    """The unit of K3s's own installer, with the steps of node.sh.
+    """Return the systemd unit from the K3s installer, extended with the steps of node.sh.
 
-    Those before the start may take long, and systemd repeats a failed one for ever. `metadata`
-    comes first, so that no pod can read user_data. FOUNDED runs when K3s is ready (Type=notify).
+    The ExecStartPre steps have no timeout, and systemd retries them indefinitely. `metadata` runs
+    first, so that no pod can read user_data. BOOTSTRAPPED runs once K3s is ready (Type=notify).
 
-    HTTP2_…: a kubelet may be connected to the API server of a node that dies. It must notice that
-    (default: after 45 s) before it counts as lost itself.
+    The HTTP2_* variables make a kubelet detect a dead API server connection before its own node is
+    considered lost. By default, that takes 45 s.
     """
     start = "ExecStart=/usr/local/bin/k3s agent"
     if not agent:
-        start = "ExecStart=/usr/local/bin/k3s server\n" + FOUNDED
+        start = "ExecStart=/usr/local/bin/k3s server\n" + BOOTSTRAPPED
     return f"""\
 [Unit]
 Description=K3s
@@ -394,7 +401,7 @@ WantedBy=multi-user.target
 
 
 def _script() -> str:
-    """Reads node.sh without its comments: they would take a sixth of Hetzner's limit."""
+    """Return node.sh without comments, which would use a sixth of the user_data size limit."""
     text = Path(__file__).with_name("node.sh").read_text(encoding="utf-8")
     return re.sub(r"^ *#(?!!).*\n", "", text, flags=re.MULTILINE)
 
@@ -411,7 +418,7 @@ def _entry(file: File) -> dict[str, str]:
 
 
 class _Dumper(go_yaml.Dumper):
-    """Texts of several lines as blocks, so that a person can read what a node gets."""
+    """Writes multi-line strings as block scalars, to keep the user_data readable."""
 
 
 def _text(dumper: yaml.SafeDumper, value: str) -> yaml.Node:

@@ -1,7 +1,7 @@
-"""Writes YAML for programs in Go: Pulumi, K3s and Helm.
+"""Writes YAML for tools written in Go: Pulumi, K3s and Helm.
 
-Their YAML library reads texts such as `12345e6` or `0924653` as numbers, and a commit, a hash or a
-token may look so. PyYAML (YAML 1.1) does not, and so would write them without quotes.
+Go's YAML library parses strings such as `12345e6` or `0924653` as numbers, and a commit, hash or
+token can look like that. PyYAML (YAML 1.1) treats them as strings, so it would not quote them.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ _NUMBER: Final = re.compile(
 
 
 class Dumper(yaml.SafeDumper):
-    """Quotes every text that Go would read as a number."""
+    """Quotes every string that Go would read as a number."""
 
 
 Dumper.add_implicit_resolver("tag:yaml.org,2002:float", _NUMBER, list("-+._0123456789"))
 
 
 def dump(value: Any) -> str:
-    """`value` as a YAML document, with its keys in their order."""
+    """Return `value` as a YAML document, preserving the order of keys."""
     return yaml.dump(value, Dumper=Dumper, sort_keys=False)

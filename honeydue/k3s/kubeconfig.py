@@ -1,4 +1,4 @@
-"""Kubeconfigs, as text."""
+"""Renders kubeconfig files."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from honeydue.k3s import go_yaml
 
 
 def group(person: str, public_key: str) -> str:
-    """The group that only this key belongs to: `honeydue:anna:5d41402abc4b2a76`."""
+    """Return an RBAC group name unique to this key, such as `honeydue:anna:5d41402abc4b2a76`."""
     return f"honeydue:{person}:{hashlib.sha256(public_key.encode()).hexdigest()[:16]}"
 
 
@@ -27,14 +27,15 @@ def kubeconfig(
     password: str = "",
     namespace: str = "",
 ) -> str:
-    """One cluster and context for each manager. Certificates and key are PEM.
+    """Return a kubeconfig with one cluster and context per manager.
 
-    `servers`: node → public address. `current`: the node of the current context. `password`: of
-    K3s's token, which shows etcd's members. `only_this_node`: it names no other.
+    `servers` maps node names to public addresses. `current` selects the current context, and
+    `only_this_node` omits all others. `password` is the K3s token's password, which is needed to
+    list etcd members. The certificates and the key are PEM.
     """
     current = current or next(iter(servers))
     servers = {current: servers[current]} if only_this_node else servers
-    authority = {"certificate-authority-data": _base64(server_ca)}
+    ca = {"certificate-authority-data": _base64(server_ca)}
     credentials = {"client-certificate-data": _base64(certificate), "client-key-data": _base64(key)}
     if password:
         credentials |= {"username": "server", "password": password}
@@ -43,7 +44,7 @@ def kubeconfig(
         "apiVersion": "v1",
         "kind": "Config",
         "clusters": [
-            {"name": node, "cluster": {"server": f"https://{address}:6443", **authority}}
+            {"name": node, "cluster": {"server": f"https://{address}:6443", **ca}}
             for node, address in servers.items()
         ],
         "contexts": [{"name": node, "context": {"cluster": node, **context}} for node in servers],

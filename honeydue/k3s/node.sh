@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Brings one node from a fresh disk to a running K3s. systemd runs it before every start of K3s,
-# so each step looks first and does only what is missing, and a failed step is simply tried again:
+# Prepares a node to run K3s. systemd runs these steps before every start of K3s, and retries after
+# a failure, so each step is idempotent:
 #
-#   metadata  no pod may read this machine's user_data, which holds the cluster's keys
-#   install   K3s's binary, by version and checksum
-#   network   configures the private interface if necessary, and tells flannel its name
-#   join      joins any manager that answers, and waits for one; only the first node of a new cluster
-#             founds it
+#   metadata  blocks pods from reading the user_data, which contains the cluster's keys
+#   install   downloads the K3s binary and verifies its checksum
+#   network   configures the private interface if necessary, and passes its name to flannel
+#   join      waits for a reachable manager and joins it; only the bootstrap node may create a
+#             new cluster
 #
 # Settings come from /etc/honeydue/node.env. HONEYDUE_ROOT is a prefix of every path, for tests.
 set -euo pipefail
@@ -19,7 +19,7 @@ ca="$root/var/lib/rancher/k3s/server/tls/server-ca.crt"
 drop_ins="$root/etc/rancher/k3s/config.yaml.d"
 db="$root/var/lib/rancher/k3s/server/db"
 metadata_ipv4=169.254.169.254
-metadata_ipv6=fe80::a9fe:a9fe # on the public NIC's link; cloud-init asks here first
+metadata_ipv6=fe80::a9fe:a9fe # on the public NIC's link; cloud-init tries it first
 
 log() { printf '%s honeydue: %s\n' "$(date -u +%FT%TZ)" "$*"; }
 die() {
@@ -29,13 +29,13 @@ die() {
 
 # --- metadata ------------------------------------------------------------------------------------
 
-# The raw table comes before everything that K3s, flannel and its policy controller write, and
-# nobody else uses it; a reboot empties it, and pods come only after K3s. PREROUTING sees pods;
-# OUTPUT sees this machine's own processes and pods with hostNetwork. Of those only root's may pass,
-# and only until the private NIC is set up (`network`): whatever of the image does that (cloud-init's
-# hot-plug, Hetzner's scripts) is root and may ask the service. cloud-init itself has asked before: at
-# each boot it has its data before network-online.target, and K3s comes after. Later no one needs it,
-# and Traefik, which the internet talks to, is root in the host's network.
+# The raw table is evaluated before all rules of K3s, flannel and the network policy controller, and
+# nothing else uses it. A reboot clears it, but pods only start after K3s. PREROUTING matches pods;
+# OUTPUT matches host processes and hostNetwork pods. Root is allowed until the `network` step,
+# because the tools that set up the private NIC (cloud-init's hotplug, Hetzner's scripts) may query
+# the metadata service. cloud-init fetches its own data before network-online.target, and so before
+# K3s starts. Afterwards root is blocked too, because Traefik is exposed to the internet and runs as
+# root on the host network.
 block_metadata() {
   drop_metadata PREROUTING
   drop_metadata OUTPUT -m owner ! --uid-owner 0
@@ -65,7 +65,7 @@ install_k3s() {
     "https://github.com/k3s-io/k3s/releases/download/${K3S_VERSION/+/%2B}/k3s" >"$download"
   if ! is_k3s "$download"; then
     rm -f "$download"
-    die "K3s's binary has another sha256 than $K3S_SHA256: not installed"
+    die "the K3s binary does not match sha256 $K3S_SHA256: not installed"
   fi
   chmod 0755 "$download"
   mv "$download" "$target"
@@ -89,14 +89,14 @@ find_private_interface() {
     pause 2
     waited=$((waited + 2))
   done
-  # Hetzner's private networks carry 1450 bytes; flannel takes its own 50 from what it finds here.
+  # Hetzner's private networks have an MTU of 1450. flannel subtracts its own 50 bytes from this.
   if [ "$(cat "$root/sys/class/net/$interface/mtu")" -gt 1450 ]; then
     ip link set dev "$interface" mtu 1450
   fi
   mkdir -p "$drop_ins"
   printf 'flannel-iface: %s\n' "$interface" >"$drop_ins/10-network.yaml"
   log "private address $PRIVATE_IP is on $interface"
-  drop_metadata OUTPUT # from here on also for root, see above
+  drop_metadata OUTPUT # now block root too; see block_metadata
 }
 
 # cloud-init misses an interface that is attached while it installs packages. networkd uses the first
@@ -112,9 +112,10 @@ configure_private_interface() {
 
 # --- join ----------------------------------------------------------------------------------------
 
-# With etcd's data on disk K3s goes on from there, and ignores `server` and `cluster-init`. When this
-# node was removed from etcd, K3s has left a tombstone. Then the first node would found a new cluster.
-join_or_found() {
+# If etcd data exists, K3s resumes from it and ignores `server` and `cluster-init`. A tombstone
+# means that this node was removed from etcd. Move that data aside and rejoin, or the first node
+# would create a new cluster.
+join_or_bootstrap() {
   if [ -d "$db/etcd/member/wal" ]; then
     if [ ! -e "$db/etcd/tombstone" ]; then return; fi
     rm -rf "$db/etcd.removed"
@@ -123,20 +124,20 @@ join_or_found() {
   rm -f "$drop_ins/20-join.yaml"
   until join_any; do
     if [ "$FOUNDER" = true ]; then
-      log "this is the first node of a new cluster: founding it"
+      log "this is the first node of a new cluster: bootstrapping it"
       return
     fi
     pause 5
   done
 }
 
-# `k3s agent` asks this manager for the others, and keeps a list of them. It uses that list only with
-# the same `server` as before (K3s, pkg/agent/loadbalancer/config.go).
+# `k3s agent` discovers the other managers through this one, and caches them. It uses that cache
+# only if `server` is unchanged (K3s, pkg/agent/loadbalancer/config.go).
 join_as_agent() {
   until join_any || [ -e "$drop_ins/20-join.yaml" ]; do pause 5; done
 }
 
-# The first manager whose K3s answers with a certificate of this cluster's CA.
+# Join the first manager that responds with a certificate signed by this cluster's CA.
 join_any() {
   local peer
   for peer in $PEERS; do
@@ -147,7 +148,7 @@ join_any() {
       return 0
     fi
   done
-  log "no manager answers ($PEERS)"
+  log "no manager is reachable ($PEERS)"
   return 1
 }
 
@@ -159,6 +160,6 @@ case "${1:-}" in
   metadata) block_metadata ;;
   install) install_k3s ;;
   network) find_private_interface ;;
-  join) if [ "$AGENT" = true ]; then join_as_agent; else join_or_found; fi ;;
+  join) if [ "$AGENT" = true ]; then join_as_agent; else join_or_bootstrap; fi ;;
   *) die "usage: node.sh metadata|install|network|join" ;;
 esac

@@ -1,13 +1,13 @@
-"""The cluster's own PKI, made before any node boots.
+"""The cluster's PKI, generated before any node boots.
 
-Because the program is the CA, it knows the kubeconfig, the join token (with its CA hash) and every
-node's password beforehand: no login to a node, no trust on first use, and a rebuilt cluster answers
-to the same kubeconfig. Everything here is needed to read an etcd snapshot again (the token encrypts
-it), so it is protected like the data.
+Because the Pulumi program is the CA, it knows the kubeconfig, the join token (with its CA hash) and
+every node's password in advance. This avoids logging in to nodes and trust on first use, and a
+rebuilt cluster accepts the same kubeconfig. Restoring an etcd snapshot requires these resources
+(the token encrypts it), so they are protected.
 
-Certificates last ten years and are never renewed early: a renewal would be shown as an unknown
-certificate in a preview, the kubeconfig with it, and then every Kubernetes resource. K3s rotates
-its own leaf certificates by itself, each time it starts within 120 days of their expiry.
+Certificates are valid for ten years and are never renewed early. In a preview, a renewal would make
+the certificate unknown, and with it the kubeconfig and every Kubernetes resource. K3s rotates its
+own leaf certificates whenever it starts within 120 days of their expiry.
 """
 
 from __future__ import annotations
@@ -35,32 +35,32 @@ AUTHORITIES: Final = (
 
 
 def join_token(server_ca: str, credentials: str) -> str:
-    """K3s's secure token: `K10<hash>::server:<password>`, for agents `K10<hash>::<id>.<secret>`.
+    """Return a K3s secure token: `K10<hash>::server:<password>`, or `K10<hash>::<id>.<secret>`.
 
-    With one self-signed certificate the hash is the sha256 of the file's literal bytes, its last
-    newline included; only a chain is hashed by its root's DER (K3s, pkg/clientaccess/token.go). The
-    founder takes this form too: K3s keeps only the part behind `::server:` (pkg/passwd/passwd.go).
+    The second form is for agents. For a single self-signed certificate, the hash is the SHA-256 of
+    the file's exact bytes, including the trailing newline; only a chain is hashed by its root's DER
+    (K3s, pkg/clientaccess/token.go). The bootstrap node accepts this format too, because K3s stores
+    only the part after `::server:` (pkg/passwd/passwd.go).
     """
     digest = hashlib.sha256(server_ca.encode()).hexdigest()
     return f"K10{digest}::{credentials}"
 
 
 def agent_key(password: str) -> str:
-    """A bootstrap token of Kubernetes, `<id>.<secret>`. Who has it may join as `k3s agent`, and
-    gets no key of the cluster. It is made of the cluster's password. The password cannot be
-    computed from it.
+    """Derive a Kubernetes bootstrap token, `<id>.<secret>`, from the cluster's password.
 
-    Not K3s's `agent-token`: a manager that was made without one and gets it later does not start a
-    second time ("newer than datastore" in K3s's pkg/cluster/bootstrap.go).
+    The token lets a node join as `k3s agent`, but reveals neither the password nor the cluster's
+    keys. K3s's `agent-token` is not used, because a manager that is given one after its creation
+    fails to restart ("newer than datastore" in K3s's pkg/cluster/bootstrap.go).
     """
-    # Another text here would be another key, which no running agent has.
+    # Changing this string would invalidate the token of every running agent.
     digest = hmac.digest(password.encode(), b"honeydue workers", "sha256")
     letters = base64.b32encode(digest).decode().lower()
     return f"{letters[:6]}.{letters[6:22]}"
 
 
 def node_password(password: str, node: str) -> str:
-    """K3s refuses a node that comes back with another one. Made of the cluster's password, too."""
+    """Derive a stable node password. K3s rejects a node that rejoins with a different one."""
     return hmac.digest(password.encode(), f"honeydue {node}".encode(), "sha256").hex()
 
 
@@ -75,7 +75,7 @@ def client_certificate(
     hours: int,
     opts: pulumi.ResourceOptions,
 ) -> pulumi.Output[str]:
-    """PEM of a certificate by which the API servers know a user and their group."""
+    """Return a PEM client certificate that authenticates a user and group to the API server."""
     request = tls.CertRequest(
         f"{name}-request",
         private_key_pem=key.private_key_pem,
@@ -103,10 +103,10 @@ class Pki(pulumi.ComponentResource):
     admin_certificate: pulumi.Output[str]
     admin_key: pulumi.Output[str]
     password: pulumi.Output[str]
-    """The password in the token, by itself: what K3s's supervisor API takes."""
+    """The password part of `token`, which authenticates to the K3s supervisor API."""
     token: pulumi.Output[str]
     agent_key: pulumi.Output[str]
-    """The key in `agent_token`, by itself: the cluster must know it."""
+    """The bootstrap token part of `agent_token`, which must be registered in the cluster."""
     agent_token: pulumi.Output[str]
 
     def __init__(
@@ -114,12 +114,12 @@ class Pki(pulumi.ComponentResource):
     ) -> None:
         super().__init__("honeydue:k3s:Pki", name, None, opts)
         self._name = name
-        # Lost keys are a lost cluster and unreadable snapshots.
+        # Losing these keys would make the cluster inaccessible and its snapshots unreadable.
         self._child = pulumi.ResourceOptions(parent=self, protect=protect)
         files: dict[str, pulumi.Output[str]] = {}
-        for authority in AUTHORITIES:
-            files[f"{authority}.key"], files[f"{authority}.crt"] = self._authority(authority)
-        # K3s takes PKCS#1 here ("openssl genrsa -traditional" in its own example script).
+        for ca in AUTHORITIES:
+            files[f"{ca}.key"], files[f"{ca}.crt"] = self._create_ca(ca)
+        # K3s requires PKCS#1 here ("openssl genrsa -traditional" in its own example script).
         service = tls.PrivateKey(
             f"{name}-service-key", algorithm="RSA", rsa_bits=2048, opts=self._child
         )
@@ -129,7 +129,7 @@ class Pki(pulumi.ComponentResource):
         self.admin_key, self.admin_certificate = self._admin(
             files["client-ca.key"], files["client-ca.crt"]
         )
-        # Letters and digits only: it is part of a token, and in YAML.
+        # Alphanumeric, because it is embedded in a token and in YAML.
         password = random.RandomPassword(
             f"{name}-token-password", length=48, special=False, opts=self._child
         )
@@ -143,8 +143,8 @@ class Pki(pulumi.ComponentResource):
         )
         self.register_outputs({"serverCa": self.server_ca})
 
-    def _authority(self, path: str) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
-        """Key and self-signed certificate of one CA, PEM."""
+    def _create_ca(self, path: str) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
+        """Create a CA, and return its key and self-signed certificate as PEM."""
         name = f"{self._name}-{path.replace('/', '-')}"
         key = tls.PrivateKey(f"{name}-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child)
         certificate = tls.SelfSignedCert(
@@ -163,8 +163,10 @@ class Pki(pulumi.ComponentResource):
     def _admin(
         self, ca_key: pulumi.Output[str], ca: pulumi.Output[str]
     ) -> tuple[pulumi.Output[str], pulumi.Output[str]]:
-        """Key and client certificate of Pulumi and `ops`: `system:masters`, as K3s's own admin.
-        People have others (honeydue/kubernetes/kubeconfigs.py)."""
+        """Create the `system:masters` key and client certificate that Pulumi and `ops` use.
+
+        People get their own certificates (honeydue/kubernetes/kubeconfigs.py).
+        """
         key = tls.PrivateKey(
             f"{self._name}-admin-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child
         )

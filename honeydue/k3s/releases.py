@@ -1,4 +1,4 @@
-"""Releases of K3s: which one may follow another, and how long each gets security fixes."""
+"""K3s releases: allowed upgrade paths and end-of-life dates."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import date
 from typing import Final
 
-from honeydue import health
+from honeydue import commands, health
 from honeydue.config import versions
 from honeydue.errors import NodeError
 
@@ -33,17 +33,17 @@ CARRIED: Final = K3s.read(versions.K3S)
 
 
 def numbers(version: str) -> list[int]:
-    """The numbers in a version, by which versions are compared."""
+    """Return the numeric components of a version, for use as a sort key."""
     return [int(number) for number in re.findall(r"\d+", version)]
 
 
 def minor(version: str) -> int:
-    """`v1.34.6+k3s1` → 34."""
+    """Return the minor version, such as 34 for `v1.34.6+k3s1`."""
     return numbers(version)[1]
 
 
 def check_step(running: Collection[str], wanted: str) -> None:
-    """Raises NodeError unless a node may get `wanted` while these versions run.
+    """Raise NodeError unless `wanted` can be installed alongside the running versions.
 
     Kubernetes supports one minor version at a time, and an older etcd cannot read newer data.
     """
@@ -56,20 +56,22 @@ def check_step(running: Collection[str], wanted: str) -> None:
         why = f"older than {newest}"
     elif minor(wanted) > minor(oldest) + 1:
         allowed = minor(oldest) + 1
-        why = f"too far from {oldest}"
+        why = f"too far ahead of {oldest}"
     else:
         return
     raise NodeError(
-        f"K3s {wanted} is {why}, which runs: a cluster takes one minor version at a time",
-        f"ops nodes upgrade v1.{allowed}",
+        f"K3s {wanted} is {why}, which is running: upgrade one minor version at a time",
+        commands.ops(f"nodes upgrade v1.{allowed}"),
     )
 
 
 def end_of_life_warning(version: str, today: date | None = None) -> str:
-    """Says since when this version gets no fixes; "" while it does. Beyond our table, a minor
-    version ends every four months."""
+    """Return a warning if this version no longer receives security fixes, otherwise "".
+
+    Dates that are not in SUPPORTED_UNTIL are extrapolated at four months per minor version.
+    """
     end = health.end_of_life(minor(version), versions.SUPPORTED_UNTIL)
     if (today or date.today()) <= end:
         return ""
     since = versions.SUPPORTED_UNTIL.get(f"v1.{minor(version)}", f"about {end:%B %Y}")
-    return f"K3s v1.{minor(version)} gets no more security fixes since {since}"
+    return f"K3s v1.{minor(version)} has received no security fixes since {since}"

@@ -1,1 +1,1 @@
-"""How a change reaches production, and how it is recorded. Begin with run.py."""
+"""Deploys, verifies and records releases. Start reading at run.py."""

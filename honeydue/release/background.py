@@ -20,7 +20,10 @@ Result = TypeVar("Result")
 
 
 class Background:
-    """`on_failure` is called once, with the first error. It returns the error to report."""
+    """Runs release steps concurrently with Pulumi's resource operations.
+
+    `on_failure` is called once, with the first error, and returns the error to report.
+    """
 
     def __init__(self, on_failure: Callable[[OpsError], Awaitable[OpsError]]) -> None:
         self._on_failure = on_failure
@@ -62,7 +65,10 @@ class Background:
             raise await self._failure
 
     async def run(self, work: Callable[[Report], Result]) -> Result:
-        """Run blocking work, which must report often. A report raises when the run has ended."""
+        """Run blocking work in a thread.
+
+        The work must report progress often: the callback cancels it by raising once the run stops.
+        """
         result: Future[Result] = Future()
         result.set_running_or_notify_cancel()
 
@@ -83,7 +89,7 @@ class Background:
             nonlocal shown
             if self._failure:
                 raise OpsError("another step has failed")
-            # Both raise when Pulumi is gone. The program outlives a `pulumi` that was killed.
+            # Both raise if Pulumi has exited, which stops the program after `pulumi` is killed.
             log = pulumi.log.debug if line == shown else pulumi.log.info
             log(line, ephemeral=True)
             shown = line

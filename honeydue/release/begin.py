@@ -1,4 +1,4 @@
-"""The start of each run: which settings it applies, and what the operator is told about them."""
+"""Starts a run: loads the settings, inspects the cluster and prints the summary."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class Inspection:
 
 
 def read_plan() -> Plan:
-    """Take the settings from the stack's file, or in a rollback from the history."""
+    """Return this run's plan. Settings come from the stack file, or the history in a rollback."""
     _name_the_stack_in_advice(pulumi.get_stack())
     overrides.refuse_for_a_real_stack(pulumi.get_stack())
     command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
@@ -70,7 +70,10 @@ def read_plan() -> Plan:
 
 
 def _name_the_stack_in_advice(stack: str) -> None:
-    """After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production."""
+    """Include the stack in suggested commands, unless it is the default.
+
+    After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production.
+    """
     if stack != os.environ.get("PULUMI_STACK", stacks.PRODUCTION):
         os.environ.setdefault(commands.STACK, stack)
 
@@ -84,7 +87,10 @@ def _read_history() -> History:
 
 
 def with_live_revisions(history: History, cluster: Cluster) -> History:
-    """Note what is live now. Kubernetes continues a rollout after its run has stopped."""
+    """Return the history with unfinished revisions marked live if they have rolled out.
+
+    Kubernetes continues a rollout after the run that started it has stopped.
+    """
     if not history.unfinished:
         return history
     return history.with_live(rollout.live_revisions(cluster.all(Deployment)))
@@ -96,24 +102,24 @@ def _connect() -> Cluster | None:
 
 
 def load_settings() -> Settings:
-    """Read the running stack's settings, and warn of doubtful ones. Raises pulumi.RunError."""
+    """Load and validate the current stack's settings, and log warnings. Raises pulumi.RunError."""
     stack = pulumi.get_stack()
-    # `pulumi.Config` reads known keys only; a misspelt one is found in the whole map.
+    # `pulumi.Config` only reads known keys. Detecting a misspelled key requires the whole map.
     everything = all_config()
-    # Pulumi calls a whole section secret when one of its values is. Only the file tells them apart.
+    # Pulumi marks a whole section as secret if any value is. Only the file shows which ones are.
     file = Path(f"Pulumi.{stack}.yaml")
     source = file.read_bytes() if file.exists() else b"{}"
     written = yaml.safe_load(source).get("config")
-    spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as its text
+    spelled = yaml.load(source, yaml.BaseLoader).get("config")  # every value as a string
     try:
         settings = parsing.parse(stack, everything, written=written, spelled=spelled)
     except SettingsError as error:
         problem = str(error)
     else:
-        for doubt in checks.warnings(settings):
-            pulumi.log.warn(str(explain(doubt, fields(Settings), stack)).strip())
+        for warning in checks.warnings(settings):
+            pulumi.log.warn(str(explain(warning, fields(Settings), stack)).strip())
         return settings
-    # Outside the except block: no chain of causes that could be printed with its values.
+    # Raise outside the except block, because a chained exception could print secret values.
     raise pulumi.RunError(problem)
 
 
@@ -132,7 +138,7 @@ def announce(plan: Plan) -> None:
         condition = "" if is_frozen else ", unless it updates that object"
         pulumi.log.warn(
             f"{drifted.name} has drifted: {drifted}. This run will leave it as it is{condition}. "
-            "To revert it: ops repair"
+            f"To revert it: {commands.ops('repair')}"
         )
 
 
@@ -140,14 +146,16 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
     """Describe each new commit, and each checkout that is ahead of its release."""
     lines = []
     before = plan.history.current.commits if plan.history.current else {}
-    for row in {row.repository: row for row in services.built(plan.settings.services)}.values():
-        checkout = Checkout(Path(), plan.settings.config, row)
-        commit = plan.release.commits[row.name]
-        if before.get(row.name, commit) != commit:
-            lines.append(("code", f"{commit} is {checkout.compare(before[row.name], commit)}"))
+    for service in {
+        service.repository: service for service in services.built(plan.settings.services)
+    }.values():
+        checkout = Checkout(Path(), plan.settings.config, service)
+        commit = plan.release.commits[service.name]
+        if before.get(service.name, commit) != commit:
+            lines.append(("code", f"{commit} is {checkout.compare(before[service.name], commit)}"))
         head = checkout.head_after(commit)
         if head and head not in plan.history.rolled_back_commits:
-            option = "--path " if row.repository else ""
+            option = "--path " if service.repository else ""
             command = (
                 f"pulumi config set -s {plan.settings.stack} {option}{checkout.commit_setting}"
             )
@@ -169,7 +177,8 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
     except UnreachableError as error:
         pulumi.log.warn(
             f"could not compare the cluster with the state: {error.what}\n"
-            "  fix: if this machine has a new IP address: ops allow-ip; otherwise: ops status"
+            f"  fix: if this machine has a new IP address: {commands.ops('allow-ip')}; "
+            f"otherwise: {commands.ops('status')}"
         )
         return Inspection(is_complete=False)
 
@@ -190,9 +199,8 @@ def _respect_lock(cluster: Cluster) -> None:
         return
     if holder.is_local and holder.process == os.getpid():  # `ops` runs the program itself.
         return
-    what = f"another command changes production: {holder}"
+    what = f"another command is changing production: {holder}"
     if not pulumi.runtime.is_dry_run():
-        raise OpsError(
-            what, f"wait until it ends; if it was killed: {mode.IGNORE_LOCK}=1 pulumi up"
-        )
+        command = f"{mode.IGNORE_LOCK}=1 {commands.pulumi('up')}"
+        raise OpsError(what, f"wait for it to finish; if it was killed: {command}")
     pulumi.log.warn(what)

@@ -38,17 +38,17 @@ def is_possible(cluster: Cluster, name: str) -> bool:
 def run(
     cluster: Cluster, name: str, period: int, report: Report, check: Callable[[], None]
 ) -> None:
-    """Resume the rollout if the new pod is no worse than the old ones.
+    """Pause the rollout at one new pod, and resume it if that pod is no worse than the old ones.
 
-    `period`: in seconds. `check` is called regularly, and may raise. After any error the rollout
-    is still paused, and the caller must `abort` it.
+    `period` is in seconds. `check` is called regularly, and may raise. After an error the rollout
+    stays paused, and the caller must `abort` it.
     """
     spec = filled(cluster.get(Deployment, name).spec)
     rollout.wait(cluster, name, report, check, until=_has_a_new_pod)
     pause: dict[str, Any] = {"paused": True}
     if spec.replicas == 1:
         # Even a paused Deployment removes its old pods once all new ones are available
-        # (`scale` in kubernetes/pkg/controller/deployment/sync.go). So this one must only be ready.
+        # (`scale` in kubernetes/pkg/controller/deployment/sync.go). So keep the canary unavailable.
         pause |= {"minReadySeconds": _YEAR, "progressDeadlineSeconds": _YEAR + 1}
     cluster.patch(Deployment, name, spec=pause)
     rollout.wait(
@@ -109,7 +109,7 @@ def _compare(
 
 
 def abort(cluster: Cluster, name: str) -> bool:
-    """Restore the old pod template, as `kubectl rollout undo` does, and end the pause.
+    """Restore the old pod template, as `kubectl rollout undo` does, and unpause the rollout.
 
     Return False if no old pod is left to restore. Raises OpsError.
     """

@@ -1,10 +1,11 @@
-"""Finds what is dangerous about a plan, compared with what is live. No text holds a secret."""
+"""Finds the changes in a plan that need the operator's consent. Messages contain no secrets."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from honeydue import commands
 from honeydue.config import changes
 from honeydue.config.alerts import is_configured
 from honeydue.config.changes import DIRECT_HOST, SERVICES
@@ -14,20 +15,20 @@ from honeydue.release.release import Release, longest_prefix
 
 
 class Danger(NamedTuple):
-    """`alternative`: how to deploy without this danger, if there is a specific way."""
+    """A risky change. `alternative` explains how to deploy without it, if that is possible."""
 
     text: str
     alternative: str = ""
 
 
 def dangers(plan: Plan) -> list[Danger]:
-    """Return each danger once. The first deploy has none."""
+    """Return the plan's risky changes, without duplicates. The first deploy has none."""
     history = plan.history
     if not history.current:
         return []
     found = [*_rolled_back_commits(plan, history.current), *_manual_changes(plan)]
     found += _live_without_a_rollout(plan)
-    # A rollback of the code keeps the newest live settings by definition.
+    # A `--code-only` rollback keeps the newest live settings by definition.
     for revision in history.live[-1:] if plan.code_only else history.live:
         live = history.release_of(revision)
         found += _returning_secrets(plan, revision, changes.ENCRYPTED)
@@ -57,9 +58,10 @@ def _rolled_back_commits(plan: Plan, deployed: Release) -> Iterator[Danger]:
         running = deployed.commits.get(name) if has_own_repository else deployed.commit
         is_usable = running and running not in rolled_back
         option = f" --service {name}" if has_own_repository else ""
+        command = commands.ops(f"deploy {running}{option}")
         yield Danger(
             f"commit {commit} was rolled back, and will be deployed again",
-            f"to deploy only the settings: ops deploy {running}{option}" if is_usable else "",
+            f"to deploy only the settings: {command}" if is_usable else "",
         )
 
 
@@ -74,7 +76,7 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _lost_fixes(plan: Plan) -> Iterator[Danger]:
-    """Yield the fixes that a rollback would lose, although they are no longer drift."""
+    """Yield a danger for each emergency fix that a rollback would lose, other than drift."""
     still_drifted = {drift.name for drift in plan.reverted_changes}
     for revision in plan.history.unfinished:
         names = sorted({*revision.reverted} - still_drifted)
@@ -95,7 +97,10 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
-    """Traefik uses a route's new password as soon as its Secret is updated."""
+    """Yield dangers for settings that an unfinished run may have applied without a rollout.
+
+    For example, Traefik uses a route's new password as soon as its Secret is updated.
+    """
     names = {name for one in plan.settings.services.values() for name in one.middleware_secrets}
     passwords = tuple(f"{changes.SECRETS}.{name}" for name in names)
     for revision in plan.history.unfinished:
@@ -136,24 +141,27 @@ def _database_changes(old: Release, new: Release) -> Iterator[Danger]:
 
 def _lost_protections(old: Release, new: Release) -> Iterator[str]:
     paths = {route.partition("/")[2] for route in old.routes | new.routes}
-    named = set()
+    reported = set()
     for address in sorted(f"{host}/{path}" for host in new.hosts for path in paths):
         if route := longest_prefix(address, new.routes):
             after = new.routes[route]
             for lost in sorted(
                 _protections(old, address, after.service_name) - {*after.protections}
             ):
-                if (route, lost) not in named:
-                    named.add((route, lost))
+                if (route, lost) not in reported:
+                    reported.add((route, lost))
                     yield f"{address} will lose {lost}"
 
 
-def _protections(release: Release, address: str, row: str) -> set[str]:
-    """Return what protected this address. For a new one, what protected that path of its row."""
+def _protections(release: Release, address: str, service: str) -> set[str]:
+    """Return the protections, such as a password, that a release has for a host and path.
+
+    If it has no such route, return those of the same path on the service's other hosts.
+    """
     if route := longest_prefix(address, release.routes):
         return {*release.routes[route].protections}
     path = address.partition("/")[2]
     routes = [longest_prefix(f"{host}/{path}", release.routes) for host in release.hosts]
     exposures = [release.routes[route] for route in routes if route]
-    own = [{*exposure.protections} for exposure in exposures if exposure.service_name == row]
+    own = [{*exposure.protections} for exposure in exposures if exposure.service_name == service]
     return set.intersection(*own) if own else set()

@@ -1,11 +1,10 @@
-"""Is it live? Compares each object in the cluster with what Pulumi has last declared.
+"""Detects drift by comparing each cluster object with its manifest in the Pulumi state.
 
-Pulumi compares the program with its state, and never looks at the cluster. So it does not see what
-kubectl or a killed run has changed. The program and `ops status` ask here.
+Pulumi compares the program only with the state, so it misses changes made by kubectl or by a killed
+run. Both the program and `ops status` use this module to find them.
 
-The API server does the comparison's hard part: a dry run says what the declared manifest would
-become, with all defaults. No value is ever reported, only the names of fields. Objects stay JSON
-here, because they may be of any kind.
+A server-side dry run fills in each manifest's defaults before the comparison. Reports contain field
+names, not values. Objects are handled as plain JSON because they can be of any kind.
 """
 
 from __future__ import annotations
@@ -22,6 +21,7 @@ from lightkube.resources.batch_v1 import CronJob
 from lightkube.resources.core_v1 import Service
 from lightkube.resources.networking_v1 import Ingress, NetworkPolicy
 
+from honeydue import commands
 from honeydue.application.rollout import SPEC_HASH
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import (
@@ -40,18 +40,18 @@ WORKLOADS: Final = ("Deployment", "CronJob")
 _ACTIVE: Final = {
     kind.__name__: path(kind) for kind in (Deployment, CronJob, Ingress, NetworkPolicy, Service)
 }
-"""The kinds that have an effect even when no declared object names them, with their lists."""
+"""The kinds that take effect without being referenced by another object, and their API paths."""
 _WHOLE: Final = (*_ACTIVE, "ConfigMap", "Secret")
-"""Of these kinds, a field that somebody has added counts too. Of others, the declared fields."""
+"""For these kinds, added fields are drift too. For others, only declared fields are compared."""
 _IGNORED: Final = (
     *("apiVersion", "kind", "metadata", "status"),  # Of metadata, only what is declared counts.
     "spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt",  # `rollout restart`
 )
 AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
-_REFUSED: Final = (400, 403, 409, 422)
+_REJECTED: Final = (400, 403, 409, 422)
 
 Expected = Callable[[Manifest, Manifest], Manifest]
-"""Takes a declared manifest and the live object. Returns what counts as declared, during a move."""
+"""Maps a declared manifest and its live object to the manifest to expect. A move overrides it."""
 
 
 def as_declared(manifest: Manifest, _live: Manifest) -> Manifest:
@@ -60,8 +60,10 @@ def as_declared(manifest: Manifest, _live: Manifest) -> Manifest:
 
 @dataclass(frozen=True)
 class Drift:
-    """An object that is not as declared. `manifest` is empty for one that a killed run has left
-    over, and `live` for one that is missing."""
+    """A cluster object that differs from the Pulumi state.
+
+    `manifest` is empty if a killed run left the object behind. `live` is empty if it is missing.
+    """
 
     kind: str
     path: str
@@ -73,7 +75,7 @@ class Drift:
 
     @property
     def name(self) -> str:
-        """`api`, or `NetworkPolicy default-deny`."""
+        """The display name: `api` for a workload, otherwise like `NetworkPolicy default-deny`."""
         name = name_in(self.manifest or self.live)
         return name if self.kind in WORKLOADS else f"{self.kind} {name}"
 
@@ -87,7 +89,7 @@ class Drift:
         """The command that puts a service's manual scaling into the settings. Otherwise empty."""
         if self.replicas is None or ":Workloads$" not in self.urn:
             return ""
-        return f"pulumi config set --path {SERVICES}.{self.name}.replicas {self.replicas}"
+        return commands.pulumi(f"config set --path {SERVICES}.{self.name}.replicas {self.replicas}")
 
     @property
     def missing_route(self) -> str:
@@ -117,7 +119,7 @@ class Drift:
         if not self.live:
             return "it is missing in the cluster"
         if not self.manifest:
-            return "an unfinished run has left it over"
+            return "an unfinished run left it behind"
         if self.replicas is not None:
             declared = self.manifest["spec"].get("replicas")
             return f"it differs in replicas ({self.replicas} instead of {declared})"
@@ -128,19 +130,19 @@ class Drift:
 
 
 def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expected) -> list[Drift]:
-    """`state`: its resources. Changes nothing. Raises OpsError."""
+    """Return the drift between the cluster and the state's resources. Raises OpsError."""
     entries = [entry for entry in state if entry["type"].startswith("kubernetes:")]
     if not entries:
         return []
     entries_now = [entry for entry in entries if _is_current(entry)]
     entries_now.sort(key=lambda entry: entry["inputs"]["kind"] != "Namespace")
     with ThreadPoolExecutor(8) as pool:
-        places = list(pool.map(partial(_collection, cluster), entries_now))
-        collections = list({*places, *_ACTIVE.values()})
+        entry_collections = list(pool.map(partial(_collection, cluster), entries_now))
+        collections = list({*entry_collections, *_ACTIVE.values()})
         live = dict(zip(collections, pool.map(partial(_list, cluster), collections), strict=True))
         drifts = [
-            pool.submit(_compare_one, cluster, entry, place, live[place], expected)
-            for entry, place in zip(entries_now, places, strict=True)
+            pool.submit(_compare_one, cluster, entry, collection, live[collection], expected)
+            for entry, collection in zip(entries_now, entry_collections, strict=True)
         ]
     return [*filter(None, (drift.result() for drift in drifts)), *_left_over(entries, live)]
 
@@ -148,24 +150,24 @@ def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expecte
 def _left_over(
     entries: Sequence[dict[str, Any]], live: Mapping[str, Mapping[str, Manifest]]
 ) -> Iterator[Drift]:
-    """Yield the objects that Pulumi has written, and that its state lacks."""
+    """Yield the objects that Pulumi created but that are missing from its state."""
     known = {(e["type"].rpartition(":")[2], name_in(e.get("outputs") or {})) for e in entries}
-    for kind, place in _ACTIVE.items():
-        for name, item in live[place].items():
+    for kind, collection in _ACTIVE.items():
+        for name, item in live[collection].items():
             is_pulumis = any(writer["manager"] == FIELD_OWNER for writer in writers(item))
             is_terminating = "deletionTimestamp" in item["metadata"]
             if is_pulumis and not is_terminating and (kind, name) not in known:
-                yield Drift(kind, f"{place}/{name}", {}, item)
+                yield Drift(kind, f"{collection}/{name}", {}, item)
 
 
 def _is_current(entry: dict[str, Any]) -> bool:
-    """A Job has done its work, and is deleted without harm."""
+    """Return True if this state entry should exist in the cluster. Jobs can safely be deleted."""
     is_replaced = entry.get("delete") or entry.get("pendingReplacement")
     return not is_replaced and (entry.get("inputs") or {}).get("kind") not in (None, "Job")
 
 
 def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
-    """The path of the list that has this object."""
+    """Return the API path of the collection that contains this object."""
     manifest = entry["inputs"]
     version = manifest["apiVersion"]
     kind = manifest["kind"]
@@ -178,15 +180,15 @@ def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
 
 @cache
 def _resources(cluster: Cluster, root: str) -> dict[str, Manifest]:
-    """Kind → its entry in the discovery document of an API version."""
-    answer = cluster.request("GET", root, also_ok=(404,))
-    resources = answer.json["resources"] if answer.ok else []
+    """Return the discovery entries of an API version, keyed by kind."""
+    response = cluster.request("GET", root, also_ok=(404,))
+    resources = response.json["resources"] if response.ok else []
     return {resource["kind"]: resource for resource in resources if "/" not in resource["name"]}
 
 
 def _list(cluster: Cluster, collection: str) -> dict[str, Manifest]:
-    answer = cluster.request("GET", collection, also_ok=(404,))
-    return {name_in(item): item for item in (answer.json["items"] if answer.ok else ())}
+    response = cluster.request("GET", collection, also_ok=(404,))
+    return {name_in(item): item for item in (response.json["items"] if response.ok else ())}
 
 
 def _compare_one(
@@ -201,30 +203,30 @@ def _compare_one(
     is_patch = entry["type"].endswith("Patch")
     where = f"{collection}/{name_in(manifest)}"
     live = objects.get(name_in(manifest))
-    if not live:  # A patch cannot bring back somebody else's object.
+    if not live:  # A patch cannot recreate an object that we do not own.
         return None if is_patch else Drift(kind, where, manifest, {}, urn=entry["urn"])
     is_whole = kind in _WHOLE and not is_patch
     manifest = adjusted(manifest, live) if is_whole else manifest
     declared = {key: manifest["metadata"].get(key) or {} for key in ("labels", "annotations")}
     fields = [*_differences(declared, live["metadata"], whole=False, at="object")]
-    if any(_differences(manifest, live, whole=True)):  # Perhaps only by its defaults.
-        answer = _dry_run(cluster, where, manifest, is_whole=is_whole)
-        # It is refused when an immutable field differs. Then only the declared fields count.
-        expected = answer.json if answer.ok else manifest
-        fields[:0] = _differences(expected, live, whole=answer.ok)
+    if any(_differences(manifest, live, whole=True)):  # The differences may be just defaults.
+        response = _dry_run(cluster, where, manifest, is_whole=is_whole)
+        # The dry run fails if an immutable field differs. Then compare only the declared fields.
+        expected = response.json if response.ok else manifest
+        fields[:0] = _differences(expected, live, whole=response.ok)
     return Drift(kind, where, manifest, live, fields, is_whole, entry["urn"]) if fields else None
 
 
 def _dry_run(cluster: Cluster, where: str, manifest: Manifest, *, is_whole: bool) -> Response:
-    """Ask the API server what it would make of the manifest."""
+    """Submit the manifest as a server-side dry run, which fills in its defaults."""
     url = f"{where}?dryRun=All&{AS_PULUMI}"
     if is_whole:
-        return cluster.request("PUT", url, manifest, also_ok=_REFUSED)
-    return cluster.request(APPLY, f"{url}&force=true", manifest, also_ok=_REFUSED)
+        return cluster.request("PUT", url, manifest, also_ok=_REJECTED)
+    return cluster.request(APPLY, f"{url}&force=true", manifest, also_ok=_REJECTED)
 
 
 def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iterator[str]:
-    """The paths at which they differ. Unless `whole`, `live` may have more fields."""
+    """Yield the paths of differing fields. Extra fields in `live` count only with `whole`."""
     if at in _IGNORED or expected == live or "annotations.pulumi.com/" in at:
         return
     parts = _parts(expected, live, whole=whole)
@@ -253,7 +255,7 @@ def writers(live: Manifest) -> list[Manifest]:
 
 
 def is_foreign(writer: Manifest) -> bool:
-    """True for a field manager such as kubectl, which has written more than metadata or status."""
+    """Return True if a field manager other than Pulumi owns fields besides metadata and status."""
     fields = (writer.get("fieldsV1") or {}).keys() - {"f:metadata", "f:status"}
     return bool(fields) and writer["manager"] != FIELD_OWNER
 

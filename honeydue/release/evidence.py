@@ -17,15 +17,15 @@ from honeydue.clients.objects import container_statuses, created, is_true, label
 from honeydue.errors import OpsError
 
 LOG_LINES: Final = 2000
-"""Per container."""
+"""The number of log lines to save per container."""
 PODS: Final = 5
-"""Per service. The newest are saved."""
+"""The number of pods to save per service, newest first."""
 
 
 def explain(
     cluster: Cluster, what: str, pods: Sequence[Pod], requests: Collection[health.Request] = ()
 ) -> OpsError:
-    """Return an error with the failing paths and the first pod's last lines. Secrets are masked."""
+    """Return an error with the failing paths and the first pod's log tail. Secrets are masked."""
     mask = masking(cluster)
     paths = health.failing_paths(requests)
     lines = [what, *(f"{count} failed: {mask(path)[:120]}" for path, count in paths[:5])]

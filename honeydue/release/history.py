@@ -50,9 +50,9 @@ class Revision(Stored):
     baseline: dict[str, Counts] = Field(default_factory=dict)
     verification: str = ""
     went_live: bool = False
-    """The run did not succeed, but a service has completely rolled it out."""
+    """True if the run did not succeed, but at least one service finished its rollout."""
     interrupted: bool = False
-    """It was still pending when the next revision began."""
+    """True if this revision was still pending when the next one began."""
     resources: tuple[str, ...] = ()
     failing_urls: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
@@ -94,7 +94,7 @@ class History(Stored):
 
     @property
     def is_full(self) -> bool:
-        """True once each new release pushes the oldest one out."""
+        """True if the retention limit is reached, so that each new release evicts the oldest."""
         return len({revision.release for revision in self.targets}) >= KEPT
 
     @property
@@ -140,12 +140,12 @@ class History(Stored):
         return rolled_back
 
     def release_of(self, revision: Revision) -> Release:
-        """Return the release of a target, or of a live revision."""
+        """Return the release of a rollback target or of a live revision."""
         assert revision.release
         return self.releases[revision.release]
 
     def releases_of(self, revisions: Iterable[Revision]) -> list[Release]:
-        """Return the releases of these revisions, as far as they are still kept."""
+        """Return the releases of these revisions, skipping any that have been pruned."""
         return [self.release_of(one) for one in revisions if one.release in self.releases]
 
     def config_of(self, release: Release) -> dict[str, Any]:
@@ -186,7 +186,7 @@ class History(Stored):
         )
 
     def with_live(self, numbers: Collection[int]) -> History:
-        """Note that some service has completely rolled out each of these revisions."""
+        """Mark these unfinished revisions as rolled out by at least one service."""
         unfinished = {one.number for one in self.unfinished}
         return self._updated(unfinished.intersection(numbers), went_live=True)
 

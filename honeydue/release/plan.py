@@ -1,4 +1,4 @@
-"""What a run will do: pure functions of the history, the drift and the wanted settings."""
+"""Computes what a run will do from the history, the drift and the desired settings."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Plan:
         if self.rollback_to:
             return Release.of(self.settings, self.settings.images)
         known = self.history.known_digests(self.settings)
-        if self.command == "rebuild":  # It has checked these, and may have rebuilt a lost one.
+        if self.command == "rebuild":  # The rebuild has verified or rebuilt these images.
             known |= self.settings.images
         return Release.of(self.settings, known | self.built)
 
@@ -59,7 +59,7 @@ class Plan:
 
     @cached_property
     def _running(self) -> list[Release]:
-        """Each release of which a part may be in the cluster. The newest live one is last."""
+        """The releases that may be at least partly running. The newest live one is last."""
         return self.history.releases_of([*self.history.unfinished, *self.history.live])
 
     @cached_property
@@ -103,7 +103,7 @@ class Plan:
 
     @property
     def _may_migrate_on_startup(self) -> bool:
-        """True if a service gets a new image, and has secrets that may open the database."""
+        """True if a service gets a new image, and has secrets that may grant database access."""
         current = self.history.current
         return current is not None and any(
             self.release.images[name] != current.images.get(name)
@@ -123,7 +123,7 @@ class Plan:
         return [one for one in self.drifts if one.is_manual and not self._is_intended(one)]
 
     def _is_intended(self, drift: Drift) -> bool:
-        """Return True if the settings ask for what the cluster has."""
+        """Return True if the new settings already match this manual change."""
         if drift.replicas is not None and drift.name in self.settings.services:
             return self.settings.services[drift.name].replicas == drift.replicas
         if drift.missing_route:  # A deploy deletes replaced routes before its smoke test.
@@ -162,16 +162,16 @@ class Plan:
     def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
         """Return the URLs whose errors will not fail this run.
 
-        What a failed deploy has broken must not become the standard for a retry, or it would pass.
+        URLs that a failed deploy broke are not exempt on a retry, or the retry would pass.
         """
         if self.history.unfinished and self._is_new_release:
             return self.history.unfinished[0].failing_before
         return tuple(failing_now)
 
     def baseline(self, measured_now: dict[str, Counts]) -> dict[str, Counts]:
-        """Return the requests of each service with which its new pods will be compared.
+        """Return the request counts that each service's new pods will be compared with.
 
-        A retry, and a rollback across a migration, must be as good as before the failed deploy.
+        A retry, or a rollback across a migration, uses the counts from before the failed deploy.
         """
         for revision in self.history.unfinished:
             if revision.migrations or (revision.went_live and self._is_new_release):

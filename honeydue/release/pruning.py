@@ -1,4 +1,4 @@
-"""Deletes what earlier releases have left in the cluster and in the registry."""
+"""Deletes the unused cluster objects and registry images of earlier releases."""
 
 from __future__ import annotations
 
@@ -37,9 +37,10 @@ _DIGEST: Final = "Docker-Content-Digest"
 def replaced_ingresses(
     state: Iterable[Entry], declared: Collection[tuple[str, str]], settings: Settings
 ) -> list[str]:
-    """Return the old Ingresses that take requests from the declared ones.
+    """Return the obsolete Ingresses that would intercept requests for the declared ones.
 
-    Those of a host that goes, or of another `ssl`, are needed until Cloudflare has changed.
+    Ingresses for a removed host or a previous `ssl` mode are excluded, because they are needed
+    until Cloudflare has been updated.
     """
     ingresses = [entry["outputs"] for entry in state if entry["type"].endswith(":Ingress")]
     return [
@@ -52,9 +53,10 @@ def replaced_ingresses(
 
 
 def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> None:
-    """Delete old ConfigMaps and Secrets.
+    """Delete unused ConfigMaps and Secrets.
 
-    `declared`: kinds and names. What an old ReplicaSet names stays, for `kubectl rollout undo`.
+    `declared` lists the (kind, name) pairs to keep. Objects that an old ReplicaSet references are
+    also kept, for `kubectl rollout undo`.
     """
     in_use = _in_use(cluster)
     items: list[ConfigMap | Secret] = [*cluster.all(ConfigMap), *cluster.all(Secret)]
@@ -67,7 +69,7 @@ def prune_cluster(cluster: Cluster, declared: Collection[tuple[str, str]]) -> No
 
 
 def _in_use(cluster: Cluster) -> str:
-    """Return the text of all objects that may name an image, a ConfigMap or a Secret."""
+    """Return the JSON of all objects that can reference an image, a ConfigMap or a Secret."""
     return "".join(
         cluster.request("GET", path(kind)).text for kind in (ReplicaSet, CronJob, Job, Pod)
     )
@@ -76,7 +78,7 @@ def _in_use(cluster: Cluster) -> str:
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
     """Delete the images that neither a kept release nor the cluster uses. Raises OpsError."""
     reader = read_only_credentials(settings)
-    # With fewer releases, or during a move, nobody knows whose the other images are.
+    # Until the history is full, and during a move, unknown images may still be needed elsewhere.
     if not reader or not settings.registry or settings.move or not history.is_full:
         return
     registry = replace(reader, token=settings.registry.token.get_secret_value())
@@ -84,28 +86,28 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
     commits = {commit for release in releases for commit in release.commits.values()}
     needed = _in_use(cluster) + json.dumps([release.images for release in releases])
     try:
-        for row in settings.builds:
-            name = f"{settings.image_prefix.partition('/')[2]}-{row}"
+        for service in settings.builds:
+            name = f"{settings.image_prefix.partition('/')[2]}-{service}"
             prune_repository(registry, name, commits, needed)
     except (UnsupportedError, CredentialsError) as error:
         what = f"{registry.server} does not let this token delete images ({error})"
-        raise OpsError(f"{what}. Delete old ones there, and keep the newest {KEPT}") from None
+        raise OpsError(f"{what}. Delete old images manually, and keep the newest {KEPT}") from None
     except RegistryError as error:
-        raise OpsError(f"old images stay in {registry.server}: {error}") from None
+        raise OpsError(f"could not delete old images from {registry.server}: {error}") from None
 
 
 def prune_repository(registry: Credentials, name: str, commits: Set[str], needed: str) -> None:
     """Delete the images of other commits, unless `needed` has their digest. Raises RegistryError.
 
-    An image that somebody has tagged by hand stays.
+    Manually tagged images are kept.
     """
-    answer = registry.request("GET", f"/v2/{name}/tags/list")
-    tags = {*(answer.json()["tags"] or ())} if answer.is_success else set()
+    response = registry.request("GET", f"/v2/{name}/tags/list")
+    tags = {*(response.json()["tags"] or ())} if response.is_success else set()
     digests = {
         tag: registry.request("HEAD", f"/v2/{name}/manifests/{tag}").headers.get(_DIGEST, "")
         for tag in tags - commits
     }
-    by_hand = {digests[tag] for tag in digests if not re.fullmatch("[0-9a-f]{7,40}", tag)}
-    for digest in {*digests.values()} - by_hand:
+    manually_tagged = {digests[tag] for tag in digests if not re.fullmatch("[0-9a-f]{7,40}", tag)}
+    for digest in {*digests.values()} - manually_tagged:
         if digest not in needed:
             registry.request("DELETE", f"/v2/{name}/manifests/{digest}")

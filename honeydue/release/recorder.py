@@ -18,7 +18,7 @@ _PRODUCTION: Final = ("hcloud:", "cloudflare:", "kubernetes:")
 
 
 class Recorder:
-    """A run that has no revision leaves the list of revisions unchanged."""
+    """Saves a run's revision at each checkpoint. A run that changes nothing adds no revision."""
 
     def __init__(self, plan: Plan, failing_urls: list[str]) -> None:
         self.history = plan.history

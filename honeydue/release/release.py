@@ -26,7 +26,7 @@ _PROTECTIONS: Final = {
 
 
 class Stored(BaseModel):
-    """Immutable, and in camelCase in the state."""
+    """The base class of immutable models that are stored in the state with camelCase keys."""
 
     model_config = ConfigDict(
         frozen=True, alias_generator=to_camel, populate_by_name=True, hide_input_in_errors=True
@@ -34,58 +34,58 @@ class Stored(BaseModel):
 
 
 class Exposure(Stored):
-    """The row that answers a public route, and what stands before it."""
+    """The service behind a public route, and the access controls that protect the route."""
 
     service_name: str = Field(alias="row")  # its key in existing states
     protections: list[str]
 
 
 class Release(Stored):
-    """Settings that run together, and what follows from them. It holds secrets.
+    """Settings that are deployed together, and the values derived from them. Contains secrets.
 
-    What follows is stored too, so that old settings need not pass a newer version's validation.
+    Derived values are stored so that old settings need not pass a newer version's validation.
     """
 
     settings: dict[str, Any] = Field(repr=False)
     commits: dict[str, str]
-    """Built row → its commit."""
+    """The commit of each service that is built from source."""
     digests: Digests
-    """As honeydue:images has them."""
+    """The image digests, in the format of honeydue:images."""
     images: dict[str, str]
-    """Row → its image: a digest, a foreign name, or the key of one that is not built yet."""
+    """Each service's image: a digest, an external reference, or a build key if not yet built."""
     pods: dict[str, str] = Field(repr=False)
-    """Workload → a fingerprint of everything in its pods but the image."""
+    """A hash of each workload's pod configuration, excluding the image."""
     routes: dict[str, Exposure]
-    """By host and path: `api.myhoneydue.com/`."""
+    """The public routes, keyed by host and path, such as `api.myhoneydue.com/`."""
     database: str
-    """Its host, port and name. Empty when the settings declare none."""
+    """The database as `host:port/name`, or "" if none is configured."""
     egress: dict[str, list[int]]
-    """Row → the ports that it may reach outside of the cluster."""
+    """The ports that each service may connect to outside the cluster."""
     admin_emails: list[str] = []
-    """Whom Access let in. A rollback takes them only when the infrastructure has nobody."""
+    """The users that Cloudflare Access allowed. A rollback restores them only if none are set."""
 
     @staticmethod
     def of(settings: Settings, known: Digests) -> Release:
-        """`known`: the digests of the images that are built."""
+        """Derive a release from the settings. `known` has the digests of already built images."""
         builds = settings.builds
-        keys = {row: build.key(row) for row, build in builds.items()}
-        built = {row: known.get(key, key) for row, key in keys.items()}
-        table = settings.services
+        keys = {name: build.key(name) for name, build in builds.items()}
+        built = {name: known.get(key, key) for name, key in keys.items()}
+        declared = settings.services
         pods = {
-            pod.name: _fingerprint(settings, pod) for pod in services.with_pre_deploy_jobs(table)
+            pod.name: _fingerprint(settings, pod) for pod in services.with_pre_deploy_jobs(declared)
         }
-        if services.has_redis(table):
+        if services.has_redis(declared):
             pods[REDIS] = settings.redis.model_dump_json()
         return Release(
             settings=sides.release_of(settings.config),
-            commits={row: str(build.commit) for row, build in builds.items()},
+            commits={name: str(build.commit) for name, build in builds.items()},
             digests={key: known[key] for key in keys.values() if key in known},
-            images={row.name: row.image or built[row.image_service] for row in table.values()},
+            images={one.name: one.image or built[one.image_service] for one in declared.values()},
             pods=pods,
             routes=_routes(settings),
             admin_emails=[*settings.dns.admin_emails],
             database=_database(settings.connection),
-            egress={name: settings.egress_of(row) for name, row in table.items()},
+            egress={name: settings.egress_of(service) for name, service in declared.items()},
         )
 
     @property
@@ -106,7 +106,7 @@ class Release(Stored):
         return (self.pods[name], self.images.get(name)) != (old.pods[name], old.images.get(name))
 
     def is_like(self, other: Release) -> bool:
-        """Compare two releases. How their settings are spelled does not count."""
+        """Return True if the releases are equivalent, ignoring how their settings are written."""
         if (self.images, self.pods, self.routes) != (other.images, other.pods, other.routes):
             return False
         return not changes.difference(self.settings, other.settings)
@@ -132,7 +132,7 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
 
 
 def _routes(settings: Settings) -> dict[str, Exposure]:
-    """A path behind Access counts as a route of its own."""
+    """Return the public routes. A path behind Cloudflare Access counts as a separate route."""
     chains = middlewares.chains(settings.services)
     by_address = {route.host + route.path: route for route in chains}
     hosts = settings.dns.admin_hosts if settings.dns.admin_emails else ()

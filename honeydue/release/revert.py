@@ -32,11 +32,11 @@ _INACTIVE: Final[dict[str, dict[str, Any]]] = {
 _PROTECTIONS: Final = ("Middleware", "Secret")
 
 Generations = dict[tuple[type, str], int | None]
-"""The kind and name of each workload → the counter of changes to its spec."""
+"""The `metadata.generation` of each workload, keyed by kind and name."""
 
 
 def prepare(cluster: Cluster, drifts: Sequence[Drift]) -> list[Drift]:
-    """Revert what Pulumi and the new pods need. Return the drift that must wait for Pulumi."""
+    """Revert the drift that would block the update. Return the drift to revert after it."""
     later = [drift for drift in drifts if _must_wait(drift)]
     restore(cluster, [drift for drift in drifts if drift not in later])
     for drift in later:
@@ -97,10 +97,13 @@ def _restore(cluster: Cluster, drift: Drift) -> None:
 
 
 def _take_over_fields(cluster: Cluster, drift: Drift) -> None:
-    """A server-side apply removes only fields of its own manager. So those that kubectl has added
-    become ours (kubernetes.io/docs/reference/using-api/server-side-apply)."""
-    answer = cluster.request("GET", drift.path, also_ok=(404,))
-    managers = writers(answer.json) if answer.ok else []
+    """Transfer the ownership of manually added fields to Pulumi's field manager.
+
+    Server-side apply removes only the fields that the applying manager owns
+    (kubernetes.io/docs/reference/using-api/server-side-apply).
+    """
+    response = cluster.request("GET", drift.path, also_ok=(404,))
+    managers = writers(response.json) if response.ok else []
     foreign = [*filter(is_foreign, managers)]
     if not foreign:
         return

@@ -1,4 +1,4 @@
-"""What a rollback applies: pure functions of the history and the operator's arguments."""
+"""Chooses a rollback's target and settings from the history and the operator's arguments."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from honeydue import commands
 from honeydue.config import changes
 from honeydue.config.changes import ADMIN_EMAILS, IMAGES, RELEASE, SERVICES, Config
 from honeydue.config.messages import SettingsError
@@ -22,7 +23,9 @@ def choose_target(history: History, wanted: str | None = None) -> Revision:
     """Return the revision to roll back to. `wanted`: a number or a commit. Raises OpsError."""
     deployed = history.deployed
     if not deployed:
-        raise OpsError("there is nothing to roll back to: no deploy has succeeded", "ops status")
+        raise OpsError(
+            "there is nothing to roll back to: no deploy has succeeded", commands.ops("status")
+        )
     if wanted:
         return _find(history, wanted)
     if history.unfinished:  # Rerunning an unfinished rollback resumes it.
@@ -41,7 +44,9 @@ def _previous(history: History, deployed: Revision) -> Revision:
             rejected.add(revision.release)
         elif revision.release not in rejected:
             return revision
-    raise OpsError(f"there is no earlier release than {deployed} to roll back to", "ops releases")
+    raise OpsError(
+        f"there is no earlier release than {deployed} to roll back to", commands.ops("releases")
+    )
 
 
 def _find(history: History, wanted: str) -> Revision:
@@ -49,16 +54,20 @@ def _find(history: History, wanted: str) -> Revision:
         commits = {commit[:7] for commit in revision.commits.values()}
         if wanted == str(revision.number) or wanted[:7] in commits:
             return revision
-    raise OpsError(f"{wanted} is not one of the last {KEPT} successful releases", "ops releases")
+    raise OpsError(
+        f"{wanted} is not one of the last {KEPT} successful releases", commands.ops("releases")
+    )
 
 
 def plan_rollback(stack: str, history: History, target: Revision, *, code_only: bool) -> Plan:
-    """Return the plan, whose settings have the digest of each image. Raises OpsError."""
+    """Return the rollback plan, with every image pinned to its digest. Raises OpsError."""
     settings = _settings(stack, history, target, code_only=code_only)
     plan = Plan(history, settings, command="rollback", rollback_to=target, code_only=code_only)
     if not code_only and plan.release.hosts != history.release_of(target).hosts:
-        what = f"{target} ran in another zone, and a rollback changes no infrastructure"
-        raise OpsError(what, "put the old honeydue:dns back into the settings, then: pulumi up")
+        what = f"{target} used another zone, and a rollback does not change infrastructure"
+        raise OpsError(
+            what, f"restore the old honeydue:dns settings, then: {commands.pulumi('up')}"
+        )
     return plan
 
 
@@ -90,14 +99,15 @@ def failed_rollback(history: History, target: Revision) -> Revision | None:
 def recovery(history: History) -> str:
     """Return the advice after an unfinished run. It never repeats a rollback that has failed."""
     if not (history.unfinished and history.deployed):
-        return "ops status"
+        return commands.ops("status")
     target = choose_target(history)
     if not (failed := failed_rollback(history, target)):
-        return "ops rollback"
-    options = ["commit a fix, then deploy it: ops deploy"]
+        return commands.ops("rollback")
+    options = [f"commit a fix, then deploy it: {commands.ops('deploy')}"]
     deployed = history.deployed
     if target.release != deployed.release and not failed_rollback(history, deployed):
-        options.append(f"or return to {deployed}: ops rollback {deployed.number} --allow-danger")
+        command = commands.ops(f"rollback {deployed.number} --allow-danger")
+        options.append(f"or return to {deployed}: {command}")
     if migrations := later_schema_changes(history, target.number, failed.database):
         options += _restore_options(history, target, migrations)
     return "\n       ".join(options)
@@ -106,7 +116,10 @@ def recovery(history: History) -> str:
 def _restore_options(
     history: History, target: Revision, migrations: Sequence[Revision]
 ) -> Iterator[str]:
-    """If the target was itself a rollback across a migration, either backup may be right."""
+    """Yield advice for restoring a backup from before a migration.
+
+    If the target was itself a rollback across a migration, there are two candidate backups.
+    """
     oldest = migrations[0]
     nearest = next((one for one in migrations if one.number > target.number), oldest)
     yield from _restore_advice(history, target, nearest)
@@ -116,7 +129,8 @@ def _restore_options(
 
 def _restore_advice(history: History, target: Revision, migrated: Revision) -> Iterator[str]:
     if not migrated.backup:
-        yield f"or restore a backup from before the migration of {migrated}: ops database"
+        command = commands.ops("database")
+        yield f"or restore a backup from before the migration of {migrated}: {command}"
         return
     time = migrated.time[:16].replace("T", " ")
     yield f"or restore the backup before {migrated}, which loses all writes since {time} UTC:"
@@ -128,17 +142,20 @@ def _restore_advice(history: History, target: Revision, migrated: Revision) -> I
     for path, image in images.items():
         if image and re.fullmatch(rf"{RELEASE}|{SERVICES}\.[^.]+\.(image|build\.commit)", path):
             option = "" if path == RELEASE else "--type string --path "
-            yield f"  pulumi config set {option}{path} {image}"
+            yield "  " + commands.pulumi(f"config set {option}{path} {image}")
     yield f"  {_restore_command(migrated)}"
 
 
 def _restore_command(migrated: Revision) -> str:
     name = f"{migrated.database.partition('/')[2]}_before_{migrated.number}"
-    return f"ops database restore {migrated.backup} {shlex.quote(name)}"
+    return commands.ops(f"database restore {migrated.backup} {shlex.quote(name)}")
 
 
 def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:
-    """Give Access these people if it has none, because without people there is no Access."""
+    """Return the config with `emails` as the Cloudflare Access users, if it lists none.
+
+    An empty list would disable Access.
+    """
     people = changes.value(config, ADMIN_EMAILS) or [*emails] or None
     return changes.applied(config, {ADMIN_EMAILS: people})
 
@@ -155,21 +172,21 @@ def _settings(stack: str, history: History, target: Revision, *, code_only: bool
     except SettingsError as error:
         problem = error.problems[0]
         raise OpsError(
-            f"{target} does not fit what runs now: {problem.setting} {problem.cause}",
-            "try it with or without --code-only, or take another one of: ops releases",
+            f"{target} is incompatible with the live settings: {problem.setting} {problem.cause}",
+            f"try with or without --code-only, or choose another one: {commands.ops('releases')}",
         ) from None
 
 
 def _with_images(stack: str, config: dict[str, Any], live: Release, old: Release) -> dict[str, Any]:
     """Return the live settings with the old images. A newer service keeps its own image."""
     config[RELEASE] = old.settings.get(RELEASE) or config.get(RELEASE)
-    for name, row in config[SERVICES].items():
-        if old_row := old.settings[SERVICES].get(name):
+    for name, service in config[SERVICES].items():
+        if old_service := old.settings[SERVICES].get(name):
             for field in ("build", "image"):
-                row.pop(field, None)
-                if field in old_row:
-                    row[field] = old_row[field]
-    # Today's variables can be build arguments, and so give the same image another key.
+                service.pop(field, None)
+                if field in old_service:
+                    service[field] = old_service[field]
+    # Current variables can be build arguments, which changes the build key of the same image.
     images = live.images | old.images
     builds = parse(stack, config).builds
-    return {**config, IMAGES: {builds[row].key(row): images[row] for row in builds}}
+    return {**config, IMAGES: {builds[name].key(name): images[name] for name in builds}}

@@ -20,6 +20,7 @@ from typing import Final
 import pulumi
 from lightkube.resources.networking_v1 import Ingress
 
+from honeydue import commands
 from honeydue.application import database_runs, pre_deploy, rollout
 from honeydue.application.ingress import TRAEFIK_SECONDS
 from honeydue.application.rollout import After, Done
@@ -79,7 +80,10 @@ class ReleaseRun:
         self._steps = Background(self._record_failure)
 
     def _failing_urls(self) -> list[str]:
-        """Skip new hosts, because a resolver would cache that they do not exist."""
+        """Return the URLs that are already failing.
+
+        New hosts are skipped, because a DNS resolver would cache the negative response.
+        """
         services = self._plan.deployed_services or self._plan.settings.services
         return smoke_test.failing_urls(services, self._hosts - self._new_hosts)
 
@@ -174,14 +178,15 @@ class ReleaseRun:
         except OpsError as error:
             raise OpsError(
                 f"no service was changed, because the backup failed: {error.what}",
-                f"{error.fix or 'ops status'}\n       Without a backup: "
-                f"{mode.NO_BACKUP}=1 pulumi up; or: ops deploy --no-backup",
+                f"{error.fix or commands.ops('status')}\n       Without a backup: "
+                f"{mode.NO_BACKUP}=1 {commands.pulumi('up')}; "
+                f"or: {commands.ops('deploy --no-backup')}",
             ) from None
 
     # Migration
 
     def migrate(self, job: Service, after: After) -> Done:
-        """Run a `preDeploy`, if it is due."""
+        """Run a service's `preDeploy` job if its image, command or database has changed."""
 
         def work(report: Report) -> None:
             if job in self._plan.migrations and job in self._built.migrations:
@@ -210,19 +215,21 @@ class ReleaseRun:
 
         return {rollout.CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
 
-    def prepare_rollout(self, row: Service, after: After) -> Done:
+    def prepare_rollout(self, service: Service, after: After) -> Done:
         """Check for a new manual change, and stop a renamed service's predecessor."""
 
         def work(report: Report) -> None:
-            own = {key: number for key, number in self._generations.items() if key[1] == row.name}
+            own = {
+                key: number for key, number in self._generations.items() if key[1] == service.name
+            }
             revert.require_unchanged(self._cluster, own)
-            if not self._plan.deploys or not (row.singleton or row.schedule):
+            if not self._plan.deploys or not (service.singleton or service.schedule):
                 return
-            old = succession.predecessors(self._cluster, row, self._plan.settings.services)
+            old = succession.predecessors(self._cluster, service, self._plan.settings.services)
             if old and self._recorder.is_targeted:
-                what = f"{row.name} may replace {old[0]}, which needs a run with every resource"
+                what = f"{service.name} may replace {old[0]}, which needs a run with every resource"
                 raise OpsError(what, _FULL_RUN)
-            succession.make_room(self._cluster, row, old, report)
+            succession.make_room(self._cluster, service, old, report)
 
         return self._steps.add_blocking(work, after)
 
@@ -312,7 +319,7 @@ class ReleaseRun:
         return {"failing_urls": failing, "notes": tuple(notes)}
 
     async def _record_failure(self, error: OpsError) -> OpsError:
-        """Mark the revision `failed`, and save the evidence. Return the error with advice."""
+        """Mark the revision `failed`, and save pod logs. Return the error with recovery advice."""
         with suppress(Exception):  # Pulumi may be stopping. The revision then stays `pending`.
             await self._recorder.stop(error.what.partition("\n")[0])
         what = error.what

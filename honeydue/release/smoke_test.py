@@ -1,4 +1,4 @@
-"""The smoke test: asks the public URLs of a release as a user does."""
+"""The smoke test: requests a release's public URLs as a user would."""
 
 from __future__ import annotations
 
@@ -26,38 +26,43 @@ _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
     **dict.fromkeys(("rateLimit", "inFlightReq"), (429,)),
     **dict.fromkeys(("redirectRegex", "redirectScheme"), _REDIRECTS),
     "forwardAuth": (401, 403, *_REDIRECTS),
-    # After these, the pod is asked for another path than its health check.
+    # These rewrite the path, so the request does not reach the pod's health check.
     **dict.fromkeys(("addPrefix", "stripPrefix", "stripPrefixRegex"), (404,)),
     **dict.fromkeys(("replacePath", "replacePathRegex"), (404,)),
 }
-"""The kind of a middleware → the statuses that it is meant to cause."""
+"""The HTTP statuses that each kind of middleware is expected to cause."""
 
 
-def checks(table: Services) -> list[UrlCheck]:
+def checks(declared: Services) -> list[UrlCheck]:
     """Return each health check, each path in `smokeTest`, and each route with a password.
 
     Other routes, such as `@/ingest`, are not requested, because their healthy response is unknown.
     """
-    routes = [route for row in table.values() if row.replicas for route in _own_routes(row, table)]
-    for route, chain in middlewares.chains(table).items():
-        if _has_a_password(chain) and table[route.service_name].replicas and route not in routes:
+    routes = [
+        route
+        for service in declared.values()
+        if service.replicas
+        for route in _own_routes(service, declared)
+    ]
+    for route, chain in middlewares.chains(declared).items():
+        if _has_a_password(chain) and declared[route.service_name].replicas and route not in routes:
             routes.append(route)
-    return [_check(route, middlewares.passed_by(route, table)) for route in routes]
+    return [_check(route, middlewares.passed_by(route, declared)) for route in routes]
 
 
-def _own_routes(service: Service, table: Services) -> list[Route]:
+def _own_routes(service: Service, declared: Services) -> list[Route]:
     return [
         Route(host, path, service.name)
         for host in services.hosts([service])
         for path in dict.fromkeys((service.health_path, *service.smoke_test))
-        if services.service_for(table, host, path) == service.name
+        if services.service_for(declared, host, path) == service.name
     ]
 
 
-def public_urls(table: Services) -> dict[str, list[str]]:
-    """Return the URLs of the checks, by their rows."""
+def public_urls(declared: Services) -> dict[str, list[str]]:
+    """Return the URLs that the smoke test checks, keyed by service."""
     by_service: dict[str, list[str]] = {}
-    for one in checks(table):
+    for one in checks(declared):
         by_service.setdefault(one.service_name, []).append(one.url)
     return by_service
 
@@ -74,53 +79,53 @@ def _has_a_password(chain: list[Middleware]) -> bool:
 
 
 def check_urls(
-    table: Services, hosts: Collection[str] | None = None, timeout: float = 0
+    declared: Services, hosts: Collection[str] | None = None, timeout: float = 0
 ) -> list[UrlResult]:
-    """Ask the URLs on these hosts, or on all. One that fails is asked for `timeout` seconds."""
-    own = [one for one in checks(table) if hosts is None or urlsplit(one.url).hostname in hosts]
+    """Check the URLs on these hosts (default: all), retrying failures for `timeout` seconds."""
+    own = [one for one in checks(declared) if hosts is None or urlsplit(one.url).hostname in hosts]
     return urls.check(own, timeout=timeout)
 
 
-def failing_urls(table: Services, hosts: Collection[str]) -> list[str]:
-    """Return the URLs that fail twice in a row. A single error may be an accident."""
+def failing_urls(declared: Services, hosts: Collection[str]) -> list[str]:
+    """Return the URLs that fail two consecutive checks. A single error may be transient."""
     failing = {
-        answer.url for answer in check_urls(table, hosts) if answer.error and answer.connected
+        result.url for result in check_urls(declared, hosts) if result.error and result.connected
     }
     if failing:
         time.sleep(PAUSE_SECONDS)
-        failing &= {answer.url for answer in check_urls(table, hosts) if answer.error}
+        failing &= {result.url for result in check_urls(declared, hosts) if result.error}
     return sorted(failing)
 
 
 def run(
-    table: Services, hosts: Collection[str], new_hosts: Collection[str], report: Report
+    declared: Services, hosts: Collection[str], new_hosts: Collection[str], report: Report
 ) -> list[UrlResult]:
-    """Ask until every URL answers well, or the time is over. Return the last answers."""
+    """Poll until every URL is healthy or has timed out. Return the last results."""
     began = time.monotonic()
     report("smoke test")
     while True:
-        answers = check_urls(table, hosts)
+        results = check_urls(declared, hosts)
         waited = time.monotonic() - began
-        failing = [a for a in answers if a.error and waited < _timeout(a, new_hosts)]
+        failing = [one for one in results if one.error and waited < _timeout(one, new_hosts)]
         if not failing:
-            return answers
+            return results
         report(f"smoke test: {failing[0].url}: {failing[0].error}")
         time.sleep(PAUSE_SECONDS)
 
 
-def _timeout(answer: UrlResult, new_hosts: Collection[str]) -> float:
-    is_new = urlsplit(answer.url).hostname in new_hosts
-    return NEW_HOST_SECONDS if is_new and not answer.by_application else urls.TIMEOUT_SECONDS
+def _timeout(result: UrlResult, new_hosts: Collection[str]) -> float:
+    is_new = urlsplit(result.url).hostname in new_hosts
+    return NEW_HOST_SECONDS if is_new and not result.by_application else urls.TIMEOUT_SECONDS
 
 
-def judge(answers: list[UrlResult], failing_before: Collection[str]) -> list[str]:
-    """Raise OpsError for an error that this run has caused. Return warnings of the other ones."""
+def judge(results: list[UrlResult], failing_before: Collection[str]) -> list[str]:
+    """Raise OpsError if this run broke a URL. Return warnings for all other failures."""
     warnings = []
-    for answer in answers:
-        if answer.blocked or not answer.connected:
-            warnings.append(f"{answer.url} was not checked: {answer.blocked or answer.error}")
-        elif answer.url in failing_before and answer.error not in ("", health.OPEN):
-            warnings.append(f"{answer.url} fails, as it did before: {answer.error}")
-        elif answer.error:
-            raise OpsError(f"the smoke test failed: {answer.url}: {answer.error}")
+    for result in results:
+        if result.blocked or not result.connected:
+            warnings.append(f"{result.url} was not checked: {result.blocked or result.error}")
+        elif result.url in failing_before and result.error not in ("", health.OPEN):
+            warnings.append(f"{result.url} fails, as it did before: {result.error}")
+        elif result.error:
+            raise OpsError(f"the smoke test failed: {result.url}: {result.error}")
     return warnings

@@ -1,4 +1,4 @@
-"""What an old cluster still does in place of this one. honeydue/moving reads that."""
+"""The hosts and services that the old cluster still handles during a move (honeydue/moving)."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from honeydue.release.drift import Expected, as_declared
 @dataclass(frozen=True)
 class Standby:
     hosts: Mapping[str, str] = field(default_factory=dict)
-    """A host that the old cluster serves → the name of our records meanwhile."""
+    """Maps each host that the old cluster serves to the temporary name of our DNS records."""
     rows: Sequence[str] = ()
-    """They have no pods here, and no schedule."""
+    """The services that must not run pods or scheduled jobs in this cluster yet."""
     expected: Expected = as_declared
 
 
 def read(settings: Settings) -> Standby:
-    """Take the place of honeydue/moving after its deletion (docs/moving-in.md)."""
+    """Return an empty Standby. Used once honeydue/moving is deleted (docs/moving-in.md)."""
     if settings.move:
-        what = "honeydue:move is set, and the code of the move was deleted"
-        raise OpsError(what, "bring that code back, or end the move: docs/moving-in.md")
+        what = "honeydue:move is set, but honeydue/moving was deleted"
+        raise OpsError(what, "restore that package, or finish the move: docs/moving-in.md")
     return Standby()

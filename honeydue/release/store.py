@@ -77,7 +77,7 @@ def _merged(history: History, part: Mapping[str, Any]) -> History:
 
 
 def encode(history: History, sequence: int, archived: History | None = None) -> dict[str, Any]:
-    """Return what is not `archived` yet. The caller must mark `releases` as a secret.
+    """Serialize the history, minus `archived`. The caller must mark `releases` as a secret.
 
     The values are JSON text, because Pulumi drops nulls, turns integers into floats, and is slow
     with thousands of objects.
@@ -115,7 +115,7 @@ class Store(pulumi.ComponentResource):
             pulumi.Stash(name, input=_encrypted(self._stored.get(name, _EMPTY)))
 
     async def save(self, checkpoint: Checkpoint, history: History) -> bool:
-        """Wait until it is in the state. Return False if `--target` or `--exclude` skipped it."""
+        """Write a checkpoint and wait for it. Return False if a targeted run skipped it."""
         part = self._encode(history, _merged(History(), self._stored.get("history", _EMPTY)))
         saved = await value_of(pulumi.Stash(checkpoint, input=part).input)
         return bool(saved and saved["sequence"] == part["sequence"])

@@ -1,9 +1,11 @@
-"""What happens to old workloads when others take their place.
+"""Stops workloads that have been renamed or removed.
 
-Pulumi deletes them after the program has ended. That is too late for what must run only once, and
-too early for the policies and Services that their last pods still use.
+Pulumi deletes them after the program exits. That is too late for a singleton, whose replacement is
+already running by then, and too early for the NetworkPolicies and Services that their last pods
+still use.
 
-They are stopped here, and not deleted: after a failure, the next run would restore a missing one.
+This module stops them without deleting them, because after a failure the next run would recreate a
+missing workload.
 """
 
 from __future__ import annotations
@@ -45,16 +47,16 @@ _OURS: Final[LabelSelector] = {
 _USED_BY_PODS: Final = {"NetworkPolicy", "Service", "Deployment", "RoleBinding"}
 
 
-def predecessors(cluster: Cluster, row: Service, table: Services) -> list[str]:
-    """Return the workloads that may be this singleton or scheduled row under an older name.
+def predecessors(cluster: Cluster, service: Service, declared: Services) -> list[str]:
+    """Return the workloads that may be this singleton or scheduled service under an old name.
 
-    Nothing says which row was renamed, so each one counts that the table no longer runs.
+    Renames are not declared, so every removed or stopped service is a candidate.
     """
-    running, replaceable = _schedules(cluster) if row.schedule else _singletons(cluster)
-    if row.name in running:
+    running, replaceable = _schedules(cluster) if service.schedule else _singletons(cluster)
+    if service.name in running:
         return []
-    staying = {other.name for other in table.values() if other.replicas}
-    return sorted(replaceable - staying - {*RESERVED})
+    kept = {other.name for other in declared.values() if other.replicas}
+    return sorted(replaceable - kept - {*RESERVED})
 
 
 def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
@@ -71,34 +73,36 @@ def _singletons(cluster: Cluster) -> tuple[set[str], set[str]]:
     return running, {name_of(item) for item in live if rollout.is_singleton(item)}
 
 
-def make_room(cluster: Cluster, row: Service, old: Iterable[str], report: Report) -> None:
-    """Stop the `old` workloads, so that this row does nothing twice. Raises OpsError."""
+def make_room(cluster: Cluster, service: Service, old: Iterable[str], report: Report) -> None:
+    """Stop the `old` workloads, so that the service's work never runs twice. Raises OpsError."""
     for name in old:
-        if row.schedule:
+        if service.schedule:
             _suspend(cluster, name)
         else:
             _stop_deployment(cluster, name, report)
             rollout.require_no_singleton_on_lost_node(cluster, name)
-    own = cluster.find(CronJob, row.name) if row.schedule else None
-    if own and (filled(own.spec).schedule != row.schedule or filled(own.spec).suspend):
-        # Kubernetes would make up for the last time that has passed since its last run.
+    own = cluster.find(CronJob, service.name) if service.schedule else None
+    if own and (filled(own.spec).schedule != service.schedule or filled(own.spec).suspend):
+        # Otherwise Kubernetes would immediately start a Job for the last missed schedule.
         now = {"lastScheduleTime": f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"}
-        cluster.patch(CronJobStatus, row.name, status=now)
+        cluster.patch(CronJobStatus, service.name, status=now)
 
 
 def retire(
-    cluster: Cluster, going: Sequence[Manifest], old_table: Services, report: Report
+    cluster: Cluster, removed: Sequence[Manifest], old_services: Services, report: Report
 ) -> None:
-    """Return when no pod needs the objects that Pulumi is about to delete. Raises OpsError."""
-    going = [item for item in going if item.get("metadata", {}).get("namespace") == NAMESPACE]
-    if not any(item["kind"] in _USED_BY_PODS for item in going):
+    """Stop removed workloads, and wait until no pod needs the removed objects. Raises OpsError."""
+    removed = [item for item in removed if item.get("metadata", {}).get("namespace") == NAMESPACE]
+    if not any(item["kind"] in _USED_BY_PODS for item in removed):
         return
-    for name in _names(going, "CronJob"):
+    for name in _names(removed, "CronJob"):
         _suspend(cluster, name)
-    affected = _rows_with_policies(going)
+    affected = _services_with_policies(removed)
     _wait_for(cluster, [pod for pod in cluster.all(Pod) if _is_old(pod, affected)], report)
-    places = {name: place for place, name in enumerate(order.predecessors(old_table))}
-    for name in sorted(_names(going, "Deployment"), key=lambda n: places.get(n, -1), reverse=True):
+    places = {name: place for place, name in enumerate(order.predecessors(old_services))}
+    for name in sorted(
+        _names(removed, "Deployment"), key=lambda n: places.get(n, -1), reverse=True
+    ):
         _stop_deployment(cluster, name, report)
 
 
@@ -106,16 +110,16 @@ def _names(objects: Iterable[Manifest], kind: str) -> list[str]:
     return [name_in(item) for item in objects if item["kind"] == kind]
 
 
-def _rows_with_policies(objects: Iterable[Manifest]) -> set[str]:
+def _services_with_policies(objects: Iterable[Manifest]) -> set[str]:
     policies = [item for item in objects if item["kind"] == "NetworkPolicy"]
     return {item["metadata"].get("labels", {}).get(NAME, "") for item in policies}
 
 
-def _is_old(pod: Pod, rows: Collection[str]) -> bool:
-    """Return True for a pod that terminates, and for a job or an `ops run` of these rows."""
+def _is_old(pod: Pod, names: Collection[str]) -> bool:
+    """Return True for a terminating pod, or for a Job or `ops run` pod of the named services."""
     if is_terminating(pod):
         return True
-    return filled(pod.spec).restartPolicy != "Always" and label(pod).removesuffix(RUN) in rows
+    return filled(pod.spec).restartPolicy != "Always" and label(pod).removesuffix(RUN) in names
 
 
 def _suspend(cluster: Cluster, name: str) -> None:
@@ -125,20 +129,20 @@ def _suspend(cluster: Cluster, name: str) -> None:
 
 def _stop_deployment(cluster: Cluster, name: str, report: Report) -> None:
     if cluster.find(Deployment, name):
-        report(f"{name} stops")
+        report(f"stopping {name}")
         cluster.patch(Deployment, name, spec={"replicas": 0})
         rollout.observed(cluster, name, report)
         _wait_for(cluster, cluster.all(Pod, labels={NAME: name, "pod-template-hash": None}), report)
 
 
 def _wait_for(cluster: Cluster, pods: Sequence[Pod], report: Report) -> None:
-    """Wait until these pods have ended. A lost node would never say so."""
+    """Wait for these pods to exit. Skip pods on unreachable nodes, whose status never updates."""
     uids = {uid_of(pod) for pod in pods}
 
     def running() -> list[str]:
         nodes = {name_of(node) for node in cluster.all(Node) if is_true(node, "Ready")}
         return [
-            f"the old pod {name_of(pod)} still runs"
+            f"the old pod {name_of(pod)} is still running"
             for pod in cluster.all(Pod)
             if uid_of(pod) in uids and node_of(pod) in nodes and status_of(pod).phase == "Running"
         ]
@@ -146,6 +150,6 @@ def _wait_for(cluster: Cluster, pods: Sequence[Pod], report: Report) -> None:
     grace = max((filled(filled(pod.spec).terminationGracePeriodSeconds) for pod in pods), default=0)
     if left := wait_until(running, grace + JOB_SECONDS, report):
         raise OpsError(
-            f"{left[0]}, so what it needs was not deleted",
-            f"let it end, or: kubectl -n {NAMESPACE} delete pod NAME; then run the same again",
+            f"{left[0]}, so the objects that it uses were not deleted",
+            f"wait for it, or: kubectl -n {NAMESPACE} delete pod NAME; then rerun the command",
         )

@@ -1,4 +1,4 @@
-"""Describes what a run will change. Pure; no line holds a secret's value."""
+"""Summarizes what a run will change. The summary never contains secret values."""
 
 from __future__ import annotations
 

@@ -58,15 +58,18 @@ def infrastructure(stored: changes.Config) -> dict[str, Any]:
 
 
 def require_declared_egress(settings: Settings, policies: Iterable[Mapping[str, Any]]) -> None:
-    """Refuse to close a port that version 2.0 had inferred. `policies`: those of the state."""
+    """Raise OpsError if this run would close an egress port that version 2.0 opened implicitly.
+
+    `policies` are the NetworkPolicies in the state.
+    """
     closing = _closing_ports(settings, policies)
     if not closing:
         return
-    lines = [f"add this to the rows in Pulumi.{settings.stack}.yaml; `egress: []` closes them"]
-    lines += [f"  {row}: egress: {sorted(closing[row])}" for row in sorted(closing)]
+    lines = [f"add this to the services in Pulumi.{settings.stack}.yaml; `egress: []` closes them"]
+    lines += [f"  {name}: egress: {sorted(closing[name])}" for name in sorted(closing)]
     if not settings.preset:
         lines.append("If this is honeyDue, add `honeydue:preset: honeydue` first.")
-    what = "nothing was changed: ports that are open today would be closed"
+    what = "nothing was changed: egress ports that are currently open would be closed"
     raise OpsError(what, "\n       ".join(lines))
 
 

@@ -1,6 +1,6 @@
 """Verifies the new pods of a release: the canary, and the observation of each changed service.
 
-The rules are in honeydue/health.py. This module collects their inputs, and keeps the time.
+The rules are in honeydue/health.py. This module collects their inputs, and times the observation.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from lightkube.models.core_v1 import PodSpec
 from lightkube.resources.apps_v1 import Deployment
 from lightkube.resources.core_v1 import Pod
 
-from honeydue import health
+from honeydue import commands, health
 from honeydue.application import rollout
 from honeydue.clients import traffic
 from honeydue.clients.cluster import Cluster
@@ -42,10 +42,10 @@ class _Observation:
 
     template: PodSpec | None
     has_new_pods: bool = True
-    """If False, only its errors are judged."""
+    """If False, only the error rate is checked, not restarts or readiness."""
     pods: list[Pod] = field(default_factory=list)
     since: float | None = None
-    """When the first of them was seen ready, by the monotonic clock."""
+    """The monotonic time at which the first pod was seen ready."""
     exits: dict[str, int] = field(default_factory=dict)
     """Pod UID → its number of exits when it was first seen ready."""
 
@@ -67,7 +67,7 @@ class Verification:
         self._checked_at = 0.0
 
     def start(self, report: Report) -> None:
-        """End the canary of an interrupted run, and measure the baseline. Call it first."""
+        """Abort the canary of an interrupted run, and measure the baseline. Call this first."""
         plan = self._plan
         # A run that recorded its own failure has saved its evidence already.
         is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
@@ -159,7 +159,7 @@ class Verification:
         return f"Observed for {self._period} s: {results}"
 
     def _choose_services(self) -> None:
-        """Keep those that have new pods. After a migration, add all others that serve users."""
+        """Observe the services that have new pods and, after a migration, all public ones."""
         self._check_pods()
         self._observations = {n: one for n, one in self._observations.items() if self._is_new(one)}
         if self._plan.affects_the_schema:
@@ -209,7 +209,8 @@ class Verification:
             what = f"{name}: errors have risen to {counts}, from {before} before the release"
             raise evidence.explain(self._cluster, what, pods, requests)
         if health.users_get_errors(counts):
-            pulumi.log.warn(f"{name} had {counts}, but no lasting rise. Next: ops status")
+            status = commands.ops("status")
+            pulumi.log.warn(f"{name} had {counts}, but no lasting rise. Next: {status}")
         if not log.is_complete:
             return f"{counts}, but not every access log could be read"
         return health.describe_traffic(counts)

@@ -1,4 +1,4 @@
-"""`ops deploy [COMMIT]`: sets the commit, runs `pulumi up`, and goes back after a failure."""
+"""`ops deploy [COMMIT]`: sets the commit, runs `pulumi up`, and rolls back after a failure."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from honeydue import commands
 from honeydue.config import mode
 from honeydue.config.changes import IMAGES, Change
 from honeydue.errors import OpsError
@@ -30,10 +31,14 @@ from ops.vendors.state import complete_state, pending_types
 
 Commit = Annotated[str | None, typer.Argument(show_default="the checked-out commit")]
 Service = Annotated[
-    str, typer.Option(metavar="ROW", help="The commit is of this row's repository.")
+    str, typer.Option(metavar="SERVICE", help="Deploy a commit of this service's own repository.")
 ]
-NoRollback = Annotated[bool, typer.Option("--no-rollback", help="Do not go back after a failure.")]
-NoBackup = Annotated[bool, typer.Option("--no-backup", help="Take no backup before the release.")]
+NoRollback = Annotated[
+    bool, typer.Option("--no-rollback", help="Do not roll back if the deploy fails.")
+]
+NoBackup = Annotated[
+    bool, typer.Option("--no-backup", help="Skip the database backup before the deploy.")
+]
 
 app = Commands()
 
@@ -52,7 +57,7 @@ def deploy(
     allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
 ) -> Outcome:
-    """Release a commit, with your settings. If it fails, the last good release comes back."""
+    """Deploy a commit with the current settings, and roll back if the deploy fails."""
     commits = choose_commits(stack, service, commit)
     title = f"deploy {next(iter(commits.values()), 'the settings')}"
     if not dry_run:
@@ -65,7 +70,7 @@ def deploy(
         "--no-backup": no_backup,
         "--no-verify": no_verify,
     }
-    command = " ".join(filter(None, ["ops deploy", commit, *filter(flags.get, flags)]))
+    command = commands.ops(" ".join(filter(None, ["deploy", commit, *filter(flags.get, flags)])))
 
     say(f"{title}, on the stack {stack.name}", "bold")
     skipped = {mode.NO_BACKUP: no_backup, mode.NO_VERIFY: no_verify}
@@ -87,7 +92,8 @@ def deploy(
 def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
     if not history.deployed and not no_rollback:
         what = "no release is recorded yet, so a failed deploy could not be rolled back"
-        raise OpsError(what, "record what runs: pulumi up; or run the same with --no-rollback")
+        fix = f"record the running release: {commands.pulumi('up')}; or rerun with --no-rollback"
+        raise OpsError(what, fix)
 
 
 def _release(draft: Stack, title: str, *, no_rollback: bool) -> Outcome:
@@ -106,14 +112,14 @@ def _release(draft: Stack, title: str, *, no_rollback: bool) -> Outcome:
 
 
 def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
-    """Write the commits and the images into the operator's file, if they run."""
+    """Write the commits and image digests to the settings file, if they were deployed."""
     deployed = stack.releases().current
     if deployed and outcome in (Outcome.DONE, Outcome.STILL_FAILING):
         stack.settings.write({**commits, IMAGES: deployed.digests or None})
 
 
 def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
-    """Apply the deployed release again, unless that is dangerous."""
+    """Roll back to the last successful release. Raises OpsError if that needs consent or fails."""
     is_generic = error.fix == recovery(stack.releases())
     report(OpsError(error.what, "" if is_generic else error.fix))
     live = Live.of(stack)
@@ -136,6 +142,6 @@ def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
         run_rollback(stack, plan, clock)
     except OpsError as again:
         what = f"the rollback failed too: {again.what}"
-        raise OpsError(what, again.fix or "ops status") from None
+        raise OpsError(what, again.fix or commands.ops("status")) from None
     outcome = Outcome.ROLLED_BACK if stack.changes else Outcome.UNCHANGED
     return apply.conclude(stack, live.history, clock, outcome)

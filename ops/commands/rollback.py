@@ -8,6 +8,7 @@ from typing import Annotated
 
 import typer
 
+from honeydue import commands
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.local_files import save_file
 from honeydue.config import changes, sides
@@ -27,10 +28,11 @@ from ops.release.rollback import both_options, code_only_option, plan_for, run_r
 from ops.terminal import Clock, confirmed, say
 
 Wanted = Annotated[
-    str | None, typer.Argument(help="A number or a commit.", show_default="the one before this one")
+    str | None,
+    typer.Argument(help="A revision number or a commit.", show_default="the previous release"),
 ]
 CodeOnly = Annotated[
-    bool, typer.Option("--code-only", help="Only its images, with the live settings.")
+    bool, typer.Option("--code-only", help="Roll back only the images, and keep the live settings.")
 ]
 
 app = Commands(first=None)  # The settings file may be stale or broken.
@@ -71,7 +73,7 @@ def rollback(
         try:
             run_rollback(stack, plan, clock)
         except UpdateError as error:
-            raise OpsError(error.what, error.fix or "ops status") from None
+            raise OpsError(error.what, error.fix or commands.ops("status")) from None
         _write_settings(stack, plan)
         return apply.conclude(stack, live.history, clock, Outcome.DONE)
 
@@ -102,7 +104,7 @@ def _require_cloudflare_for_hosts(stack: Stack, live: Live, plan: Plan, target: 
 
 
 def _write_settings(stack: Stack, plan: Plan) -> None:
-    """Write the release into the operator's file, or else the next `up` would undo the rollback."""
+    """Write the release to the settings file, so that `pulumi up` will not undo the rollback."""
     file = stack.settings.file
     try:
         written = stack.settings.decrypted()
@@ -110,10 +112,10 @@ def _write_settings(stack: Stack, plan: Plan) -> None:
         change = changes.difference(written, with_people(wanted, plan.release.admin_emails))
         if change:
             copy = save_file(file.name, file.read_text())
-            say(f"{file.name} gets this release. Commit it. Your old version is {copy}")
+            say(f"Writing this release to {file.name}. Commit it. The old file is saved as {copy}")
         stack.settings.write({**change, changes.IMAGES: plan.release.digests or None})
     except OpsError as error:
-        fix = f"ops rollback {stack.releases().targets[-1].number}"
+        fix = commands.ops(f"rollback {stack.releases().targets[-1].number}")
         say(
             f"{file.name} was not written: {error.what}\n  fix: correct it, then: {fix}",
             "red",

@@ -1,1 +1,1 @@
-"""Pulumi's stack: its settings, state, history and passphrase."""
+"""Access to a Pulumi stack: its settings, state, history and passphrase."""

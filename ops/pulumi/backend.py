@@ -1,6 +1,6 @@
-"""What Pulumi's backend has of a stack: its state, its history and its lock.
+"""Access to a stack's state, update history and lock in the Pulumi backend.
 
-It works with a folder, a bucket and Pulumi Cloud, and reads no backend's files.
+Everything uses the Pulumi CLI, so it works with local, object storage and Pulumi Cloud backends.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ Update = automation.UpdateSummary  # version, kind, result, start_time, message,
 
 
 class Exported(dict[str, Any]):
-    """The state's deployment, to be edited. `text`: what Pulumi had when it was exported."""
+    """An editable state export. `text` is the original JSON, for detecting concurrent changes."""
 
     def __init__(self, text: str) -> None:
-        # A run can be killed before there is any.
+        # A run can be killed before it has written a resource.
         super().__init__({"resources": []} | (json.loads(text)["deployment"] or {}))
         self.text = text
 
 
 class Backend:
-    """It keeps the state that it has read until `forget`, because each read takes a second."""
+    """The backend of one stack. Caches the state until `forget`, because a read takes a second."""
 
     def __init__(self, cli: Cli) -> None:
         self._cli = cli
@@ -46,18 +46,18 @@ class Backend:
             return self._cli.api.history(page_size=limit, show_secrets=False)
 
     def state(self) -> dict[str, Any]:
-        """Return the state's deployment with its secrets in clear. `export` is for edits."""
+        """Return the state with its secrets in plaintext. To edit the state, use `export`."""
         if self._state is None:
             self._state = parse(self._cli.run("stack", "export", "--show-secrets"))
         return self._state
 
     def forget(self) -> None:
-        """Read the state again when it is needed next."""
+        """Clear the cached state."""
         self._state = None
 
     def export(self) -> Exported:
         """Return the deployment (`resources`, `pending_operations`) with its secrets encrypted."""
-        # Not by the Automation API, which exports and imports every secret in clear.
+        # Avoid the Automation API, which exports and imports every secret in plaintext.
         return Exported(self._cli.run("stack", "export"))
 
     def replace_state(self, edited: Exported) -> None:
@@ -65,14 +65,14 @@ class Backend:
         self.require_no_lock()
         if self.export().text != edited.text:
             what = f"the state of the stack {self._cli.stack} has changed since it was read"
-            raise OpsError(f"{what}, and stays", "run the same again")
+            raise OpsError(f"{what}, so it was not overwritten", "rerun the command")
         self.forget()
         self._cli.run("stack", "import", stdin=json.dumps({"version": 3, "deployment": edited}))
 
     def create_stack(self) -> None:
-        """Create the stack, unless the backend has it.
+        """Create the stack if it does not exist.
 
-        Pulumi Cloud would encrypt with a key of its own, which the passphrase does not open.
+        The secrets provider is explicit because Pulumi Cloud defaults to its own key.
         """
         try:
             self._cli.run("stack", "init", "--no-select", "--secrets-provider", "passphrase")
@@ -81,9 +81,9 @@ class Backend:
                 raise
 
     def require_no_lock(self) -> None:
-        """Raise LockedError while a run of Pulumi holds the lock. A killed run can leave it."""
-        self.create_stack()  # In a folder or a bucket, this takes the lock before it looks.
-        # Pulumi Cloud says it here.
+        """Raise LockedError if a Pulumi run, possibly a killed one, holds the stack's lock."""
+        self.create_stack()  # On a DIY backend, `stack init` first tries to acquire the lock.
+        # Pulumi Cloud reports a running update in the output of `pulumi stack`.
         if update := re.search(r"Started: (.+)\n\s*Requested By: (.+)", self._cli.run("stack")):
             raise LockedError(self._cli.stack, [(update[2], update[1])])
 

@@ -1,4 +1,4 @@
-"""Pulumi's own program, for one stack. Everything that can go wrong is an `OpsError`."""
+"""Runs the Pulumi CLI for one stack, and converts its failures to `OpsError`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ops.pulumi.failures import OLDEST_CLI, explain, explained
 
 
 class Cli:
-    """`folder` is that of Pulumi.yaml."""
+    """The Pulumi CLI for one stack. `folder` is the directory that contains Pulumi.yaml."""
 
     def __init__(self, stack: str, folder: Path) -> None:
         self.stack = stack
@@ -34,7 +34,7 @@ class Cli:
 
     @cached_property
     def api(self) -> automation.Stack:
-        """The stack in the Automation API. To make it, Pulumi is asked for its version."""
+        """The Automation API stack. It is created lazily, because that runs `pulumi version`."""
         with explained(self.stack):
             command = _Command(version=OLDEST_CLI)
             workspace = _Workspace(work_dir=str(self.folder), pulumi_command=command)
@@ -48,11 +48,10 @@ class _Command(automation.PulumiCommand):
 
 class _Workspace(automation.LocalWorkspace):
     def select_stack(self, stack_name: str) -> None:
-        """Does nothing: every command names its stack, and `pulumi stack select` stays the
-        operator's own choice."""
+        """Leave the operator's selected stack unchanged. Every command passes `--stack`."""
 
     def stack_outputs(self, stack_name: str) -> automation.OutputMap:  # noqa: ARG002
-        """Skips a two-second call: `Stack` reads the outputs from the state."""
+        """Return no outputs, which saves two seconds. `Stack` reads them from the state."""
         return {}
 
 

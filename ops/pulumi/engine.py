@@ -1,4 +1,4 @@
-"""The runs of Pulumi's engine: preview, up and refresh."""
+"""Runs `pulumi preview`, `pulumi up` and `pulumi refresh` through the Automation API."""
 
 from __future__ import annotations
 
@@ -30,12 +30,15 @@ OnEvent = Callable[[events.EngineEvent], None]
 
 
 class Engine:
-    """Methods raise OpsError. The text of a `quiet` run goes to `log`, and not to the terminal."""
+    """Runs Pulumi operations on one stack.
+
+    Methods raise OpsError. With `quiet`, output is written to `log` instead of the terminal.
+    """
 
     def __init__(self, cli: Cli, backend: Backend, settings_file: Path, changes: list[str]) -> None:
         self.settings_file = settings_file
         self.changes = changes
-        """`up` adds the name of each resource that it changes."""
+        """The names of the resources that `up` has changed."""
         self.warnings: list[str] = []
         """The warnings that quiet runs did not print."""
         self._cli = cli
@@ -62,7 +65,7 @@ class Engine:
             program=self._program,
             config_file=str(self.settings_file),
         )
-        # Pulumi creates and deletes default providers by itself. They are no real changes.
+        # Pulumi manages default providers automatically, so they do not count as changes.
         return [step for step in steps if not re.search(r":providers:\w+::default", step.urn)]
 
     def up(
@@ -73,7 +76,7 @@ class Engine:
         on_event: OnEvent | None = None,
         quiet: bool = False,
     ) -> None:
-        """Apply the program without asking. `message` stays in the history."""
+        """Run `pulumi up` without a prompt. `message` is stored in the update history."""
 
         def note(event: events.EngineEvent) -> None:
             self.changes += _change_in(event)
@@ -89,18 +92,18 @@ class Engine:
             exclude=[*exclude],
             program=self._program,
             config_file=str(self.settings_file),
-            show_secrets=False,  # in a summary that nobody reads: it would take a second
+            show_secrets=False,  # Decrypting the unused summary would take a second.
         )
 
     def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
-        """Read what the vendors have into the state: of all resources, or of `urns` alone."""
+        """Run `pulumi refresh` on the resources in `urns`, or on all resources."""
         self._backend.forget()
         self._run(self._cli.api.refresh, None, quiet=quiet, target=urns)
 
     def planned(self) -> list[dict[str, Any]]:
         """Return what `up` would create, as entries of the state with encrypted secrets."""
         steps, plans = self._plan()
-        # The list of steps has everything but secrets; the plan has the inputs, secrets encrypted.
+        # The steps omit secrets, so take the inputs from the plan file, which has them encrypted.
         return [
             step["newState"] | {"inputs": plans[step["urn"]]["goal"]["inputDiff"].get("adds", {})}
             for step in steps
@@ -122,13 +125,16 @@ class Engine:
             return json.loads(shown.stdout)["steps"], json.loads(plan.read_text())["resourcePlans"]
 
     def _program(self) -> None:
-        """The stack's own program, in this process: Pulumi would start another one for the preview
-        and for `up`, and each would take seconds to import the providers' types."""
+        """Run the Pulumi program in this process.
+
+        Otherwise the preview and the update would each start a process, and spend seconds importing
+        the provider SDKs.
+        """
         with chdir(self._cli.folder):
             try:
                 runpy.run_path("__main__.py")
             except RunError as error:
-                # Pulumi prints twice what ends a program, and this can be a page of wrong settings.
+                # Pulumi prints an uncaught error twice, and a list of invalid settings is long.
                 log.error(str(error))
                 raise RunError("the program has stopped") from None
 
@@ -152,7 +158,7 @@ class Engine:
             show = self._write_to_log
             color = "never"
             wait = waiting_for("pulumi")
-        with explained(self._cli.stack), wait, _pulumi_ends_first():
+        with explained(self._cli.stack), wait, _deferred_interrupts():
             try:
                 return run(on_event=watch, on_output=show, on_error=show, color=color, **options)
             except errors.CommandError as error:
@@ -162,7 +168,7 @@ class Engine:
                 raise UpdateError(failures) from None
 
     def _write_to_log(self, line: str) -> None:
-        with suppress(OSError), self.log.open("a") as file:  # A full disk must end no rollback.
+        with suppress(OSError), self.log.open("a") as file:  # The disk may be full in a rollback.
             print(line, file=file)
 
 
@@ -177,8 +183,11 @@ def _failures(diagnostics: Sequence[events.DiagnosticEvent]) -> list[tuple[str, 
 
 
 def _change_in(event: events.EngineEvent) -> list[str]:
-    """The name of the resource that this event says is changed. Pods change as soon as their step
-    begins. A configuration changes nothing until a pod or a route names it."""
+    """Return the name of the resource that this event changes in production, or an empty list.
+
+    A Deployment counts as soon as its step begins. Creating or deleting a ConfigMap, Secret or
+    Middleware does not count, because it has no effect unless a pod or a route references it.
+    """
     begun = event.resource_pre_event
     done = event.res_outputs_event
     if begun and begun.metadata.type.endswith(":Deployment"):
@@ -195,7 +204,7 @@ def _change_in(event: events.EngineEvent) -> list[str]:
 
 @contextmanager
 def variables(**values: str) -> Iterator[None]:
-    """Environment variables for the program, which runs in this process or in Pulumi's."""
+    """Temporarily set environment variables for this process and its children."""
     before = {name: os.environ.get(name) for name in values}
     os.environ.update(values)
     try:
@@ -209,10 +218,13 @@ def variables(**values: str) -> Iterator[None]:
 
 
 @contextmanager
-def _pulumi_ends_first() -> Iterator[None]:
-    """Ctrl-C reaches Pulumi by the terminal, and Pulumi finishes what it has begun. Leaving before
-    that would lose resources, so the interrupt is raised here only when Pulumi has ended. A closed
-    terminal ends neither: Pulumi inherits that SIGHUP is ignored."""
+def _deferred_interrupts() -> Iterator[None]:
+    """Defer SIGINT and SIGTERM until Pulumi has exited, and ignore SIGHUP.
+
+    The terminal also sends Ctrl-C to Pulumi, which then finishes its pending operations. Exiting
+    earlier would leave resources untracked. Pulumi inherits the ignored SIGHUP, so closing the
+    terminal stops neither process.
+    """
     if threading.current_thread() is not threading.main_thread():
         yield
         return
@@ -222,7 +234,7 @@ def _pulumi_ends_first() -> Iterator[None]:
         nonlocal interrupted
         interrupted = True
         with suppress(OSError):
-            os.write(2, b"\nPulumi first finishes what it has begun.\n")
+            os.write(2, b"\nWaiting for Pulumi to finish its pending operations.\n")
 
     before = {
         signal.SIGINT: signal.signal(signal.SIGINT, remember),

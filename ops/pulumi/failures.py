@@ -1,4 +1,4 @@
-"""Turns Pulumi's failures into errors with a fix."""
+"""Converts Pulumi failures to errors that suggest a fix."""
 
 from __future__ import annotations
 
@@ -10,13 +10,14 @@ from typing import Final
 from pulumi.automation import errors
 from semver import VersionInfo
 
+from honeydue import commands
 from honeydue.clients.tools import install
 from honeydue.errors import OpsError, UnreachableError
 from ops.pulumi import passphrase
 
-# Older ones lack the resource hooks and options of this program, or could replace a server.
+# Older versions lack resource hooks and options that the program uses, or could replace a server.
 OLDEST_CLI: Final = VersionInfo(3, 226, 0)
-IF_KILLED: Final = "wait until it ends; if it was killed, run the same with --break-lock"
+IF_KILLED: Final = "wait for it to finish; if it was killed, rerun with --break-lock"
 
 
 class PassphraseError(OpsError):
@@ -26,21 +27,25 @@ class PassphraseError(OpsError):
 
 
 class LockedError(OpsError):
-    """A run of Pulumi holds the stack's lock. `holders`: `anna@laptop (pid 123)`, where the backend
-    says so."""
+    """Another Pulumi run holds the stack's lock.
+
+    `holders` has entries such as `anna@laptop (pid 123)`, if the backend reports them.
+    """
 
     def __init__(self, stack: str, holders: list[tuple[str, str]]) -> None:
         who = ", ".join(f"{holder} since {since}" for holder, since in holders)
         super().__init__(
-            f"another run of Pulumi holds the stack {stack}{who and f': {who}'}",
+            f"another Pulumi run has locked the stack {stack}{who and f': {who}'}",
             IF_KILLED,
         )
         self.holders = [holder for holder, _ in holders]
 
 
 class UpdateError(OpsError):
-    """Pulumi began a preview or an update, and could not finish it. `errors`: its messages, each
-    with the URN of its resource or ""."""
+    """A preview or an update started, but failed.
+
+    Each item of `errors` is a resource's URN (or "") and an error message.
+    """
 
     def __init__(self, errors: list[tuple[str, str]]) -> None:
         what, _, fix = errors[0][1].partition("\n  fix: ")
@@ -50,16 +55,16 @@ class UpdateError(OpsError):
 
 @contextmanager
 def explained(stack: str) -> Iterator[None]:
-    """Turns the errors of the Automation API into OpsError."""
+    """Convert Automation API errors to OpsError."""
     try:
         yield
     except FileNotFoundError:
-        raise OpsError("the program `pulumi` is not on the PATH", install("pulumi")) from None
+        raise OpsError("`pulumi` is not on the PATH", install("pulumi")) from None
     except errors.InvalidVersionError:
         what = f"this Pulumi CLI is too old: {OLDEST_CLI} or newer is needed"
         raise OpsError(what, install("pulumi")) from None
     except errors.CommandError as error:
-        # The text holds the command's whole output, so only its errors are passed on.
+        # The exception contains the command's entire output. Report only stderr.
         raise explain(stack, str(error).partition("stderr: ")[2]) from None
 
 
@@ -72,27 +77,28 @@ def explain(stack: str, stderr: str) -> OpsError:
         (
             "no stack named",
             f"the backend that you are logged in to has no stack {stack}",
-            "compare the name: pulumi stack ls; or log in to its backend: pulumi login\n"
-            "       For a new stack: ops init\n"
-            "       For a lost state, as docs/rebuild.md says: "
-            f"pulumi stack init {stack} --secrets-provider passphrase",
+            f"check the name: {commands.pulumi('stack ls')}; or switch backends: pulumi login\n"
+            f"       To create a new stack: {commands.ops('init')}\n"
+            "       If the state is lost (see docs/rebuild.md): "
+            + commands.pulumi(f"stack init {stack} --secrets-provider passphrase"),
         ),
         (
             "load checkpoint: EOF",
             f"a killed run left an empty file beside the state of the stack {stack}",
-            f"delete that {stack}.json.attrs in the backend's folder",
+            f"delete {stack}.json.attrs in the backend's directory",
         ),
-        ("PULUMI_ACCESS_TOKEN", "nobody is logged in to Pulumi's backend", "pulumi login"),
+        ("PULUMI_ACCESS_TOKEN", "you are not logged in to a Pulumi backend", "pulumi login"),
     ):
         if sign in stderr:
             return OpsError(what, fix)
     message = " ".join(without_marks(stderr).rpartition("error: ")[2].split()) or "no reason"
     if re.search(r"dial tcp|timeout|EOF|unable to open (bucket|state)|\b50[0234]\b", stderr):
-        what = f"Pulumi's backend does not answer: {message}"
+        what = f"Pulumi's backend is unreachable: {message}"
         return UnreachableError(what, "check your network, then: pulumi whoami --verbose")
-    return OpsError(f"Pulumi failed: {message}", f"try it by hand: pulumi stack --stack {stack}")
+    command = commands.pulumi(f"stack --stack {stack}")
+    return OpsError(f"Pulumi failed: {message}", f"try it manually: {command}")
 
 
 def without_marks(message: str) -> str:
-    """Removes the engine's marks for colors, such as `<{%reset%}>`."""
+    """Remove Pulumi's color directives, such as `<{%reset%}>`."""
     return re.sub(r"<\{%.*?%\}>", "", message).strip()

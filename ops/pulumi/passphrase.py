@@ -1,7 +1,7 @@
-"""The passphrase, which encrypts every secret: in the settings and in Pulumi's state.
+"""Finds or generates the passphrase that encrypts the secrets in the settings and the state.
 
-Pulumi reads it from PULUMI_CONFIG_PASSPHRASE, or else from the file that
-PULUMI_CONFIG_PASSPHRASE_FILE names.
+Pulumi reads it from PULUMI_CONFIG_PASSPHRASE, or else from the file at
+PULUMI_CONFIG_PASSPHRASE_FILE.
 """
 
 from __future__ import annotations
@@ -16,16 +16,16 @@ from honeydue.errors import OpsError
 
 VALUE: Final = "PULUMI_CONFIG_PASSPHRASE"
 FILE: Final = "PULUMI_CONFIG_PASSPHRASE_FILE"
-_LETTERS: Final = "abcdefghjkmnpqrstuvwxyz23456789"  # without those that look alike
-_MADE: Final = """\
-A new passphrase encrypts every secret, in the settings and in Pulumi's state. It is in
+_LETTERS: Final = "abcdefghjkmnpqrstuvwxyz23456789"  # Omits look-alike characters.
+_GENERATED: Final = """\
+Generated a passphrase to encrypt the secrets in the settings and the Pulumi state. It is saved in
     {file}
 which only you can read. Copy it into your password manager: without it, all secrets are lost.
 """
 
 
 def given() -> str | None:
-    """The passphrase that Pulumi would read; None when there is none yet."""
+    """Return the passphrase that Pulumi would use, or None if none is set."""
     if VALUE in os.environ:
         return os.environ[VALUE]
     file = os.environ.get(FILE)
@@ -33,20 +33,20 @@ def given() -> str | None:
 
 
 def is_weak() -> bool:
-    """True when a thief could guess it. With a copy of the settings, he may try for years."""
+    """Return True if the passphrase could be brute-forced from a copy of the settings file."""
     passphrase = given()
     return passphrase is not None and (len(passphrase) < 20 or len(set(passphrase)) < 8)
 
 
 def find() -> None:
-    """Tells Pulumi the file of an earlier `init`, unless this shell already does."""
+    """Point Pulumi to the passphrase file from `ops init`, unless the environment sets another."""
     file = Path(PASSPHRASE_FILE).expanduser()
     if VALUE not in os.environ and file.exists():
         os.environ.setdefault(FILE, str(file))
 
 
 def fix() -> str:
-    """The fix for a passphrase that is missing or wrong."""
+    """Return the advice for a missing or incorrect passphrase."""
     file = Path(PASSPHRASE_FILE).expanduser()
     if VALUE in os.environ or os.environ.get(FILE, str(file)) != str(file):
         return f"unset {VALUE} {FILE}"
@@ -56,17 +56,17 @@ def fix() -> str:
 
 
 def for_a_new_stack() -> None:
-    """Makes a passphrase of 138 bits, unless the environment has one. Refuses a weak one."""
+    """Generate a 138-bit passphrase unless one is set. Raises OpsError if that one is weak."""
     if is_weak():
-        place = (
+        path = (
             f"{PASSPHRASE_FILE}-2"
             if Path(PASSPHRASE_FILE).expanduser().exists()
             else PASSPHRASE_FILE
         )
         raise OpsError(
-            "the passphrase in your environment is weak: a thief with a copy of this repository "
+            "the passphrase in your environment is weak: anyone with a copy of this repository "
             "could guess it. It needs at least 20 characters",
-            f"unset {VALUE}; export {FILE}={place}\n  Then run this again: it makes a strong one",
+            f"unset {VALUE}; export {FILE}={path}\n  Then rerun to generate a strong one",
         )
     if given() is None:
         file = Path(os.environ.get(FILE) or PASSPHRASE_FILE).expanduser()
@@ -75,4 +75,4 @@ def for_a_new_stack() -> None:
         with open(os.open(file, os.O_WRONLY | os.O_CREAT, 0o600), "w") as out:
             out.write("-".join(groups) + "\n")
         os.environ[FILE] = str(file)
-        print(_MADE.format(file=file))
+        print(_GENERATED.format(file=file))

@@ -1,4 +1,4 @@
-"""A stack's settings, as every command reads them: `stack.settings`."""
+"""Typed access to a stack's settings. Commands use it as `stack.settings`."""
 
 from __future__ import annotations
 
@@ -29,10 +29,11 @@ READING_TOKEN: Final = "docker:registryAuth[0].password"
 
 
 class StackSettings(SettingsFile):
-    """`checked` refuses when any setting is wrong, as the program does.
+    """The settings of one stack.
 
-    `init`, `status` and a rollback must work all the same, so each other member reads only its own
-    setting. Only a secret needs the passphrase and the backend. A missing text is "".
+    `checked` validates all settings, as the Pulumi program does. Every other member reads only one
+    setting, so that `init`, `status` and `rollback` work even if others are invalid. Only secrets
+    require the passphrase and the backend. A missing string is returned as "".
     """
 
     def checked(self) -> Settings:
@@ -43,7 +44,7 @@ class StackSettings(SettingsFile):
             raise OpsError(str(error)) from None
 
     def get(self, path: str) -> Any:
-        """Return the setting at a path such as `honeydue:dns.zone` as it is written, or None."""
+        """Return the raw value at a path such as `honeydue:dns.zone`, or None."""
         return value(self.written(), path)
 
     def _secret(self, path: str) -> str:
@@ -51,7 +52,7 @@ class StackSettings(SettingsFile):
 
     @property
     def cluster_name(self) -> str:
-        """The name after which the servers and images are named."""
+        """The cluster's name, which prefixes the names of servers and images."""
         return str(self.get("honeydue:cluster.name") or stacks.cluster(self._cli.stack))
 
     # Hetzner
@@ -61,7 +62,7 @@ class StackSettings(SettingsFile):
         return self._secret("honeydue:hcloudToken")
 
     def hetzner(self, *, optional: bool = False) -> Hetzner:
-        """`optional`: it asks once, and waits briefly."""
+        """Return a Hetzner client. With `optional`, it uses a short timeout and no retries."""
         return Hetzner(self.hcloud_token, optional=optional)
 
     @property
@@ -84,7 +85,7 @@ class StackSettings(SettingsFile):
         return self._secret("honeydue:cloudflareToken")
 
     def cloudflare(self, *, optional: bool = False) -> Cloudflare:
-        """The client of the zone. `optional`: it asks once, and waits briefly."""
+        """Return a client for the zone. With `optional`, it uses a short timeout and no retries."""
         return Cloudflare(self.cloudflare_token, self.zone_id, optional=optional)
 
     @property
@@ -103,7 +104,7 @@ class StackSettings(SettingsFile):
     # The registry
 
     def registry(self, *, write: bool = False) -> Credentials | None:
-        """With the token that reads, or the one that writes. None without a registry."""
+        """Return the pull credentials (or push, with `write`), or None if no registry is set."""
         if not (auth := self.get("docker:registryAuth[0]")):
             return None
         token = self._secret(WRITING_TOKEN if write else READING_TOKEN)
@@ -121,16 +122,16 @@ class StackSettings(SettingsFile):
 
     @property
     def services(self) -> Services:
-        """The rows of honeydue:services, as far as they are right."""
+        """The valid services in honeydue:services."""
         return read_services(self._cli.stack, self.written())[0]
 
     @property
     def inherited(self) -> str:
-        """The fingerprints of the variables that ran in the old cluster."""
+        """The fingerprints of the old cluster's environment variables."""
         return self._secret(INHERITED_VALUES) if self.get(INHERITED_VALUES) else ""
 
     def database_path(self, part: str) -> str:
-        """Return the path of the one setting that says this part of the database."""
+        """Return the path of the setting for one database connection field, such as `host`."""
         return f"honeydue:{'.'.join(preset.database_place(part, self.services))}"
 
     @property
@@ -142,7 +143,7 @@ class StackSettings(SettingsFile):
 
     @property
     def redis(self) -> RedisSettings:
-        """The defaults when the section is wrong. Every preview reports that."""
+        """The Redis settings, or the defaults if they are invalid (which a preview reports)."""
         with suppress(ValidationError):
             return RedisSettings.model_validate(self.get("honeydue:redis") or {})
         return RedisSettings()

@@ -26,12 +26,12 @@ from honeydue.errors import OpsError
 from ops.pulumi.cli import Cli
 
 _PLAIN: Final = (RELEASE, IMAGES)
-"""Settings without secrets, which each release writes."""
+"""Settings that every deploy writes. They contain no secrets."""
 _ENCRYPTED: Final = (*ENCRYPTED, INHERITED_VALUES)
 
 
 class SettingsFile:
-    """It keeps what it has decrypted until `forget`, because that takes a second."""
+    """A stack's settings file. Caches decrypted values until `forget`, which saves a second."""
 
     def __init__(self, cli: Cli) -> None:
         self.file = cli.folder / f"Pulumi.{cli.stack}.yaml"
@@ -58,10 +58,10 @@ class SettingsFile:
         known = [file.stem.partition(".")[2] for file in self._cli.folder.glob("Pulumi.*.yaml")]
         close = difflib.get_close_matches(name, known or [stacks.PRODUCTION], n=1, cutoff=0)[0]
         what = f"there is no stack {name}: {self.file.name} is missing"
-        return OpsError(what, f"run the same with --stack {close}")
+        return OpsError(what, f"rerun with --stack {close}")
 
     def decrypted(self) -> dict[str, Any]:
-        """Return the same with the secrets in clear. This needs the passphrase and the backend."""
+        """Return all settings with plaintext secrets. Requires the passphrase and the backend."""
         if self._decrypted is None:
             shown = self._cli.run(
                 "config", "--json", "--show-secrets", f"--config-file={self.file}"
@@ -74,7 +74,7 @@ class SettingsFile:
         return self._decrypted
 
     def forget(self) -> None:
-        """Decrypt the file again when it is needed next."""
+        """Clear the cache of decrypted settings."""
         self._decrypted = None
 
     def reveal(self, secret: dict[str, str]) -> Any:
@@ -91,21 +91,21 @@ class SettingsFile:
     def set(self, path: str, new: Any, *, secret: bool = False) -> None:
         """Write a setting such as `honeydue:environment.EMAIL_PORT`, or remove it with None.
 
-        A secret goes by standard input, where no list of processes shows it.
+        Secrets are passed on stdin, so that they do not appear in the process list.
         """
         config = self._decrypted
         with self._new_file() as file:
-            if secret:  # Pulumi removes one line break from the end
+            if secret:  # Pulumi strips one trailing newline.
                 words = ("config", "set", "--secret", "--path", path, f"--config-file={file}")
                 self._cli.run(*words, stdin=f"{new}\n")
             else:
                 _edit(file, path, new)
-        if config is not None and path in _PLAIN:  # To decrypt again takes half a second.
+        if config is not None and path in _PLAIN:  # Decrypting again takes half a second.
             self._decrypted = {key: config[key] for key in config if key != path}
             self._decrypted |= {} if new is None else {path: copy.deepcopy(new)}
 
     def write(self, change: Change) -> None:
-        """Write the values that differ. Each secret takes a second."""
+        """Write the settings whose values have changed. Encrypting a secret takes a second."""
         has_secrets = any(path.startswith(_ENCRYPTED) for path in change)
         now = self.decrypted() if has_secrets else self.written()
         for path, new in change.items():
@@ -114,9 +114,11 @@ class SettingsFile:
 
     @contextmanager
     def _new_file(self) -> Iterator[Path]:
-        """Yield a copy of the settings file, which replaces it when it is complete. So a full
-        disk or a kill leaves the old file."""
-        self.written()  # refuses a file that is missing or no YAML
+        """Yield a copy of the settings file to edit, then replace the original atomically.
+
+        A full disk or a killed process therefore leaves the original intact.
+        """
+        self.written()  # Raises if the file is missing or is invalid YAML.
         self.forget()
         new = self.file.with_name(f".new-{os.getpid()}-{self.file.name}")
         try:
@@ -126,14 +128,14 @@ class SettingsFile:
                 os.fsync(written)
             new.replace(self.file)
         except OSError as error:
-            what = f"{self.file.name} cannot be written, and is as before: {error.strerror}"
-            raise OpsError(what, "correct that, then run the same again") from None
+            what = f"{self.file.name} cannot be written, and is unchanged: {error.strerror}"
+            raise OpsError(what, "correct that, then rerun the command") from None
         finally:
             new.unlink(missing_ok=True)
 
 
 def _edit(file: Path, path: str, new: Any) -> None:
-    """Sets one value, or removes it (None). Keeps the comments, and needs no passphrase."""
+    """Set one value, or remove it if `new` is None. Preserves comments and needs no passphrase."""
     editor = YAML()
     editor.preserve_quotes = True
     editor.width = 100_000
@@ -154,7 +156,7 @@ def _edit(file: Path, path: str, new: Any) -> None:
 
 
 def _quoted(item: Any, depth: int = 0) -> Any:
-    """Without quotes, Pulumi would read the commit 12e4567 as a number."""
+    """Quote all strings in a value, or Pulumi would parse the commit 12e4567 as a number."""
     if isinstance(item, str):
         is_block = "\n" in item.strip() and re.fullmatch(r"\S[ -~\n]*", item)
         return LiteralScalarString(item) if is_block else DoubleQuotedScalarString(item)
@@ -162,7 +164,7 @@ def _quoted(item: Any, depth: int = 0) -> Any:
 
 
 def _quoted_section(section: dict[str, Any] | list[Any], depth: int) -> Any:
-    """A short field of a row stays on one line."""
+    """Quote the strings in a map or list. Short nested collections are written on one line."""
     node: Any = (
         CommentedMap({key: _quoted(item, depth + 1) for key, item in section.items()})
         if isinstance(section, dict)

@@ -1,9 +1,9 @@
-"""A Pulumi stack. Everything in ops that needs Pulumi begins here.
+"""A Pulumi stack: the entry point for all access to Pulumi from `ops`.
 
 stack = Stack.open()        # --stack, PULUMI_STACK, the selected one, or prod
-stack.settings.services        # Pulumi.<stack>.yaml
+stack.settings.services     # Pulumi.<stack>.yaml
 stack.backend.state()       # the state, the history and Pulumi's lock
-stack.engine.preview()      # the runs
+stack.engine.preview()      # preview, up and refresh
 """
 
 from __future__ import annotations
@@ -32,17 +32,17 @@ from ops.pulumi.cli import Cli, selected_stack
 from ops.pulumi.engine import Engine, variables
 from ops.pulumi.settings import StackSettings
 
-PROJECT: Final = Path(__file__).resolve().parents[2]  # the folder of Pulumi.yaml
-_connect: Final = cache(Cluster)  # a client remembers which manager answers
+PROJECT: Final = Path(__file__).resolve().parents[2]  # the directory that contains Pulumi.yaml
+_connect: Final = cache(Cluster)  # A client remembers which manager is reachable.
 
 
 class Stack:
-    """It keeps what it has read until `forget`. Methods raise OpsError."""
+    """A Pulumi stack. Caches its settings and state until `forget`. Methods raise OpsError."""
 
     def __init__(self, name: str, folder: Path, *, named: bool = False) -> None:
         self.name = name
         self.named = named
-        """The operator has typed its name."""
+        """True if the operator specified the stack with `--stack`."""
         self.folder = folder
         self.changes: list[str] = []
         """What this command has changed in production. Its drafts share the list."""
@@ -67,7 +67,7 @@ class Stack:
         return variables(**{commands.STACK: name, commands.DIRECTORY: directory})
 
     def outputs(self) -> dict[str, Any]:
-        """Return the program's exports, with secrets in clear. Empty before the first `up`."""
+        """Return the stack outputs, with plaintext secrets. Empty before the first `up`."""
         roots = [entry for entry in self.backend.state()["resources"] if entry["type"] == ROOT]
         return roots[0].get("outputs") or {} if roots else {}
 
@@ -75,13 +75,13 @@ class Stack:
         return read_history(self.backend.state()["resources"])
 
     def services_of(self, history: History) -> Services:
-        """Return the table of the last release, or else that of the settings."""
+        """Return the deployed release's services, falling back to those in the settings file."""
         return read_services(self.name, history.config or self.settings.written())[0]
 
     def connect(self) -> Cluster:
-        """Return the client of its cluster, with the program's own certificate."""
+        """Return a Kubernetes client that authenticates with the admin certificate."""
         if "adminKubeconfig" not in self.outputs():
-            raise OpsError(f"the state of {self.name} has no cluster", "ops status")
+            raise OpsError(f"the state of {self.name} has no cluster", commands.ops("status"))
         return _connect(self.outputs()["adminKubeconfig"])
 
     def is_reachable(self) -> bool:
@@ -91,10 +91,10 @@ class Stack:
 
     @contextmanager
     def draft(self, *, empty: bool = False) -> Iterator[Stack]:
-        """Yield the same stack with a copy of its settings file.
+        """Yield this stack with a temporary copy of its settings file.
 
-        So a run that fails or is killed leaves the operator's own file as it was. An `empty` copy
-        says only how secrets are encrypted.
+        A failed or killed run therefore leaves the operator's file unchanged. With `empty`, the
+        copy contains only the secrets provider's configuration.
         """
         with tempfile.TemporaryDirectory(prefix="honeydue-settings-") as folder:
             file = Path(folder, self.settings.file.name)
@@ -110,13 +110,13 @@ class Stack:
             yield draft
 
     def forget(self) -> None:
-        """Read the settings and the state again when they are needed: they may have changed."""
+        """Clear the cached settings and state."""
         self.settings.forget()
         self.backend.forget()
 
 
 def _encryption(provider: dict[str, Any]) -> dict[str, str]:
-    """Return the head of a settings file for the secrets provider that the state names."""
+    """Return the top-level keys that configure this secrets provider in a settings file."""
     if provider["type"] == "cloud":
         state = provider["state"]
         return {"secretsprovider": state["url"], "encryptedkey": state["encryptedkey"]}

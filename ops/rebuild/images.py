@@ -1,4 +1,4 @@
-"""The images of a rebuild: which ones the registry still has, and how the others are built."""
+"""Finds the images for a rebuild in the registry, and builds the missing ones."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import chdir
 from dataclasses import replace
 
+from honeydue import commands
 from honeydue.clients import processes, registry
 from honeydue.clients.tools import install
 from honeydue.config.images import Digests
@@ -33,7 +34,7 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
     try:
         _look_up(rebuild, reader)
     except registry.CredentialsError:
-        fix = f"pulumi config set --secret --path '{READING_TOKEN}'"
+        fix = commands.pulumi(f"config set --secret --path '{READING_TOKEN}'")
         yield OpsError(f"{reader.server} rejects the pull token", fix)
     except registry.RegistryError as error:
         fix = "wait, or switch registries: docs/book/08-registry-and-images.md#the-registry-is-lost"
@@ -44,7 +45,10 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
 
 
 def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
-    """Anyone with the push token can move a tag, so use tags only if the digests are lost."""
+    """Update `rebuild.digests` to the images that exist in the registry.
+
+    Anyone with the push token can move a tag, so tags are used only if the digests are lost.
+    """
     options = rebuild.options
     uses_tags = not (rebuild.stack.releases().current or options.build or options.new_keys)
     for name, source in rebuild.settings.builds.items():
@@ -64,7 +68,8 @@ def _check_checkouts(rebuild: Rebuild) -> Iterator[OpsError]:
         if builds.keys() & rebuild.to_build and _fails(*git, "cat-file", "-e", wanted.commit):
             yield OpsError(
                 f"commit {wanted.commit} must be built, but is not in {wanted.checkout}",
-                f"fetch or clone it there, or: pulumi config set --path {wanted.setting} FOLDER",
+                "fetch or clone it there, or: "
+                + commands.pulumi(f"config set --path {wanted.setting} FOLDER"),
             )
 
 
@@ -79,7 +84,7 @@ def _check_builder(rebuild: Rebuild, reader: registry.Credentials) -> Iterator[O
     writer = replace(reader, token=settings.registry.token.get_secret_value())
     repository = f"{settings.image_prefix}-{rebuild.to_build[0]}".partition("/")[2]
     if registry.may(writer, repository, "write") is False:
-        fix = f"pulumi config set --secret --path {WRITING_TOKEN}"
+        fix = commands.pulumi(f"config set --secret --path {WRITING_TOKEN}")
         yield OpsError(f"{need}, but {reader.server} rejects the push token", fix)
 
 

@@ -1,4 +1,4 @@
-"""What a rebuild will do. Nothing here changes production or the operator's config file."""
+"""Plans a rebuild, and describes the plan for the operator to confirm."""
 
 from __future__ import annotations
 
@@ -42,7 +42,11 @@ class Options:
 
 @dataclass
 class Rebuild:
-    """`draft`: the stack with the settings to apply. The preflight fills in the later fields."""
+    """The plan of a rebuild.
+
+    `draft` is the stack with the settings to apply. The preflight checks fill in the fields from
+    `losses` onward.
+    """
 
     stack: Stack
     draft: Stack
@@ -52,7 +56,7 @@ class Rebuild:
     losses: Losses = field(default_factory=Losses)
     to_order: dict[str, Placement] = field(default_factory=dict)
     relocated: Sequence[str] = ()
-    """The nodes whose addresses are bound to a location that they leave."""
+    """The nodes that will change location, and therefore need new IP addresses."""
     unready: Sequence[str] = ()
     """The nodes that are not Ready although their servers are running."""
     new_address: str = ""
@@ -64,7 +68,7 @@ class Rebuild:
     knows_own_address: bool = False
     reaches_cloudflare: bool = False
     project_is_empty: bool = False
-    """The token's project has no network of this cluster."""
+    """True if the Hetzner project does not contain this cluster's network."""
 
     @property
     def settings(self) -> Settings:
@@ -85,7 +89,11 @@ class Rebuild:
 
     @property
     def to_power_off_first(self) -> Collection[str]:
-        """New keys already separate the clusters. Then old nodes serve until the orders succeed."""
+        """The servers to power off before `pulumi up`.
+
+        New keys already isolate the old cluster from the new one. In that case, configured nodes
+        keep serving until the missing servers have been created.
+        """
         if self.replaces_keys and self.to_order:
             return {*self.to_reinstall} - {node.name for node in self.settings.cluster.nodes}
         return self.to_reinstall

@@ -54,7 +54,10 @@ def run(rebuild: Rebuild) -> list[Result]:
 
 
 def _blocks(rebuild: Rebuild, check: str, problem: OpsError | None) -> bool:
-    """Replacing one node risks nothing, so an unreachable dependency does not prevent trying."""
+    """Return True if this problem prevents the rebuild.
+
+    Replacing one node risks nothing, so some unreachable dependencies do not prevent trying.
+    """
     if isinstance(problem, UnreachableError) and check in ("Cloudflare", "downloads", "images"):
         is_a_drill = rebuild.options.dry_run and not rebuild.to_order
         return bool(rebuild.to_reinstall or rebuild.relocated) or is_a_drill
@@ -77,7 +80,7 @@ def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
     history = rebuild.stack.releases()
     if rebuild.project_is_empty and rebuild.stack.outputs():
         yield Danger(
-            "the project has nothing of this cluster. If honeydue:hcloudToken is for the wrong "
+            "this cluster was not found at Hetzner. If honeydue:hcloudToken is for the wrong "
             "project, a second cluster will use your database"
         )
     resumed = [one for one in history.unfinished[-1:] if one.action == "rebuild"]
@@ -188,7 +191,7 @@ def _apply_choice(rebuild: Rebuild) -> None:
 
 
 def _choose_another(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> None:
-    """Only the operator chooses: at a prompt, or with an option. Raises OpsError otherwise."""
+    """Prompt for an alternative server type or location. Raises OpsError if none is chosen."""
     options = rebuild.options
     what = f"{wanted} is unavailable"
     if offers and sys.stdin.isatty() and not (options.yes or options.dry_run):

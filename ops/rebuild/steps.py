@@ -17,6 +17,7 @@ from typing import Final
 
 from pulumi.automation.events import EngineEvent
 
+from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.state import ROOT
 from honeydue.clients.waiting import wait_until
@@ -119,11 +120,11 @@ def _confirm(plan: Rebuild) -> bool:
     return input("To continue, type the stack's name: ").strip() == stack.name
 
 
-# Users come first
+# Limiting the outage
 
 
 def _protect_users_meanwhile(plan: Rebuild) -> None:
-    """Do what helps users even though the rebuild is blocked."""
+    """Offer to take dead nodes out of DNS and the cluster, even though the rebuild is blocked."""
     options = plan.options
     if options.dry_run or not plan.dead_nodes or not (options.yes or sys.stdin.isatty()):
         return
@@ -216,7 +217,10 @@ def _power_on(stack: Stack, names: Sequence[str]) -> None:
 
 
 def _forget_what_is_replaced(plan: Rebuild) -> None:
-    """Edit the state first. After an interruption, nothing then uses the old cluster again."""
+    """Remove the resources that will be replaced from the state.
+
+    This happens first, so that nothing uses the old cluster after an interruption.
+    """
     state = plan.stack.backend.export()
     forget(state, names=_old_addresses(plan))
     if plan.to_build:  # Their outputs hold the lost digests.
@@ -236,7 +240,10 @@ def _old_addresses(plan: Rebuild) -> list[str]:
 
 
 def _release_addresses(plan: Rebuild) -> None:
-    """A primary IP cannot change its location, and its successor needs its name."""
+    """Delete the primary IPs of relocated nodes.
+
+    A primary IP cannot change location, and its replacement needs the same name.
+    """
     hetzner = plan.stack.settings.hetzner()
     for name in _old_addresses(plan):
         if not (address := hetzner.primary_ip(name)):
@@ -276,13 +283,13 @@ def _apply(plan: Rebuild) -> None:
     _require_healthy(plan)
     clock.say_once("production is serving again", "green")
     if plan.replaces_keys or plan.relocated:
-        say("Your kubeconfig has changed. To get it: make kubeconfig")
+        say(f"Your kubeconfig has changed. To get it: {commands.make('kubeconfig')}")
     if plan.to_order and (plan.options.server_type or plan.options.location):
         say(f"Your choice of servers was written to {plan.stack.settings.file.name}. Commit it.")
 
 
 def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
-    """Return the fix. An order can fail although Hetzner lists the server as available."""
+    """Return advice for a failed update. Ordering a server can fail even if it is in stock."""
     hetzner = plan.stack.settings.hetzner()
     for name, placement in plan.to_order.items():
         with suppress(OpsError):
@@ -296,14 +303,16 @@ def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
             f"       If a setting is the cause, correct it, then: "
             + plan.command(new_keys=False, from_file=True)
         )
-    return error.fix or "ops status"
+    return error.fix or commands.ops("status")
 
 
 def _require_healthy(plan: Rebuild) -> None:
     responses = smoke_test.check_urls(plan.settings.services, timeout=_TIMEOUT_SECONDS)
     say(url_table(responses))
     problems = plan.stack.connect().join_problems(plan.stack.outputs()["nodes"])
-    fix = f"ops nodes replace {plan.unready[0]}" if problems and plan.unready else "ops status"
+    fix = commands.ops(
+        f"nodes replace {plan.unready[0]}" if problems and plan.unready else "status"
+    )
     problems += [f"{one.url}: {one.error}" for one in responses if one.error]
     if problems:
         raise OpsError("; ".join(problems), fix)

@@ -1,1 +1,1 @@
-"""The way of a release, for `deploy` and `rollback`: commit, plan, rollout, result."""
+"""The steps of `ops deploy` and `ops rollback`: choose a commit, preview, apply and report."""

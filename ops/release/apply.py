@@ -1,4 +1,4 @@
-"""The steps that `deploy` and `rollback` share. The program does the release itself."""
+"""Steps shared by `ops deploy` and `ops rollback`. The Pulumi program performs the rollout."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from enum import IntEnum
 
 from pulumi.automation.events import EngineEvent
 
+from honeydue import commands
 from honeydue.clients import traffic
 from honeydue.clients.log_lines import sanitize
 from honeydue.config import mode
@@ -26,13 +27,13 @@ from ops.vendors.state import pending_types
 
 
 class Outcome(IntEnum):
-    """The exit code."""
+    """The exit code of a deploy or a rollback."""
 
     DONE = 0
     UNCHANGED = 1
     ROLLED_BACK = 3
-    FAILED = 4  # and production may be broken
-    STILL_FAILING = 5  # done, but users get an error that they got before
+    FAILED = 4  # Production may be broken.
+    STILL_FAILING = 5  # Deployed, but a URL that was already failing still fails.
 
 
 def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
@@ -51,17 +52,17 @@ def decline(*, dry_run: bool) -> Outcome:
 
 @contextmanager
 def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
-    """Hold the lock. `seen`: the basis of the summary that the operator confirmed."""
+    """Hold the cluster lock. Raises OpsError if production has changed since it was `seen`."""
     with acquire_lock(stack, title):
         seen.require_unchanged(stack)
         pending = pending_types(stack.backend.state())
         if pending and not any(type_.startswith(VENDORS) for type_ in pending):
-            # The plugin takes over what they have left.
+            # Clear the pending operations. The provider will adopt any objects that they created.
             stack.backend.replace_state(stack.backend.export())
         try:
             yield
         except KeyboardInterrupt:
-            say("Interrupted. Rerun the command to resume, or: ops rollback")
+            say(f"Interrupted. Rerun the command to resume, or: {commands.ops('rollback')}")
             raise
 
 
@@ -76,15 +77,15 @@ def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) 
         elif (warning := _warning_in(event)) and warning not in shown:
             clock.say_once(sanitize(warning), "yellow")
 
-    with waiting("Pulumi compares the settings with its state") as describe:
+    with waiting("Comparing the settings with the Pulumi state") as describe:
         stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
 
 
 def progress_in(event: EngineEvent) -> str:
-    """Return the line with which this event says what the program is doing, or ""."""
+    """Return the progress message for this engine event, or "" if it has none."""
     step = event.resource_pre_event.metadata if event.resource_pre_event else None
     if step and "Command::release" in step.urn and step.op.value.startswith("create"):
-        return "" if mode.is_rollback() else "the images are built, unless the registry has them"
+        return "" if mode.is_rollback() else "building any images that are not in the registry"
     diagnostic = event.diagnostic_event
     if diagnostic and diagnostic.severity == "info" and diagnostic.ephemeral and not diagnostic.urn:
         return sanitize(without_marks(diagnostic.message))
@@ -99,7 +100,7 @@ def _warning_in(event: EngineEvent) -> str:
 
 
 def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> Outcome:
-    """Print what runs now, and what users have noticed."""
+    """Print the deployed revision and any errors that users saw. Return the final outcome."""
     history = stack.releases()
     line = f"Production runs {history.deployed}"
     line += "." if outcome == Outcome.DONE else ", the same release as before."
@@ -111,14 +112,14 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
         if counts.errors:
             line += f" Since the first change, users got {counts}."
     if failing := _failing_urls(stack, before, history):
-        line += f" {failing[0]} does not work. Next: ops status"
+        line += f" {failing[0]} is failing. Next: {commands.ops('status')}"
         outcome = Outcome.STILL_FAILING if outcome == Outcome.DONE else Outcome.FAILED
     say(f"\n{line}", "green" if outcome == Outcome.DONE else "yellow")
     return outcome
 
 
 def _failing_urls(stack: Stack, before: History, after: History) -> Sequence[str]:
-    """Take them from the new revision. A run that changed nothing has none, so check again."""
+    """Return the new revision's failing URLs. If the run added no revision, check the URLs now."""
     if after.next_number != before.next_number:
         return after.revisions[-1].failing_urls
     return [one.url for one in smoke_test.check_urls(stack.services_of(after)) if one.error]

@@ -1,4 +1,4 @@
-"""Which commit a deploy writes into the settings."""
+"""Chooses the commits that a deploy writes to the settings."""
 
 from __future__ import annotations
 
@@ -14,19 +14,23 @@ from ops.terminal import say
 
 
 def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, str]:
-    """Return setting → commit, for the repository of `service` or else the application's.
+    """Return the commits to deploy, keyed by the path of their setting.
 
-    Without `wanted`, that is the checked-out commit. So it is for a new row that has none yet.
+    `wanted` is a commit in the repository of `service`, or of the application if `service` is
+    empty. It defaults to HEAD. A new service that has no commit yet also gets its repository's
+    HEAD.
     """
     config = stack.settings.written()
-    table = stack.settings.services
-    if service and service not in table:
-        raise OpsError(f"{SERVICES} has no row {service}", f"take one of {', '.join(table)}")
-    repository = table[service].repository if service else ""
-    rows = services.built(table)
-    own = [Checkout(stack.folder, config, row) for row in rows if row.repository == repository]
+    declared = stack.settings.services
+    if service and service not in declared:
+        raise OpsError(
+            f"{SERVICES} has no service {service}", f"choose one of {', '.join(declared)}"
+        )
+    repository = declared[service].repository if service else ""
+    built = services.built(declared)
+    own = [Checkout(stack.folder, config, one) for one in built if one.repository == repository]
     commits = _chosen_commits(own, wanted)
-    for checkout in (Checkout(stack.folder, config, row) for row in rows):
+    for checkout in (Checkout(stack.folder, config, one) for one in built):
         if checkout.commit_setting not in commits and not value(config, checkout.commit_setting):
             commits[checkout.commit_setting] = checkout.short("HEAD")
     return commits
@@ -34,8 +38,8 @@ def choose_commits(stack: Stack, service: str, wanted: str | None) -> dict[str, 
 
 def _chosen_commits(checkouts: Sequence[Checkout], wanted: str | None) -> dict[str, str]:
     if wanted and not checkouts:
-        what = f"there is nothing to build from {wanted}: no such row has a build"
-        raise OpsError(what, "run the same without a commit, or name a row with --service")
+        what = f"there is nothing to build from {wanted}: no service is built from that repository"
+        raise OpsError(what, "rerun without a commit, or specify a service with --service")
     commits = {checkout.commit_setting: checkout.short(wanted or "HEAD") for checkout in checkouts}
     if checkouts and not wanted:
         for warning in build.left_out(str(checkouts[0].folder)):

@@ -1,4 +1,4 @@
-"""Pulumi's preview of a deploy, in a few lines."""
+"""Prints a condensed Pulumi preview of a deploy."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def show_preview(draft: Stack) -> list[Step]:
         if diagnostic and diagnostic.severity == "info" and not diagnostic.urn:
             say(indent(without_marks(diagnostic.message), "  "))
 
-    with waiting("Pulumi makes its preview"):
+    with waiting("Running `pulumi preview`"):
         planned = draft.engine.preview(quiet=True, on_event=show)
     steps = [step for step in planned if step.op.value in _OPERATIONS]
     _show_counts([step for step in steps if step.type.startswith((*VENDORS, "kubernetes:"))])
@@ -46,14 +46,17 @@ def _show_counts(steps: Sequence[Step]) -> None:
 
 
 def losses(steps: Sequence[Step]) -> list[Danger]:
-    """Name the servers, addresses and keys that would go. The summary names the hosts."""
+    """Return a danger for each cloud resource or key that will be deleted or replaced.
+
+    Deleted DNS records are omitted, because `dangers` already reports removed hosts.
+    """
     return [
         Danger(f"{_kind(step)} {step.urn.rpartition('::')[2]} will be deleted or replaced")
         for step in steps
         if step.op.value in ("delete", "replace")
         and step.type.startswith(_IRREPLACEABLE)
         and (_kind(step), step.op.value) != ("DnsRecord", "delete")
-        and "Kubeconfigs$" not in step.urn  # a person's key, which the settings renew
+        and "Kubeconfigs$" not in step.urn  # Personal keys are rotated through the settings.
     ]
 
 

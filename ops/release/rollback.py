@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
+from honeydue import commands
 from honeydue.config import mode
 from honeydue.errors import OpsError
 from honeydue.release.dangers import dangers
@@ -28,7 +29,7 @@ def plan_for(stack: Stack, live: Live, target: Revision, *, code_only: bool = Fa
 
 
 def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
-    """Run the program with the target's settings. A lost server must not prevent that."""
+    """Apply the target's settings. Exclude Hetzner, so that a lost server cannot block this."""
     assert plan.rollback_to
     options = {
         mode.COMMAND: str(plan.command),
@@ -42,12 +43,16 @@ def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
 
 def both_options(stack: Stack, live: Live, target: Revision) -> str:
     """Return the two commands that the operator can choose from when a rollback is dangerous."""
-    whole = f"to roll back the settings too: ops rollback {target.number} --allow-danger"
+    command = commands.ops(f"rollback {target.number} --allow-danger")
+    whole = f"to roll back the settings too: {command}"
     return f"{code_only_option(stack, live, target)}\n       {whole}"
 
 
 def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
-    """Offer the target's images, or if they are already running, the ones before them."""
+    """Return advice for a `--code-only` rollback.
+
+    It suggests the target's images, or earlier ones if those are already running.
+    """
     for revision in reversed(live.history.targets):
         is_earlier = revision.number < target.number and revision.status != "rolled-back"
         if revision != target and not is_earlier:
@@ -56,8 +61,9 @@ def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
             plan = plan_for(stack, live, revision, code_only=True)
             if plan.release.images != live.history.live[-1].images:
                 consent = " --allow-danger" if dangers(plan) else ""
-                command = f"ops rollback {revision.number} --code-only{consent}"
+                command = commands.ops(f"rollback {revision.number} --code-only{consent}")
                 return f"to keep the live settings, with the images of {revision}: {command}"
             if live.history.unfinished:  # Only its settings can be the cause of the failure.
                 break
-    return "to keep the live settings, correct the faulty one in your file, then: pulumi up"
+    up = commands.pulumi("up")
+    return f"to keep the live settings, correct the faulty one in your file, then: {up}"

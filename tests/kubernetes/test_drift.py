@@ -153,7 +153,7 @@ def test_objects_left_by_a_killed_release_are_deleted(production: Production) ->
     new["inputs"]["metadata"]["name"] = "new-row"
     production.apply(new)
     assert [str(difference) for difference in production.drifts()] == [
-        "an unfinished run has left it over"
+        "an unfinished run left it behind"
     ]
     production.restore()
     assert production.cluster.find(Service, "new-row") is None

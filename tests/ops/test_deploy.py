@@ -213,7 +213,7 @@ def test_an_older_settings_file_as_in_a_second_clone(stack: FakeStack, capsys: O
     stack.edit({"database.backups": None, "environment.EMAIL_PORT": "2525"})
     assert rollback(stack, yes=True) == 0
     assert stack.running("database.backups")
-    (copy,) = re.findall("Your old version is (.*)", capsys.readouterr().out)
+    (copy,) = re.findall("The old file is saved as (.*)", capsys.readouterr().out)
     assert "2525" in Path(copy).read_text()
     assert "--allow-danger" in refusal(stack, deploy, "bbbbbbb")
 

@@ -58,7 +58,7 @@ def test_a_full_disk_leaves_the_settings_whole(tmp_path: Path) -> None:
     usual = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (len(text) + 5, usual[1]))
     try:
-        with pytest.raises(OpsError, match="is as before"):
+        with pytest.raises(OpsError, match="is unchanged"):
             stack.settings.set("honeydue:images", {"api": "sha256:0"})
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, usual)

@@ -25,7 +25,7 @@ SLIPS: Final = {
     # The door
     '"$python" -S -m ops status': "source .venv/bin/activate",
     "ops stauts": "Did you mean 'status'?",
-    "ops status --stack production": "run the same with --stack prod",
+    "ops status --stack production": "rerun with --stack prod",
     "ops repair --stack prd": "there is no stack prd",
     "ops rebuild --stack prod": "has no stack prod",
     "ops deploy --force": "No such option",
@@ -35,7 +35,7 @@ SLIPS: Final = {
     " ops releases": "Commit",
     "PULUMI_CONFIG_PASSPHRASE=old ops rollback": "unset PULUMI_CONFIG_PASSPHRASE",
     "PULUMI_BACKEND_URL= ops releases": "pulumi login",
-    "PULUMI_BACKEND_URL=file:///nowhere ops deploy": "backend does not answer",
+    "PULUMI_BACKEND_URL=file:///nowhere ops deploy": "backend is unreachable",
     f"echo '<<<<<<< HEAD' >> {STACK_FILE}; ops status": "is not valid YAML",
     # Another backend
     f"{ELSEWHERE}; ops rebuild --yes": "the backend that you are logged in to has no stack",
@@ -61,7 +61,7 @@ SLIPS: Final = {
     "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c ops deploy --dry-run": "1 Ruleset",
     # Commands
     "ops deploy 1234567": "has no commit 1234567",
-    "with app.path ../nowhere; ops deploy": "is no git checkout",
+    "with app.path ../nowhere; ops deploy": "is not a git checkout",
     "with environment.EMAIL_PORT 2525; ops deploy": "there is no terminal to ask on",
     "ops rollback 1234567": "1234567 is not one of the last 30 successful releases",
     "ops nodes replace honeydue2": "take one of honeydue-1",

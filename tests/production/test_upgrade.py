@@ -68,7 +68,7 @@ def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
         pull(operator.checkout)
         operator.edit("honeydue:preset", lambda _: "honeydue")
         said(operator, *OPS, "status")
-        assert "record what runs: pulumi up" in said(operator, *DEPLOY, code=1)
+        assert "record the running release: pulumi up" in said(operator, *DEPLOY, code=1)
         with away(operator, "Docker") as shell, User(operator).requesting_continuously() as answers:
             operator.up(**shell, HONEYDUE_NO_MIGRATION="1")
         assert {status for _, status in answers} == {200}

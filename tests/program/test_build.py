@@ -392,7 +392,7 @@ def test_no_setting_is_blamed_for_the_words_of_another_program(
     workspace: Workspace, program: str, says: str
 ) -> None:
     workspace.fails = {program: (1, says)}
-    assert workspace.run().stderr.endswith("failed\n  fix: read what it says above\n")
+    assert workspace.run().stderr.endswith("failed\n  fix: see the output above\n")
 
 
 def test_a_wrong_commit_and_a_wrong_checkout_are_named(workspace: Workspace) -> None:
@@ -405,7 +405,7 @@ def test_a_wrong_commit_and_a_wrong_checkout_are_named(workspace: Workspace) -> 
 def test_a_registry_that_does_not_answer_is_no_reason_to_build(workspace: Workspace) -> None:
     workspace.environment["HONEYDUE_REGISTRY"] = "http://127.0.0.1:9"
     done = workspace.run("", *["sha256:" + "0" * 64] * 3)
-    assert "gitea.treytartt.com does not answer" in done.stderr, "the nodes may have the images"
+    assert "gitea.treytartt.com is unreachable" in done.stderr, "the nodes may have the images"
     assert json.loads(done.stdout)["built"] == 0
     assert workspace.calls == []
 

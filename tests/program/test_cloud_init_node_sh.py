@@ -181,7 +181,7 @@ def test_k3s_is_installed_once_and_only_with_the_right_checksum(machine: Machine
     machine.answer(address, b"evil")
     result = machine.run("install", K3S_SHA256=SHA256)
     assert result.returncode == 1
-    assert f"K3s's binary has another sha256 than {SHA256}: not installed" in result.stderr
+    assert f"the K3s binary does not match sha256 {SHA256}: not installed" in result.stderr
     installed = machine.root / "usr/local/bin/k3s"
     assert not installed.exists()
     machine.answer(address, BINARY)
@@ -198,14 +198,14 @@ def test_k3s_is_installed_once_and_only_with_the_right_checksum(machine: Machine
 def founder(machine: Machine) -> None:
     """As systemd leaves it when K3s was ready once."""
     node_env = machine.root / "etc/honeydue/node.env"
-    command = cloud_init.FOUNDED.removeprefix("ExecStartPost=-")
+    command = cloud_init.BOOTSTRAPPED.removeprefix("ExecStartPost=-")
     subprocess.run([*command.split()[:-1], node_env], check=True)
 
 
 def test_the_first_node_of_a_new_cluster_founds_it_unless_somebody_answers(
     machine: Machine,
 ) -> None:
-    assert "founding it" in machine.must("join", number=1)
+    assert "bootstrapping it" in machine.must("join", number=1)
     assert machine.joined == ""
     machine.answer("10.10.1.12/ping", "pong")
     machine.must("join", number=1)

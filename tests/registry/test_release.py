@@ -98,5 +98,5 @@ def test_a_release_stops_when_somebody_else_pushes_under_its_tag(
     trivy = workspace.folder / "bin/trivy"
     tag = workspace.folder / f"registry/honeydue-admin/{workspace.release}"
     trivy.write_text(f"#!/bin/sh\nprintf sha256:another >{tag}\n")
-    with pytest.raises(automation.CommandError, match="the registry now has sha256:another there"):
+    with pytest.raises(automation.CommandError, match="but now points to sha256:another:"):
         stack.up()
