@@ -43,7 +43,7 @@ from honeydue.clients.tools import install
 from honeydue.config.base import INHERITED
 from honeydue.config.mode import is_rebuild, is_rollback
 from honeydue.config.timeouts import OPTIONAL_SECONDS
-from honeydue.errors import OpsError
+from honeydue.errors import FIX, OpsError
 
 BUILDER: Final = "honeydue-builder"
 VULNERABLE: Final = 3  # trivy's exit code when it finds something; 1 means that it could not scan
@@ -167,7 +167,7 @@ class BuildError(Exception):
 
     def __init__(self, cause: str, fix: str, output: str = "", *, tool: str = "") -> None:
         lines = [line for line in output.splitlines() if line.strip()][-40:]
-        super().__init__("\n".join([*lines, f"error: {cause}", f"  fix: {fix}"]))
+        super().__init__("\n".join([*lines, f"error: {cause}{FIX}{fix}"]))
         self.output = output
         self.tool = tool
         """The tool that failed. Empty once the cause has been identified."""

@@ -30,6 +30,7 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.images import Digests
 from honeydue.config.services import Build
 from honeydue.config.settings import Settings
+from honeydue.errors import OpsError
 from honeydue.images import build
 
 # The socket paths that Pulumi's Docker provider tries.
@@ -107,10 +108,10 @@ class Images(pulumi.ComponentResource):
                 tag = f"{name}:{builds[service].commit}"
                 served = await peek(docker.get_registry_image_output(name=tag).sha256_digest)
                 if served != digest:
-                    raise pulumi.RunError(
+                    raise OpsError(
                         f"{tag} was pushed as {digest}, but now points to {served}: "
-                        "somebody else pushes to this repository\n  fix: rotate the tokens "
-                        "that have write access to the registry, then rerun the command"
+                        "somebody else pushes to this repository",
+                        "rotate the tokens that can push to the registry, then rerun the command",
                     )
         return images
 

@@ -131,7 +131,7 @@ def announce(plan: Plan) -> None:
         for one in alerts.undecided(plan.settings.config):
             pulumi.log.warn(f"{one.about} are {one.symptom}: {one.cause}\n  fix: {one.fix}")
     pulumi.log.info(render(lines))
-    for danger in dangers(plan):
+    for danger in () if mode.is_set(mode.DANGERS_SHOWN) else dangers(plan):
         pulumi.log.warn(f"DANGER: {danger.text}\n  {danger.alternative}".strip())
     for drifted in () if plan.reverts_drift else plan.drifts:
         is_frozen = drifted.kind in drift.WORKLOADS or not drifted.live

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from dataclasses import replace
+from enum import StrEnum
 from typing import Any, Final
 
 from honeydue.config import changes, messages, order, services
@@ -29,13 +30,22 @@ _SECRET_SETTINGS: Final = (
 )
 
 
+class Label(StrEnum):
+    """The labels by which other modules select lines of the summary."""
+
+    RELEASE = "release"
+    EGRESS = "egress"
+    MIGRATION = "migration"
+    VERIFY = "verify"
+
+
 def summarize(plan: Plan) -> list[Line]:
     """List every change, compared with the deployed release and with later unfinished ones."""
     lines = []
     if not plan.history.current:
-        lines.append(("release", f"{plan.release.commit or 'this'} will be the first release"))
+        lines.append((Label.RELEASE, f"{plan.release.commit or 'this'} will be the first release"))
     elif not plan.deploys:
-        lines.append(("release", "unchanged"))
+        lines.append((Label.RELEASE, "unchanged"))
     lines += [*describe_changes(plan.changes), *_steps(plan), *_verification(plan), *_redis(plan)]
     if plan.rollback_to:
         lines += _rollback(plan, plan.rollback_to)
@@ -86,7 +96,7 @@ def _steps(plan: Plan) -> Iterator[Line]:
     for name, ports in plan.release.egress.items():
         if ports != before.get(name):
             yield (
-                "egress",
+                Label.EGRESS,
                 f"{name} may use only these outbound ports: {', '.join(map(str, ports))}",
             )
     if plan.takes_a_backup:
@@ -108,7 +118,7 @@ def _migrations(plan: Plan) -> Iterator[Line]:
         when = f", after the rollout of {earlier}" if earlier else ""
         is_certain = job in replace(plan, built=same_images | plan.release.digests).migrations
         condition = "" if is_certain else " if the build changes its image"
-        yield "migration", f"preDeploy of {job.service_name} will run{condition}{when}"
+        yield Label.MIGRATION, f"preDeploy of {job.service_name} will run{condition}{when}"
 
 
 def _verification(plan: Plan) -> Iterator[Line]:
@@ -116,11 +126,11 @@ def _verification(plan: Plan) -> Iterator[Line]:
         canary = (
             f", starting with a canary of {plan.canary}" if plan.canary in plan.restarts else ""
         )
-        yield "verify", f"new pods will be observed for {plan.verify_seconds} s{canary}"
+        yield Label.VERIFY, f"new pods will be observed for {plan.verify_seconds} s{canary}"
     elif plan.affects_the_schema and plan.verify_seconds:
-        yield "verify", f"errors will be observed for {plan.verify_seconds} s"
+        yield Label.VERIFY, f"errors will be observed for {plan.verify_seconds} s"
     elif plan.restarts:
-        yield "verify", "skipped"
+        yield Label.VERIFY, "skipped"
 
 
 def _drift(plan: Plan) -> Iterator[Line]:
@@ -148,4 +158,4 @@ def _rollback(plan: Plan, target: Revision) -> Iterator[Line]:
         if revision.migrations:
             backup = f"Backup {revision.backup}" if revision.backup else "No backup"
             text = f"{revision} ran a migration, which will not be reverted. {backup} preceded it"
-            yield "migration", text
+            yield Label.MIGRATION, text

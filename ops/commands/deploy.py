@@ -14,7 +14,7 @@ from honeydue.errors import OpsError
 from honeydue.release.dangers import dangers
 from honeydue.release.history import History
 from honeydue.release.rollback import failed_rollback, recovery
-from honeydue.release.summary import summarize
+from honeydue.release.summary import Label, summarize
 from ops.cluster.consent import Live, require_consent, show_dangers, ways_to_proceed
 from ops.command import AllowDanger, BreakLock, Commands, DryRun, NoVerify, StackOption, Yes
 from ops.pulumi.engine import variables
@@ -135,7 +135,7 @@ def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
         raise OpsError(what, both_options(stack, live, target))
     clock.say_once(f"rolling back to {target}")
     for label, text in summarize(plan):
-        if label == "migration":
+        if label is Label.MIGRATION:
             clock.say_once(text)
     clock.forget()
     try:

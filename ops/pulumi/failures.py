@@ -48,9 +48,13 @@ class UpdateError(OpsError):
     """
 
     def __init__(self, errors: list[tuple[str, str]]) -> None:
-        what, _, fix = errors[0][1].partition("\n  fix: ")
-        super().__init__(what, fix)
-        self.urn = errors[0][0]
+        self.urn, message = errors[0]
+        super().__init__(*OpsError.split(message))
+
+    @property
+    def has_specific_fix(self) -> bool:
+        """False if there is no fix, or if it is only the general diagnostic command."""
+        return self.fix not in ("", commands.ops("status"))
 
 
 @contextmanager

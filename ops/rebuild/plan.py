@@ -16,7 +16,7 @@ from honeydue.release.history import History
 from honeydue.release.plan import Plan
 from honeydue.release.release import Release
 from honeydue.release.rollback import with_people
-from honeydue.release.summary import Line, describe_changes, summarize
+from honeydue.release.summary import Label, Line, describe_changes, summarize
 from ops.cluster.consent import Live
 from ops.cluster.losses import Losses
 from ops.pulumi.stack import Stack
@@ -200,8 +200,9 @@ def _release(rebuild: Rebuild, live: Live) -> Iterator[Line]:
     file = rebuild.stack.settings.file.name
     source = f"from {file}" if rebuild.uses_the_file else "as deployed"
     reason = "" if live.history.current else ", because the state has no deployed release"
-    yield "release", f"{plan.release.commit} {source}{reason}".strip()
-    yield from (line for line in summarize(plan) if line[0] not in ("release", "egress", "verify"))
+    yield Label.RELEASE, f"{plan.release.commit} {source}{reason}".strip()
+    omitted = (Label.RELEASE, Label.EGRESS, Label.VERIFY)
+    yield from (line for line in summarize(plan) if line[0] not in omitted)
     with suppress(OpsError):
         written = sides.release_of(rebuild.stack.settings.decrypted())
         restored = sides.release_of(rebuild.draft.settings.decrypted())

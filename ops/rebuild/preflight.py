@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
+from honeydue import commands
 from honeydue.clients.hetzner import CONSOLE
 from honeydue.clients.objects import filled
 from honeydue.config import changes
@@ -25,6 +26,8 @@ from ops.rebuild import images
 from ops.rebuild.plan import Rebuild, release_to_restore
 from ops.terminal import aligned, ask, paint
 from ops.vendors import firewall, k3s, tokens
+
+Check = Callable[[Rebuild], Iterable[OpsError] | None]
 
 
 @dataclass(frozen=True)
@@ -50,21 +53,23 @@ def run(rebuild: Rebuild) -> list[Result]:
         except OpsError as error:
             problems.append(error)
         results += [Result(name, problem) for problem in problems] or [Result(name)]
-    return [replace(one, blocks=_blocks(rebuild, one.check, one.problem)) for one in results]
+    return [
+        replace(one, blocks=_blocks(rebuild, _CHECKS[one.check], one.problem)) for one in results
+    ]
 
 
-def _blocks(rebuild: Rebuild, check: str, problem: OpsError | None) -> bool:
+def _blocks(rebuild: Rebuild, check: Check, problem: OpsError | None) -> bool:
     """Return True if this problem prevents the rebuild.
 
     Replacing one node risks nothing, so some unreachable dependencies do not prevent trying.
     """
-    if isinstance(problem, UnreachableError) and check in ("Cloudflare", "downloads", "images"):
+    if isinstance(problem, UnreachableError) and check in (_cloudflare, _downloads, images.check):
         is_a_drill = rebuild.options.dry_run and not rebuild.to_order
         return bool(rebuild.to_reinstall or rebuild.relocated) or is_a_drill
     return not isinstance(problem, _Advisory | None)
 
 
-def render(rebuild: Rebuild, results: Sequence[Result]) -> Iterator[str]:
+def render(results: Sequence[Result]) -> Iterator[str]:
     for result in results:
         if not result.problem:
             yield f"{result.check:<11}ok"
@@ -138,7 +143,7 @@ def check_cluster(rebuild: Rebuild) -> None:
         if losses.off:
             return
         if not rebuild.knows_own_address:
-            fix = f"if this machine has a new address: {firewall.ALLOW_IP} ADDRESS"
+            fix = f"if this machine has a new address: {commands.ops('allow-ip ADDRESS')}"
             raise OpsError(error.what, fix) from None
         raise OpsError(
             error.what,
@@ -238,7 +243,7 @@ def validate_options(rebuild: Rebuild) -> None:
         raise OpsError("--server-type must be an x86 type with at least 4 GB of memory", fix)
 
 
-_CHECKS: Final[Mapping[str, Callable[[Rebuild], Iterable[OpsError] | None]]] = {
+_CHECKS: Final[Mapping[str, Check]] = {
     "Hetzner": _hetzner,
     "Cloudflare": _cloudflare,
     "address": _address,

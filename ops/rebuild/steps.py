@@ -86,7 +86,7 @@ def _check_and_show(plan: Rebuild) -> list[str]:
     if not results[0].blocks:  # Without Hetzner, it is unknown what is lost.
         say(indent(render([*describe(plan, live)]), "  "))
     say("\npreflight", "bold")
-    say(indent("\n".join(preflight.render(plan, results)), "  ") + "\n")
+    say(indent("\n".join(preflight.render(results)), "  ") + "\n")
     return [*dict.fromkeys(result.check for result in results if result.blocks)]
 
 
@@ -296,7 +296,7 @@ def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
             if error.urn.endswith(f"Server::{name}") and not hetzner.server(name):
                 offers = stock.alternatives(placement, hetzner.server_types())
                 return preflight.other_servers(plan, placement, offers)
-    if error.fix in ("", "ops status") and not plan.stack.outputs():
+    if not error.has_specific_fix and not plan.stack.outputs():
         # The keys are already replaced, and `ops status` would only advise another rebuild.
         return (
             f"to retry: {plan.command(new_keys=False)}\n"

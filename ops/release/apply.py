@@ -19,6 +19,7 @@ from honeydue.release import smoke_test
 from honeydue.release.history import History
 from ops.cluster.consent import Live
 from ops.cluster.lock import acquire_lock, break_cluster_lock, break_pulumi_lock
+from ops.pulumi.engine import variables
 from ops.pulumi.failures import without_marks
 from ops.pulumi.stack import Stack
 from ops.terminal import Clock, say, waiting
@@ -77,7 +78,10 @@ def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) 
         elif (warning := _warning_in(event)) and warning not in shown:
             clock.say_once(sanitize(warning), "yellow")
 
-    with waiting("Comparing the settings with the Pulumi state") as describe:
+    with (
+        waiting("Comparing the settings with the Pulumi state") as describe,
+        variables(**{mode.DANGERS_SHOWN: "1"}),
+    ):
         stack.engine.up(message=title, exclude=exclude, on_event=show, quiet=True)
 
 
@@ -94,7 +98,7 @@ def progress_in(event: EngineEvent) -> str:
 
 def _warning_in(event: EngineEvent) -> str:
     diagnostic = event.diagnostic_event
-    if not diagnostic or diagnostic.severity != "warning" or "DANGER" in diagnostic.message:
+    if not diagnostic or diagnostic.severity != "warning":
         return ""
     return without_marks(diagnostic.message)
 

@@ -11,7 +11,6 @@ import pytest
 
 from honeydue.errors import OpsError
 from ops import cli, command
-from ops.pulumi.stack import Stack
 from tests.ops.production import Production
 
 
@@ -78,8 +77,3 @@ def test_after_make_down_each_command_says_make_rehearse(
     monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1,ca.pem")
     assert cli.main([name, *(["api", "--", "true"] if name == "run" else [])]) == 1
     assert "fix: make rehearse" in capsys.readouterr().err
-
-
-def test_a_fix_can_be_pasted_in_the_folder_of_the_application(tmp_path: Path) -> None:
-    fix = Stack("prod", tmp_path / "a b").addressed("pulumi config set x y, then: `pulumi up`")
-    assert fix == f"pulumi -C '{tmp_path}/a b' config set x y, then: `pulumi up`"

@@ -399,7 +399,7 @@ def test_a_wrong_commit_and_a_wrong_checkout_are_named(workspace: Workspace) -> 
     for commit in ("1234567", "1" * 40):
         assert f"does not have the commit {commit}" in workspace.run(commit).stderr
     shutil.rmtree(workspace.app)
-    assert "error: honeydue:app.path names" in workspace.run().stderr
+    assert "error: honeydue:app.path points to" in workspace.run().stderr
 
 
 def test_a_registry_that_does_not_answer_is_no_reason_to_build(workspace: Workspace) -> None:

@@ -8,10 +8,11 @@ from typing import Any, Final
 
 import pytest
 
-from honeydue.config import messages, sides
+from honeydue.config import messages, mode, sides
 from honeydue.config.settings import Settings
 from honeydue.errors import OpsError
 from honeydue.health import Counts
+from honeydue.release.begin import announce
 from honeydue.release.dangers import dangers
 from honeydue.release.drift import Drift
 from honeydue.release.history import KEPT
@@ -388,3 +389,19 @@ def test_the_advice_follows_the_last_rollback_and_repeats_none_that_failed() -> 
         production = production.run(production.plan_rollback(target), "fails")
     assert production.plan_rollback().release.commit == "aaaaaaa"
     assert not re.search("ops rollback|EMAIL_HOST", recovery(production.history))
+
+
+@pytest.mark.parametrize(("shown", "count"), [("", 1), ("1", 0)])
+def test_the_program_warns_of_a_danger_unless_ops_prints_it(
+    shown: str, count: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bad = {"release": "badbad0"}
+    production = after({}, bad)
+    plan = production.run(production.plan_rollback()).plan(edited(FIRST, bad))
+    warnings: list[str] = []
+    monkeypatch.setattr("pulumi.runtime.is_dry_run", lambda: False)
+    monkeypatch.setattr("pulumi.log.info", print)
+    monkeypatch.setattr("pulumi.log.warn", warnings.append)
+    monkeypatch.setenv(mode.DANGERS_SHOWN, shown)
+    announce(plan)
+    assert sum(texts(plan)[0] in warning for warning in warnings) == count

@@ -1,0 +1,37 @@
+"""Suggested commands work when pasted, and survive being passed through Pulumi."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from honeydue import commands
+from honeydue.errors import OpsError
+from ops.pulumi.failures import UpdateError
+from ops.pulumi.stack import Stack
+
+
+def test_commands_specify_the_project_directory_when_run_elsewhere(tmp_path: Path) -> None:
+    with Stack("prod", tmp_path / "a b").in_advice():
+        assert commands.pulumi("config set x y") == f"pulumi -C '{tmp_path}/a b' config set x y"
+        assert commands.make("kubeconfig") == f"make -C '{tmp_path}/a b' kubeconfig"
+        assert commands.ops("status") == "ops status"
+
+
+def test_commands_specify_the_stack_if_the_operator_did() -> None:
+    with Stack("staging", Path.cwd(), named=True).in_advice():
+        assert commands.ops("status") == "PULUMI_STACK=staging ops status"
+        assert commands.pulumi("up") == "PULUMI_STACK=staging pulumi up"
+    assert commands.pulumi("up") == "pulumi up"
+
+
+@pytest.mark.parametrize(
+    ("command", "is_specific"), [("", False), ("status", False), ("rollback", True)]
+)
+def test_an_update_error_recovers_the_programs_fix(command: str, is_specific: bool) -> None:
+    with Stack("staging", Path.cwd(), named=True).in_advice():
+        raised = OpsError("api crashed\n  | panic", command and commands.ops(command))
+        error = UpdateError([("", str(raised))])
+        assert (error.what, error.fix) == (raised.what, raised.fix)
+        assert error.has_specific_fix == is_specific
