@@ -1,1 +1,1 @@
-"""The operator's commands: `ops`."""
+"""The `ops` command-line tool."""

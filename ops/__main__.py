@@ -1,4 +1,4 @@
-"""Starts `ops` and `python -m ops`. The commands are in `ops.cli`."""
+"""The entry point of `ops` and `python -m ops`. The commands are registered in `ops.cli`."""
 
 import atexit
 import gc
@@ -9,19 +9,19 @@ import sys
 
 
 def main() -> int:
-    # Settings files are UTF-8 on every machine, and Python takes the terminal's encoding for all
-    # files. It can be told only when it starts. Pulumi's own Python inherits it.
+    # Stack files are always UTF-8, but Python opens files with the locale's encoding. UTF-8 mode
+    # can only be enabled at startup, so re-execute. The Pulumi program inherits the mode.
     if locale.getpreferredencoding(do_setlocale=False).lower() != "utf-8":
         os.environ["PYTHONUTF8"] = "1"
         os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="replace")  # a terminal without "…" shows "?"
 
-    # Looking for unused objects among the providers' types takes a third of a second at the end.
+    # Skip garbage collection at exit, which takes 0.3 seconds with the provider SDKs loaded.
     atexit.register(gc.freeze)
 
-    # Pulumi's gRPC runs in this process. On a Mac it would write into the pipes of the programs
-    # that we start, or close them (grpc issues 19208 and 37642). It reads this when it is imported.
+    # Pulumi's gRPC runs in this process. On macOS its fork handlers write to or close the pipes of
+    # our subprocesses (grpc issues 19208 and 37642). gRPC reads this variable on import.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
 
     try:
@@ -30,7 +30,7 @@ def main() -> int:
         return cli.main(sys.argv[1:])
     except ModuleNotFoundError as error:
         sys.exit(
-            f"error: this Python lacks the package {error.name}\n"
+            f"error: the Python package {error.name} is not installed\n"
             "  fix: make setup && source .venv/bin/activate"
         )
 

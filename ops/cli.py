@@ -1,6 +1,6 @@
-"""The command `ops`. Each of its commands is a module of `ops.commands`.
+"""Defines the `ops` command line. Each subcommand is a module in `ops.commands`.
 
-A module is imported only when its command is typed, so that `ops --help` answers at once.
+Subcommands are imported lazily, to keep `ops --help` fast.
 """
 
 from __future__ import annotations
@@ -17,38 +17,39 @@ from typer.core import TyperGroup
 PROJECT: Final = Path(__file__).parents[1] / "pyproject.toml"
 HELP: Final = ("-h", "--help")
 COMMANDS: Final = {
-    "status": "Is production well? If not: the cause, and the line that fixes it.",
-    "logs": "Show the logs of a service, or follow them.",
-    "deploy": "Bring a commit and your settings to production.",
-    "rollback": "Go back to a recorded release.",
-    "releases": "List the releases: when, by whom, and what changed.",
-    "run": "Run a command once, with the image and the secrets of a service.",
-    "database": "Open psql; back up the users' data, test or restore a backup.",
-    "nodes": "Upgrade, replace or restart the servers, one by one.",
-    "repair": "Complete a command that was killed or has failed.",
-    "rebuild": "Bring production back after servers, keys or the state are lost.",
-    "allow-ip": "Let this machine's IP address through the firewall.",
-    "init": "Set production up, from nothing or from the cluster of today.",
+    "status": "Check the stack's health, and show the cause and fix of each problem.",
+    "logs": "Show or follow the logs of a service.",
+    "deploy": "Deploy a commit with the current settings.",
+    "rollback": "Roll back to an earlier release.",
+    "releases": "List the release history.",
+    "run": "Run a one-off command with a service's image and secrets.",
+    "database": "Open psql, or list, create, verify and restore database backups.",
+    "nodes": "List, upgrade, restart or replace nodes, one at a time.",
+    "repair": "Revert drift, and recover from an interrupted or failed command.",
+    "rebuild": "Restore the stack after losing servers, keys or the Pulumi state.",
+    "allow-ip": "Allow an IP address to reach the Kubernetes API server.",
+    "init": "Set up a new stack, from scratch or from an existing cluster.",
 }
 _MOVE: Final = "ops.moving.entry"
-_KNOW_THE_MOVE: Final[set[str]] = set()
-if (Path(__file__).parent / "moving/entry.py").exists():  # It may be deleted after the move.
-    COMMANDS["move"] = "Bring users here from the cluster that runs today, or back."
-    _KNOW_THE_MOVE.update(("init", "move", "repair", "status"))
+_MOVE_AWARE: Final[set[str]] = set()
+if (Path(__file__).parent / "moving/entry.py").exists():  # Optional once the move is complete.
+    COMMANDS["move"] = "Move traffic from an existing cluster to this stack, or back."
+    _MOVE_AWARE.update(("init", "move", "repair", "status"))
 EXIT_CODES: Final = """\b
 Exit codes:
-  0    done, or nothing to do
-  1    production is unchanged
-  2    wrong command line
-  3    failed, and the last good release runs again
-  4    failed, and production may be broken
-  5    done, but users get an error, as before
-  130  stopped by Ctrl-C"""
+  0    success, nothing to do, or a completed --dry-run; status: healthy
+  1    failed or declined without changing the deployment; status: unhealthy or unknown
+  2    invalid command-line usage
+  3    the deploy failed, and was rolled back
+  4    failed after changes began, so production may be broken
+  5    the deploy or rollback was applied, but a URL is still failing
+  130  interrupted by Ctrl-C, SIGTERM or SIGHUP
+  any  run and database psql pass on the exit code of the command in the pod"""
 
 
 def command(name: str) -> Any:
-    """Imports the command with this name."""
-    if name in _KNOW_THE_MOVE:
+    """Import and return the subcommand with this name."""
+    if name in _MOVE_AWARE:
         import_module(_MOVE).install()
     module = import_module(_MOVE if name == "move" else f"ops.commands.{name.replace('-', '_')}")
     loaded = typer.main.get_command(module.app)
@@ -62,7 +63,7 @@ class _LazyGroup(TyperGroup):
         if not name or not listed:
             return name, listed, rest
         loaded = command(name)
-        if not ctx.resilient_parsing:  # That is the shell's completion.
+        if not ctx.resilient_parsing:  # Skip this during shell completion.
             import_module("ops.command").prepare_this_process()
             ctx.with_resource(import_module("ops.terminal").showing_slow_requests())
             has_only_options = not rest or rest[0].startswith("-")
@@ -85,9 +86,9 @@ for _name, _summary in COMMANDS.items():
 @app.callback(invoke_without_command=True, subcommand_metavar="COMMAND [ARGS]...")
 def _ops(
     context: typer.Context,
-    version: Annotated[bool, typer.Option("--version", help="Show the version.")] = False,
+    version: Annotated[bool, typer.Option("--version", help="Show the version and exit.")] = False,
 ) -> None:
-    """Operate production, or the rehearsal. `ops COMMAND -h` shows the options of a command."""
+    """Deploy and operate a stack. Run `ops COMMAND -h` for the options of a command."""
     if version:
         print(tomllib.loads(PROJECT.read_text())["project"]["version"])
         raise typer.Exit
@@ -95,12 +96,12 @@ def _ops(
         print(context.get_help())
 
 
-def main(words: Sequence[str]) -> int:
-    """Runs one command, and returns its exit code."""
+def main(arguments: Sequence[str]) -> int:
+    """Run one command, and return its exit code."""
     try:
-        app(args=[*words], prog_name="ops")
-    except SystemExit as end:
-        return end.code if isinstance(end.code, int) else 1
+        app(args=[*arguments], prog_name="ops")
+    except SystemExit as system_exit:
+        return system_exit.code if isinstance(system_exit.code, int) else 1
     except (import_module("honeydue.errors").OpsError, OSError) as error:  # before a command runs
         import_module("ops.terminal").report(error)
         return 1

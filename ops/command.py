@@ -1,4 +1,4 @@
-"""What all commands share: their options, the checks before they begin, and their exit codes."""
+"""The options, preflight checks and exit code handling that all commands share."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from typing import Annotated, Any, TypeVar
 
 import typer
 
+from honeydue import commands
 from honeydue.clients.waiting import waiting_for
 from honeydue.cloudflare.credentials import OTHER_CREDENTIALS
 from honeydue.config import overrides
@@ -26,52 +27,57 @@ from ops.vendors import firewall
 
 
 def prepare_this_process() -> None:
-    """Sets the signal handlers and the environment that every command needs."""
-    for number in (signal.SIGTERM, signal.SIGHUP):  # a closed terminal ends a command in order, too
+    """Set the signal handlers and environment variables that every command needs."""
+    for number in (signal.SIGTERM, signal.SIGHUP):  # Clean up as for Ctrl-C.
         signal.signal(number, signal.default_int_handler)
     passphrase.find()
     for name in OTHER_CREDENTIALS:
         os.environ.pop(name, None)
 
 
-def _refuse_a_stopped_rehearsal() -> None:
-    """Its silence would look like the loss of a whole production."""
+def _require_running_rehearsal() -> None:
+    """Raise OpsError if the shell targets a stopped rehearsal, which would look like an outage."""
     if edge := os.environ.get("HONEYDUE_EDGE", "").partition(",")[0]:
         host, _, port = edge.rpartition(":")
         try:
             socket.create_connection((host, int(port)), timeout=5).close()
         except ConnectionRefusedError:
-            what = "this shell works on the rehearsal, which does not run"
-            raise OpsError(what, "make rehearse; for production, open a new shell") from None
+            what = "this shell targets the rehearsal (the local simulation), which is not running"
+            raise OpsError(
+                what, f"{commands.make('rehearse')}; to target production, open a new shell"
+            ) from None
 
 
 def check(stack: Stack) -> None:
-    """The stack's file, Pulumi, its backend, the stack in it, and the passphrase."""
+    """Check that the stack file, the Pulumi CLI, the backend and the passphrase are usable."""
     stack.settings.written()
-    # Each takes half a second, and most commands need both.
+    # Load both in parallel: each takes half a second, and most commands need both.
     with waiting_for("the state and the settings"), ThreadPoolExecutor() as pool:
         pool.submit(stack.backend.state)
         stack.settings.decrypted()
 
 
 def check_this_machine(stack: Stack) -> None:
-    """Checks the laptop without the backend, for a command that works while the backend is down."""
+    """Run `check`, but tolerate an unreachable state backend."""
     with suppress(UnreachableError):
         check(stack)
 
 
 def _require_firewall_access(stack: Stack) -> None:
-    """Offer to add a blocked address. `--yes` does not accept, because it may be a CI runner."""
+    """Offer to allow this machine's IP address if the firewall blocks it.
+
+    `--yes` does not accept the offer, because the machine may be a CI runner.
+    """
     if not stack.outputs() or stack.is_reachable():
         return
     if address := firewall.blocked_address(stack):
         what = f"the firewall does not allow this machine ({address}) to reach the API server"
         if not (sys.stdin.isatty() and confirmed(f"Note: {what}. Allow it?", yes=False)):
-            raise OpsError(what, firewall.ALLOW_IP)
+            raise OpsError(what, commands.ops("allow-ip"))
         firewall.allow(stack, address)
 
 
-# How the function of a command is registered
+# Command registration
 
 
 def _stack(name: str | Stack) -> Stack:
@@ -86,24 +92,38 @@ StackOption = Annotated[
         metavar="STACK",
         parser=_stack,
         default_factory=lambda: Stack.open(),  # noqa: PLW0108 - tests replace it
-        show_default="PULUMI_STACK, the selected one, or prod",
+        help="The Pulumi stack to operate on.",
+        show_default="PULUMI_STACK, the selected stack, or prod",
     ),
 ]
-"""The stack on which a command works."""
-DryRun = Annotated[bool, typer.Option("--dry-run", help="Show the changes, and stop.")]
-AllowDanger = Annotated[
-    bool, typer.Option("--allow-danger", help="Go on in spite of the lines marked DANGER.")
+DryRun = Annotated[
+    bool, typer.Option("--dry-run", help="Preview the changes without applying them.")
 ]
-NoVerify = Annotated[bool, typer.Option("--no-verify", help="Skip the canary and the observation.")]
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask.")]
+AllowDanger = Annotated[
+    bool, typer.Option("--allow-danger", help="Proceed even if the plan has changes marked DANGER.")
+]
+NoVerify = Annotated[
+    bool,
+    typer.Option(
+        "--no-verify", help="Skip the canary check and the observation period after the rollout."
+    ),
+]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 BreakLock = Annotated[
-    bool, typer.Option("--break-lock", help="The command that holds the lock was killed.")
+    bool,
+    typer.Option(
+        "--break-lock",
+        help="Remove another command's lock. Use only if that command is no longer running.",
+    ),
 ]
 Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class Commands(typer.Typer):
-    """The Typer application of one module. `first` runs before each of its commands."""
+    """The Typer application of one command module.
+
+    `first` is a preflight check that runs before each of its commands.
+    """
 
     def __init__(
         self, first: Callable[[Stack], None] | None = check, *, needs_cluster: bool = True
@@ -118,15 +138,18 @@ class Commands(typer.Typer):
 
     def _check(self, stack: Stack) -> None:
         overrides.refuse_for_a_real_stack(stack.name)
-        _refuse_a_stopped_rehearsal()
+        _require_running_rehearsal()
         if self._first:
             self._first(stack)
         if self._needs_cluster:
             _require_firewall_access(stack)
 
     def add(self, function: Function) -> Function:
-        """A command returns its exit code, or False when the operator has said no. From its first
-        change on (`Stack.changes`), a failure has the exit code 4."""
+        """Register a function as a command.
+
+        The function returns an exit code, None or True for success, or False for exit code 1. Once
+        it has recorded a change in `Stack.changes`, a failure exits with 4 instead of 1.
+        """
 
         @wraps(function)
         def run(stack: Stack, **options: Any) -> None:

@@ -1,4 +1,4 @@
-"""What the operator sees: tables, colors, waits and questions. No text is ever markup."""
+"""Terminal output and input: tables, colors, spinners and prompts. Rich markup is disabled."""
 
 from __future__ import annotations
 
@@ -31,12 +31,12 @@ from honeydue.config.validators import Check, one_of
 from honeydue.errors import OpsError
 
 QUIET_SECONDS: Final = 2
-"""Without a terminal, a wait that is shorter prints nothing."""
+"""How long a wait must last before it is reported, when the output is not a terminal."""
 SPINNER_SECONDS: Final = 0.4
-"""The same in a terminal, where a spinner for each request would flicker."""
+"""How long a wait must last before a spinner appears. The delay prevents flicker."""
 _console: Final = Console(markup=False, emoji=False, highlight=False, soft_wrap=True)
 _waits: Final[set[Live]] = set()
-"""The spinner of each wait."""
+"""The active spinners."""
 
 
 def has_colors() -> bool:
@@ -54,7 +54,7 @@ def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
 
 
 def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
-    """Return a line for each row, with its cells in columns. No line is wrapped or cut."""
+    """Return the rows as lines with aligned columns, without wrapping or truncating."""
     grid = Table.grid(padding=(0, 2))
     for row in rows:
         grid.add_row(*map(Text.from_ansi, row))
@@ -66,7 +66,7 @@ def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def say(text: str, color: str = "") -> None:
-    """Print at once. A terminal that was closed is no error: a rollback has to go on."""
+    """Print and flush a line. Ignore a closed terminal, so that a rollback can continue."""
     painted = paint(text, color) if color else text
     try:
         if _waits:
@@ -80,17 +80,17 @@ def say(text: str, color: str = "") -> None:
 
 @contextmanager
 def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
-    """Show what the command waits for. Meanwhile it must print by `say`.
+    """Show what the command is waiting for. Inside the block, print only with `say`.
 
-    A terminal shows that in its last line, and the yielded function changes the line. Elsewhere it
-    is one plain line, unless that function is called before.
+    A terminal shows a spinner, whose text the yielded function updates. Other outputs get one plain
+    line after a delay, unless the yielded function is called first.
     """
     if not (sys.stdout.isatty() and _console.is_interactive):
         with hiding_waits(), _after(QUIET_SECONDS, partial(print_line, f"{what} …")) as timer:
             yield lambda _: timer.cancel()
         return
     live = Live(
-        _last_line(what),
+        _spinner_line(what),
         console=_console,
         transient=True,
         redirect_stdout=False,
@@ -104,7 +104,7 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
     try:
         with hiding_waits(), _after(SPINNER_SECONDS, start):
             _waits.add(live)
-            yield lambda line: live.update(_last_line(line))
+            yield lambda line: live.update(_spinner_line(line))
     finally:
         _waits.discard(live)
         with suppress(OSError):
@@ -112,13 +112,13 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
 
 
 def showing_slow_requests() -> AbstractContextManager[None]:
-    """Show whom the clients wait for. Plain lines go to standard error, so a pipe gets none."""
+    """Report slow API requests. Plain lines go to stderr, to keep piped output clean."""
     return showing_waits(partial(waiting, print_line=note))
 
 
 @contextmanager
 def _after(seconds: float, action: Callable[[], None]) -> Iterator[Timer]:
-    """Call the action if the block lasts so long."""
+    """Call `action` if the block is still running after `seconds`."""
     timer = Timer(seconds, action)
     timer.daemon = True
     timer.start()
@@ -129,7 +129,7 @@ def _after(seconds: float, action: Callable[[], None]) -> Iterator[Timer]:
         timer.join()
 
 
-def _last_line(line: str) -> Table:
+def _spinner_line(line: str) -> Table:
     """Return a spinner and the line, with a bar if it has a count such as `2 of 3`."""
     grid = Table.grid(padding=(0, 1))
     text = Text(line, style="dim", no_wrap=True, overflow="ellipsis")
@@ -140,51 +140,52 @@ def _last_line(line: str) -> Table:
 
 
 def note(text: str) -> None:
-    """Prints beside the output of a command, which may go to a file or a pipe."""
+    """Print a message to stderr, so that it stays out of redirected output."""
     with suppress(OSError):
         print(text, file=sys.stderr, flush=True)
 
 
 def report(error: Exception) -> None:
-    """Its text may quote a server, which must not draw on the terminal."""
+    """Print an error to stderr. Strip control characters, since it may quote a remote server."""
     if isinstance(error, OSError):  # a full disk, for example
-        error = OpsError(str(error), "correct that, then run the same again")
+        error = OpsError(str(error), "fix the cause, then rerun the command")
     print("error:", "\n".join(map(sanitize, str(error).split("\n"))), file=sys.stderr)
 
 
 def confirmed(question: str, *, yes: bool) -> bool:
-    """`yes`: the operator has said so on the command line."""
+    """Prompt for confirmation, unless `yes` (the --yes option) is set."""
     if yes:
         return True
     if not sys.stdin.isatty():
-        raise OpsError("there is no terminal to ask on", "add --yes to go on without a question")
+        what = "cannot prompt for confirmation without a terminal"
+        raise OpsError(what, "add --yes to skip the prompt")
     return input(f"\n{question} [y/N] ").strip().lower() in ("y", "yes")
 
 
 def ask(question: str, check: Check, default: str = "", *, hidden: bool = False) -> str:
-    """Asks until `check` takes the answer."""
+    """Prompt until `check` accepts the input, and return the checked value."""
     print(f"\n{question}")
     prompt = f"[{default}] > " if default else "> "
     if hidden:
-        prompt = f"(nothing is shown) {prompt}"
+        prompt = f"(input is hidden) {prompt}"
     while True:
         try:
             if sys.stdin.isatty():
                 answer = getpass.getpass(prompt) if hidden else input(prompt)
-            else:  # a file with one answer a line
+            else:  # Piped input has one answer per line.
                 answer = input()
             return check(answer.strip() or default)
         except ValueError as error:
-            print(f"  Not taken: it {error}.")
+            print(f"  Invalid value: it {error}.")
         except EOFError:
             raise OpsError(
-                f"the input ended before an answer to: {question.splitlines()[0]}",
-                "run it again; what was answered is kept",
+                f"the input ended at this prompt: {question.splitlines()[0]}",
+                "rerun the command; your earlier answers are saved",
             ) from None
 
 
 def choose(question: str, options: Collection[str], usual: str = "") -> str:
-    """Asks only when there is a choice, and the `usual` answer is none of the options."""
+    """Return `usual` if it is an option, or the only option. Otherwise prompt for one."""
     if usual in options:
         return usual
     if len(options) == 1:
@@ -194,7 +195,7 @@ def choose(question: str, options: Collection[str], usual: str = "") -> str:
 
 @contextmanager
 def phase(what: str) -> Iterator[None]:
-    """Prints one line: the step, and how long it took."""
+    """Print the name of a step, followed by its duration when the block exits."""
     began = time.monotonic()
     print(f"  {what:<44}", end="", flush=True)
     try:
@@ -207,30 +208,30 @@ def phase(what: str) -> Iterator[None]:
 
 
 class Clock:
-    """Prints lines with the minutes since its start."""
+    """Prints progress lines, each prefixed with the elapsed time."""
 
     def __init__(self) -> None:
         self.began = datetime.now(UTC)
-        self._said: set[str] = set()
+        self._printed: set[str] = set()
 
     def forget(self) -> None:
-        """Let the same lines be printed again."""
-        self._said.clear()
+        """Allow lines that were already printed to be printed again."""
+        self._printed.clear()
 
     def say_once(self, line: str, color: str = "") -> None:
-        if line in self._said:
+        if line in self._printed:
             return
-        self._said.add(line)
+        self._printed.add(line)
         minutes, seconds = divmod(round((datetime.now(UTC) - self.began).total_seconds()), 60)
         say(f"{minutes:3}:{seconds:02}  {line}", color)
 
 
-def url_table(answers: Iterable[UrlResult]) -> str:
-    return "\n".join(aligned([(answer.url, _url_result(answer)) for answer in answers]))
+def url_table(results: Iterable[UrlResult]) -> str:
+    return "\n".join(aligned([(result.url, _url_result(result)) for result in results]))
 
 
-def _url_result(answer: UrlResult) -> str:
-    text = f"{answer.status or 'no answer'} after {answer.seconds * 1000:.0f} ms"
-    if answer.by_middleware:
-        return f"{text}, by its middleware"
-    return paint(text, "red") if answer.error else text
+def _url_result(result: UrlResult) -> str:
+    text = f"{result.status or 'no response'} after {result.seconds * 1000:.0f} ms"
+    if result.by_middleware:
+        return f"{text}, from a middleware"
+    return paint(text, "red") if result.error else text

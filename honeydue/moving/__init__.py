@@ -1,1 +1,1 @@
-"""What the program needs while an old cluster exists. docs/moving-in.md says how to delete it."""
+"""Supports running alongside an old cluster. docs/moving-in.md explains how to delete this."""

@@ -1,6 +1,6 @@
-"""Users move between the old cluster and this one by the names of DNS records. None is deleted.
+"""Switches traffic between the old cluster and this one by renaming DNS records, never deleting.
 
-users are at     our records       the old cluster's
+traffic is on    our records       the old cluster's
 old              standby-api.…     api.…
 new              api.…             old-api.…
 """
@@ -17,7 +17,7 @@ Side = Literal["old", "new"]
 
 
 def parked(side: Side, host: str, zone: str) -> str:
-    """The name of a cluster's records while users are at the other one."""
+    """Return the name of a cluster's DNS records while the other cluster serves the traffic."""
     prefix = "old" if side == "old" else "standby"
     return f"{prefix}.{zone}" if host == zone else f"{prefix}-{host}"
 
@@ -27,7 +27,7 @@ def side_of(record: Record) -> Side:
 
 
 def users_of(host: str, records: Sequence[Record], zone: str) -> Side | None:
-    """The cluster that this host leads to. None when neither has a record for it."""
+    """Return the cluster that this host points to, or None if neither has a record for it."""
     sides = {side_of(record) for record in records if record.name == host}
     if sides:
         return "new" if "new" in sides else "old"
@@ -37,8 +37,11 @@ def users_of(host: str, records: Sequence[Record], zone: str) -> Side | None:
 def renames(
     records: Sequence[Record], zone: str, hosts: Sequence[str], to: Side
 ) -> list[tuple[Record, str]]:
-    """The new names that send users to this cluster. Raises OpsError if no record would be left for
-    the first host, which is the primary's."""
+    """Return the record renames that switch traffic to the cluster `to`.
+
+    Raises OpsError if the first host, which is the primary service's, would be left without a
+    record.
+    """
     changes = []
     wildcard = to == "old" and any(record.name == f"*.{zone}" for record in records)
     for host in hosts:
@@ -46,11 +49,11 @@ def renames(
         target = [record for record in records if record.name in names and side_of(record) == to]
         source = [record for record in records if record.name == host and side_of(record) != to]
         if host == hosts[0] and source and not target and not wildcard:
-            what = f"users stay where they are: the {to} cluster has no DNS record {names[1]}"
-            raise OpsError(what, f"look at honeydue:move, and at the records: {CONSOLE}")
-        coming = [(record, host) for record in target if record.name != host]
-        leaving = [(record, parked(side_of(record), host, zone)) for record in source]
-        # Cloudflare allows no other record beside a CNAME.
+            what = f"traffic was not switched: the {to} cluster has no DNS record {names[1]}"
+            raise OpsError(what, f"check honeydue:move and the DNS records: {CONSOLE}")
+        activated = [(record, host) for record in target if record.name != host]
+        deactivated = [(record, parked(side_of(record), host, zone)) for record in source]
+        # Cloudflare allows no other record with the same name as a CNAME.
         has_cname = any(record.type == "CNAME" for record in (*source, *target))
-        changes += leaving + coming if has_cname else coming + leaving
+        changes += deactivated + activated if has_cname else activated + deactivated
     return changes

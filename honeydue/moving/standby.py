@@ -1,7 +1,7 @@
-"""Only `ops move` moves users and workers. Every other run leaves them where they are.
+"""Prevents any run other than `ops move` from moving traffic or workers between clusters.
 
-`ops move` writes its progress into `honeydue:move` and into a ConfigMap. A run refuses when its
-settings disagree with that ConfigMap or with DNS: they come from a clone that has not pulled.
+`ops move` records its progress in `honeydue:move` and in a ConfigMap. A run fails if its settings
+disagree with that ConfigMap or with DNS, because they then come from an outdated clone.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from typing import Any, Final
 import pulumi
 from lightkube.resources.core_v1 import ConfigMap
 
+from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, Record
 from honeydue.clients.kubernetes import Kubernetes, Manifest, name_in
@@ -23,21 +24,21 @@ from honeydue.moving.records import parked, side_of, users_of
 from honeydue.release.standby import Standby
 
 PROGRESS: Final = "move"
-"""The ConfigMap in the new cluster."""
+"""The name of the ConfigMap in the new cluster that records the move's progress."""
 
 
 class Scaling:
-    """`ops move` starts and stops workers before Pulumi's state knows. That is no drift."""
+    """Excludes workers from drift when `ops move` scales them ahead of the Pulumi state."""
 
-    def __init__(self, move: Move | None, table: Services, written: Mapping[str, Any]) -> None:
-        rows = workers(move, table) if move else []
-        self._replicas = {row.name: row.replicas for row in rows}
+    def __init__(self, move: Move | None, services: Services, written: Mapping[str, Any]) -> None:
+        moving = workers(move, services) if move else []
+        self._replicas = {service.name: service.replicas for service in moving}
         expected = {"users": move.users, "worker": move.worker, **written} if move else {}
         self._is_under_way = expected.get("users") != expected.get("worker")
         self._is_here = expected.get("worker") == "new"
 
     def expected(self, manifest: Manifest, live: Manifest) -> Manifest:
-        """The manifest, as the move has changed it."""
+        """Return the manifest with the `replicas` or `suspend` value that the move has set."""
         field = {"Deployment": "replicas", "CronJob": "suspend"}.get(manifest["kind"])
         if not field or name_in(manifest) not in self._replicas:
             return manifest
@@ -50,7 +51,10 @@ class Scaling:
 
 
 def read(settings: Settings) -> Standby:
-    """Raises OpsError when this run would move users or workers. Call it before any resource."""
+    """Return the hosts and workers to keep on standby. Call this before declaring any resource.
+
+    Raises OpsError if this run would move traffic or workers.
+    """
     move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
     in_state = {record["name"] for record in state.of_type(":DnsRecord")}
     names = {host: parked("new", host, zone) for host in hosts}
@@ -59,12 +63,12 @@ def read(settings: Settings) -> Standby:
         return Standby()
     if (records := _records(settings)) is not None:
         check_users(move, users_of(hosts[0], records, zone))
-        # A host that is added to the table later waits for the next `ops move`, too.
+        # A host added to the services config later also waits for the next `ops move`.
         old = {record.name for record in records if side_of(record) == "old"}
         waiting = [host for host in hosts if host in old or users_of(host, records, zone) == "old"]
     kubeconfig = state.outputs().get("adminKubeconfig")
     written = progress(Kubernetes(kubeconfig)) if kubeconfig else {}
-    if move and written and is_rollback():  # The state may not know the last `ops move` yet.
+    if move and written and is_rollback():  # The state may predate the last `ops move`.
         move = move.model_copy(update={key: written[key] for key in ("users", "worker")})
     check_progress(move, written)
     if not move:
@@ -72,26 +76,33 @@ def read(settings: Settings) -> Standby:
     if move.users == "old":
         waiting = hosts
     elif waiting and records is not None:
-        pulumi.log.warn(f"{', '.join(waiting)} stays at the old cluster until the next `ops move`")
-    rows = [] if move.worker == "new" else [row.name for row in workers(move, settings.services)]
+        pulumi.log.warn(
+            f"the old cluster will serve {', '.join(waiting)} until the next `ops move`"
+        )
+    stopped = [] if move.worker == "new" else workers(move, settings.services)
     return Standby(
         {host: names[host] for host in waiting},
-        rows,
+        [service.name for service in stopped],
         Scaling(move, settings.services, written).expected,
     )
 
 
-def workers(move: Move, table: Services) -> list[Service]:
-    """The rows that work without being asked, and so run in only one of the two clusters."""
+def workers(move: Move, services: Services) -> list[Service]:
+    """Return the background and scheduled services, which must run in only one cluster."""
     return [
-        row
-        for row in table.values()
-        if row.name in move.workers or row.schedule or (row.singleton and not row.port)
+        service
+        for service in services.values()
+        if service.name in move.workers
+        or service.schedule
+        or (service.singleton and not service.port)
     ]
 
 
 def progress(cluster: Kubernetes) -> Mapping[str, Any]:
-    """What `ops move` has written last. Empty before the first one, and without an answer."""
+    """Return the progress that `ops move` last recorded.
+
+    Empty if there is none or it is unreachable.
+    """
     try:
         written = cluster.find(ConfigMap, PROGRESS)
     except UnreachableError:
@@ -100,32 +111,32 @@ def progress(cluster: Kubernetes) -> Mapping[str, Any]:
 
 
 def check_users(move: Move | None, actual: str | None) -> None:
-    """Raises OpsError unless the settings have users where DNS has them."""
+    """Raise OpsError unless the settings and DNS agree on which cluster serves the traffic."""
     if not move and actual == "old":
         raise OpsError(
-            "honeydue:move is not set, but users are still at the old cluster",
-            "git pull; if you have removed that setting, put it back and run: ops move",
+            "honeydue:move is not set, but the old cluster still serves the traffic",
+            f"git pull; if you removed that setting, restore it and run: {commands.ops('move')}",
         )
     if move and actual not in (None, move.users):
         is_unfinished = move.users != move.worker
         raise _outdated(
-            f"users are at the {actual} cluster", move.users if is_unfinished else actual
+            f"the {actual} cluster serves the traffic", move.users if is_unfinished else actual
         )
 
 
 def check_progress(move: Move | None, written: Mapping[str, Any]) -> None:
-    """Raises OpsError unless the settings say what the last `ops move` has written."""
+    """Raise OpsError unless the settings match the progress that `ops move` last recorded."""
     expected = (move.users, move.worker) if move else ("new", "new")
     if written and expected != (written["users"], written["worker"]):
         where = (
-            f"the last `ops move` has left users: {written['users']}, worker: {written['worker']}"
+            f"the last `ops move` recorded users: {written['users']}, worker: {written['worker']}"
         )
         raise _outdated(where, written["users"] if expected[0] == expected[1] else expected[0])
 
 
 def command(to: str | None) -> str:
-    """The command that moves users to this side."""
-    return "ops move --back" if to == "old" else "ops move"
+    """Return the command that moves traffic to the cluster `to`."""
+    return commands.ops("move --back" if to == "old" else "move")
 
 
 def _outdated(actual: str, to: str | None) -> OpsError:
@@ -136,12 +147,12 @@ def _outdated(actual: str, to: str | None) -> OpsError:
 
 
 def _records(settings: Settings) -> list[Record] | None:
-    """None when Cloudflare is not asked, or does not answer."""
+    """Return the zone's DNS records, or None during a rollback or if Cloudflare is unreachable."""
     if is_rollback():
         return None
     token = settings.cloudflare_token.get_secret_value()
     try:
         return Cloudflare(token, settings.dns.zone_id, optional=True).records()
     except UnreachableError as error:
-        pulumi.log.warn(f"could not check where users are: {error.what}")
+        pulumi.log.warn(f"could not check which cluster serves the traffic: {error.what}")
         return None

@@ -1,1 +1,1 @@
-"""The running cluster: the problems of its pods, its drift, its traffic, and its maintenance."""
+"""Operations on the running cluster: locking, logs, one-off pods and node maintenance."""

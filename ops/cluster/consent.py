@@ -1,4 +1,4 @@
-"""Plans a run against what is live, and requires the operator's consent to its dangers."""
+"""Plans a run against the live cluster, and requires consent for dangerous changes."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from ops.terminal import say
 
 @dataclass(frozen=True)
 class Live:
-    """The history and the drift, as the program will see them."""
+    """The current release history and drift, as the Pulumi program will see them."""
 
     history: History
     drifts: Sequence[drift.Drift] = ()
 
     @staticmethod
     def of(stack: Stack) -> Live:
-        """Query the cluster. If it is unreachable, return only what the state knows."""
+        """Query the cluster. If it is unreachable, return only the history in the Pulumi state."""
         history = stack.releases()
         if not history.revisions or "adminKubeconfig" not in stack.outputs():
             return Live(history)
@@ -45,7 +45,7 @@ class Live:
         return Plan(self.history, stack.settings.checked(), self.drifts, command=command)
 
     def require_unchanged(self, stack: Stack) -> None:
-        """Raise OpsError if production is no longer what the operator has consented to change."""
+        """Raise OpsError if the history or the drift has changed since the plan was shown."""
         stack.forget()
         now = Live.of(stack)
         if now.history != self.history or now._drifted_fields != self._drifted_fields:
@@ -70,6 +70,6 @@ def require_consent(dangers: Sequence[Danger], *, allowed: bool, fix: str) -> No
 
 
 def ways_to_proceed(dangers: Sequence[Danger], command: str) -> str:
-    """Return the safe alternatives, and then the command with the operator's consent."""
+    """Return advice that lists the safe alternatives, then `command` with --allow-danger."""
     alternatives = dict.fromkeys(danger.alternative for danger in dangers if danger.alternative)
     return "\n       ".join([*alternatives, f"to proceed anyway: {command} --allow-danger"])

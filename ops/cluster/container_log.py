@@ -1,4 +1,4 @@
-"""Reads the log of one container, and goes on where it has stopped."""
+"""Reads the log of one container, resuming where the previous read stopped."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from honeydue.clients.kubernetes import Kubernetes, path
 from honeydue.clients.objects import name_of, namespace_of
 from honeydue.errors import UnreachableError
 
-_SILENCE: Final = 30.0  # seconds, after which a connection may be dead, and is made again
+_IDLE_TIMEOUT: Final = 30.0  # seconds without data before reconnecting
 
 
 class LogLine(NamedTuple):
@@ -22,7 +22,7 @@ class LogLine(NamedTuple):
 
 
 class ContainerLog:
-    """`since`: earlier lines are left out."""
+    """A resumable reader for one container's log. Lines before `since` are skipped."""
 
     def __init__(
         self, cluster: Kubernetes, pod: Pod, container: str, since: datetime | None = None
@@ -34,17 +34,22 @@ class ContainerLog:
         self._seen: set[bytes] = set()  # Kubernetes repeats the whole second of `_since`.
 
     def read(self, **options: object) -> Iterator[LogLine]:
-        """The lines that no earlier call has returned. `options` are Kubernetes' own.
-        Raises UnreachableError when it breaks off, and OpsError when there is no such log."""
+        """Yield the lines that no earlier call has returned.
+
+        `options` are query parameters of the Kubernetes log API. Raises UnreachableError if the
+        stream is interrupted, and OpsError if the log does not exist.
+        """
         options |= {"container": self._container, "timestamps": "true"}
         if self._since:
             options["sinceTime"] = f"{self._since.astimezone(UTC):%Y-%m-%dT%H:%M:%SZ}"
         repeated = set(self._seen)
-        for line in self._cluster.lines(f"{self._path}?{urlencode(options)}", silence=_SILENCE):
+        for line in self._cluster.lines(
+            f"{self._path}?{urlencode(options)}", silence=_IDLE_TIMEOUT
+        ):
             time, _, text = line.partition(b" ")
             try:
                 at = datetime.fromisoformat(time.decode())
-            except ValueError:  # The kubelet writes its own errors into the answer.
+            except ValueError:  # The kubelet writes its own errors into the response body.
                 raise UnreachableError(line.decode(errors="replace").strip()) from None
             if not self._since or at.replace(microsecond=0) > self._since:
                 self._since = at.replace(microsecond=0)

@@ -1,4 +1,4 @@
-"""Runs kubectl with the stack's own certificate."""
+"""Runs kubectl with the stack's client certificate."""
 
 from __future__ import annotations
 
@@ -14,19 +14,26 @@ from honeydue.clients.kubernetes import Kubernetes
 from honeydue.clients.processes import started
 
 
-def kubectl(cluster: Kubernetes, *words: str, typed: bytes) -> subprocess.CompletedProcess[bytes]:
-    """Runs kubectl, for `exec`."""
-    with started_kubectl(cluster, *words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+def kubectl(
+    cluster: Kubernetes, *arguments: str, typed: bytes
+) -> subprocess.CompletedProcess[bytes]:
+    """Run kubectl with `typed` as its stdin, and capture its output."""
+    with started_kubectl(
+        cluster, *arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as process:
         output, errors = process.communicate(typed)
-    return subprocess.CompletedProcess(words, process.returncode, output, errors)
+    return subprocess.CompletedProcess(arguments, process.returncode, output, errors)
 
 
 @contextmanager
 def started_kubectl(
-    cluster: Kubernetes, *words: str, **streams: Any
+    cluster: Kubernetes, *arguments: str, **streams: Any
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """It ends with the block. The key is passed in an environment variable, because a killed
-    command would leave a file behind."""
+    """Start kubectl, and stop it when the block exits.
+
+    The client key is passed in an environment variable, because a killed command would leave a key
+    file behind.
+    """
     (user,) = cluster.config["users"]
     version = {"apiVersion": "client.authentication.k8s.io/v1"}
     pair = {
@@ -41,6 +48,6 @@ def started_kubectl(
         options = (f"--kubeconfig={file.name}", f"--cluster={cluster.current_manager}")
         login = {"LOGIN": credential}
         with started(
-            "kubectl", *options, *words, variables=login, stderr=subprocess.PIPE, **streams
+            "kubectl", *options, *arguments, variables=login, stderr=subprocess.PIPE, **streams
         ) as process:
             yield process

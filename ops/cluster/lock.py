@@ -1,10 +1,10 @@
-"""One operation at a time: a ConfigMap in the cluster, which only one command can create.
+"""Serializes operations with a lock: a ConfigMap that only one command can create.
 
-Pulumi's own lock protects a single `pulumi up`. A deploy is several steps, and a second one in
-between would undo the first.
+Pulumi's own lock covers a single `pulumi up`. A deploy has several steps, and a second deploy
+running between them would undo the first.
 
-Somebody may take a new lock while a question waits. So before we break a lock, we check that it
-is still the same one.
+Another command may acquire the lock while a prompt is open, so a lock is broken only if its holder
+has not changed.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ def _holder(title: str) -> str:
 
 @contextmanager
 def acquire_lock(stack: Stack, title: str) -> Iterator[None]:
-    """Refuses while another command changes production."""
+    """Hold the cluster lock during the block. Raises OpsError if another command holds it."""
     cluster = stack.connect()
     if (other := current(cluster)) and other.killed:
         cluster.delete(ConfigMap, NAME, uid=other.uid)
@@ -52,8 +52,10 @@ def acquire_lock(stack: Stack, title: str) -> Iterator[None]:
 
 
 def acquire_lock_if_possible(stack: Stack, title: str) -> AbstractContextManager[object]:
-    """Takes the lock if its namespace exists. `repair`, `rebuild` and `move` also work when no
-    cluster answers, and when the cluster is still empty."""
+    """Acquire the cluster lock if its namespace is reachable, and otherwise do nothing.
+
+    `repair`, `rebuild` and `move` must also work on an unreachable or empty cluster.
+    """
     possible = stack.outputs() and stack.connect().try_request("GET", path(Namespace, NAMESPACE)).ok
     return acquire_lock(stack, title) if possible else nullcontext()
 
@@ -68,20 +70,23 @@ def _create_lock(cluster: Cluster, data: dict[str, str]) -> Operation:
 
 
 def _held_by(other: Operation) -> OpsError:
-    return OpsError(f"another command changes production: {other}", IF_KILLED)
+    return OpsError(f"another command holds the lock: {other}", IF_KILLED)
 
 
 def break_locks(stack: Stack, *, force: bool) -> None:
-    """Makes way for a command. Raises OpsError while another one may run. `force`: --break-lock."""
+    """Remove stale cluster and Pulumi locks.
+
+    Raises OpsError if a holder may still be running, unless `force` (--break-lock) is set.
+    """
     break_cluster_lock(stack, force=force)
     break_pulumi_lock(stack, force=force)
 
 
 def break_cluster_lock(stack: Stack, *, force: bool) -> None:
-    """Raises OpsError unless the lock is free, or its command was killed."""
+    """Remove a stale cluster lock. Raises OpsError if its holder may still be running."""
     try:
         other = current(stack.connect())
-    except OpsError:  # There is no cluster, or none that answers.
+    except OpsError:  # The cluster does not exist, or is unreachable.
         return
     if other is None or other.killed:
         return
@@ -93,10 +98,10 @@ def break_cluster_lock(stack: Stack, *, force: bool) -> None:
 
 
 def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
-    """Waits for a run of Pulumi on this machine."""
+    """Remove a stale Pulumi lock. If a local process holds it, wait for that to exit first."""
     dead = None
     while locked := stack.backend.locked():
-        # Pulumi Cloud names only the user, so the time tells two of their runs apart.
+        # Pulumi Cloud reports only the user, so the start time distinguishes their runs.
         holder = (locked.holders, [update.start_time for update in stack.backend.history(1)])
         if holder == dead:
             stack.backend.unlock()
@@ -111,18 +116,18 @@ def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
 
 def _wait_for_processes(processes: Sequence[str], locked: OpsError) -> None:
     if any(map(is_alive, processes)):
-        print(f"{sanitize(locked.what)}\nWaiting until it has ended …", flush=True)
+        print(f"{sanitize(locked.what)}\nWaiting for it to finish …", flush=True)
     while any(map(is_alive, processes)):
         time.sleep(1)
 
 
 def _was_killed(held: OpsError) -> bool:
-    """Only a person at a terminal answers this. --yes does not."""
-    question = f"{sanitize(held.what)}\nWas it killed, or is its machine gone?"
+    """Prompt the operator to confirm that the lock is stale. --yes does not confirm this."""
+    question = f"{sanitize(held.what)}\nWas that command killed, or is its machine down?"
     return sys.stdin.isatty() and confirmed(question[0].upper() + question[1:], yes=False)
 
 
 def _local_pid(holder: str) -> str:
-    """The process id in `anna@laptop (pid 123)`. Empty on any other machine."""
+    """Return the PID from a holder such as `anna@laptop (pid 123)`, or "" if it is not local."""
     match = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
     return match[2] if match and match[1] == socket.gethostname() else ""

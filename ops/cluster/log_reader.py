@@ -1,4 +1,4 @@
-"""Reads the logs of all pods of a service, in the order of time, with secrets masked."""
+"""Reads the logs of all pods of a service in chronological order, with secrets masked."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ from ops.cluster.container_log import ContainerLog, LogLine
 from ops.terminal import note, paint
 
 TRAEFIK: Final = "traefik"
-_EVERY: Final = 0.5  # seconds, for which new lines wait to be sorted
+_BUFFER_SECONDS: Final = 0.5  # New lines are buffered this long, so that they can be sorted.
 
 
 class Container(NamedTuple):
     pod: str
     name: str
-    label: str  # before each of its lines
+    label: str  # the prefix of its log lines
     log: ContainerLog
 
 
@@ -41,7 +41,7 @@ Entry = tuple[Container, LogLine]
 
 
 class Reader:
-    """Reads and prints the logs of a service's containers. The service "" stands for all."""
+    """Reads and prints the logs of a service's containers. An empty name selects all services."""
 
     def __init__(
         self,
@@ -62,7 +62,7 @@ class Reader:
         """False when a log could not be read."""
 
     def new_containers(self, *, previous: bool = False) -> list[Container]:
-        """Those that have a log by now, and that no earlier call has returned."""
+        """Return the containers that have a log and that no earlier call has returned."""
         namespace = SYSTEM if self._service == TRAEFIK else NAMESPACE
         self._pods = {
             name_of(pod): pod
@@ -78,8 +78,8 @@ class Reader:
 
     def _add(self, pod: Pod, container: str) -> Container:
         name = name_of(pod)
-        is_the_row = container in _names(pod) or len(container_statuses(pod)) == 1
-        prefix = name if is_the_row else f"{name}/{container}"
+        is_main = container in _names(pod) or len(container_statuses(pod)) == 1
+        prefix = name if is_main else f"{name}/{container}"
         self._known.add((name, container))
         self._width = max(self._width, len(prefix))
         log = ContainerLog(self._cluster, pod, container, self._since)
@@ -87,7 +87,10 @@ class Reader:
 
     @waiting_for("the logs")
     def read(self, containers: Sequence[Container], options: dict[str, object]) -> list[Entry]:
-        """Return their lines, oldest first. `options` are Kubernetes' own."""
+        """Return the containers' log lines, oldest first.
+
+        `options` go to the Kubernetes log API.
+        """
         with ThreadPoolExecutor(8) as pool:
             logs = pool.map(lambda container: self._read(container, options), containers)
             return sorted((entry for log in logs for entry in log), key=_at)
@@ -98,54 +101,54 @@ class Reader:
             entries.extend((container, line) for line in container.log.read(**options))
         except OpsError as error:
             self.is_complete = False
-            note(self._mask(f"The log of {container.label} is missing: {error.what}"))
+            note(self._mask(f"Could not read the log of {container.label}: {error.what}"))
         return entries
 
     def show(self, entries: Iterable[Entry]) -> int:
-        """Returns the number of lines that were printed."""
+        """Print the entries that match the filter, and return how many were printed."""
         count = 0
         for container, line in entries:
             text = line.text.decode(errors="replace").rstrip("\n")
             text = self._mask(_as_request(text) if self._service == TRAEFIK else text)
             if not self._grep or self._grep.search(text):
-                about = f"{line.at.astimezone():%d %b %H:%M:%S}  {container.label:<{self._width}}"
-                print(f"{paint(about, 'dim')}  {text}")
+                prefix = f"{line.at.astimezone():%d %b %H:%M:%S}  {container.label:<{self._width}}"
+                print(f"{paint(prefix, 'dim')}  {text}")
                 count += 1
         sys.stdout.flush()
         return count
 
-    @hiding_waits()  # It says once that the cluster is silent.
+    @hiding_waits()  # This method reports an unreachable cluster itself, once.
     def follow(self, containers: list[Container]) -> None:
-        """Until Ctrl-C."""
+        """Stream the logs of these containers, and of any new ones, until Ctrl-C."""
         arrived: SimpleQueue[Entry] = SimpleQueue()
-        is_silent = False
-        looked = time.monotonic()
+        is_unreachable = False
+        last_poll = time.monotonic()
         while True:
             for container in containers:
                 Thread(target=self._follow, args=(container, arrived), daemon=True).start()
-            time.sleep(_EVERY)
+            time.sleep(_BUFFER_SECONDS)
             containers = []
-            if time.monotonic() - looked > 4 * _EVERY:
+            if time.monotonic() - last_poll > 4 * _BUFFER_SECONDS:
                 try:
                     self._mask = masking(self._cluster)  # A new pod may have a new secret.
                     containers = self.new_containers()
-                    is_silent = False
+                    is_unreachable = False
                 except UnreachableError:
-                    if not is_silent:
-                        note("The cluster does not answer. The lines come when it does.")
-                    is_silent = True
-                looked = time.monotonic()
+                    if not is_unreachable:
+                        note("The cluster is unreachable. Logs will resume when it is back.")
+                    is_unreachable = True
+                last_poll = time.monotonic()
             self.show(sorted((arrived.get() for _ in range(arrived.qsize())), key=_at))
 
     def _follow(self, container: Container, arrived: SimpleQueue[Entry]) -> None:
-        """Through restarts of the container, until its pod has terminated."""
+        """Queue a container's log lines, across restarts, until its pod terminates."""
         while pod := self._pods.get(container.pod):
             with suppress(OpsError):
                 for line in container.log.read(follow="true"):
                     arrived.put((container, line))
                 if has_ended(pod):
                     return
-            time.sleep(4 * _EVERY)
+            time.sleep(4 * _BUFFER_SECONDS)
 
 
 def _has_a_log(status: ContainerStatus, *, previous: bool) -> bool:
@@ -154,7 +157,7 @@ def _has_a_log(status: ContainerStatus, *, previous: bool) -> bool:
 
 
 def _names(pod: Pod) -> tuple[str, str]:
-    """A row includes its `preDeploy`."""
+    """Return the service names that select this pod. A service includes its `preDeploy` pods."""
     name = label(pod)
     return name, name.removesuffix(PRE_DEPLOY)
 
@@ -164,11 +167,14 @@ def _at(entry: Entry) -> datetime:
 
 
 def _as_request(text: str) -> str:
-    """`200  12 ms  192.0.2.7  GET api.example.com/path`. Traefik's other lines stay."""
+    """Format a Traefik access log entry, and return any other line unchanged.
+
+    Example: `200  12 ms  192.0.2.7  GET api.example.com/path`
+    """
     with suppress(ValueError, LookupError, TypeError):
         entry = json.loads(text)
-        user = entry["ClientHost"].rpartition(",")[2].strip()  # Cloudflare adds the last one.
+        client = entry["ClientHost"].rpartition(",")[2].strip()  # Cloudflare adds the last one.
         url = entry["RequestHost"] + entry.get("RequestPath", "")
-        answer = f"{entry['DownstreamStatus']} {entry['Duration'] / 1e6:5.0f} ms"
-        return f"{answer}  {user:<15}  {entry['RequestMethod']} {url}"
+        response = f"{entry['DownstreamStatus']} {entry['Duration'] / 1e6:5.0f} ms"
+        return f"{response}  {client:<15}  {entry['RequestMethod']} {url}"
     return text

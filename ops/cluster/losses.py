@@ -1,4 +1,4 @@
-"""Finds the lost servers. `status`, `rebuild`, `repair` and `nodes` all ask here."""
+"""Detects lost servers, for `status`, `rebuild`, `repair` and `nodes`."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 
 from hcloud.servers import Server
 
+from honeydue import commands
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.objects import filled
 from honeydue.clients.state import Entry
@@ -21,22 +22,22 @@ KEYS: Final = ("tls:", "random:")
 
 @dataclass(frozen=True)
 class Losses:
-    """What Hetzner lacks of the nodes in Pulumi's state."""
+    """The nodes in the Pulumi state whose Hetzner servers are missing or powered off."""
 
     servers: Sequence[str] = ()
-    """This stack's servers that Hetzner has."""
+    """The servers of this stack that exist at Hetzner."""
     lost: Sequence[str] = ()
     off: Sequence[str] = ()
     majority_lost: bool = False
-    """etcd cannot go on with the managers that are left."""
+    """Too few managers remain for etcd quorum."""
     keys_missing: bool = False
-    """Pulumi's state has no keys of a cluster: it is new, lost, or another one."""
+    """The Pulumi state has no cluster keys: it is new, was lost, or is the wrong state."""
     discarded: bool = False
     """A full rebuild has begun, and its nodes have not all joined."""
 
     @staticmethod
     def of(stack: Stack) -> Losses:
-        """Raises OpsError when Hetzner does not tell."""
+        """Compare the state with Hetzner's server list. Raises OpsError if that request fails."""
         hetzner = stack.settings.hetzner(optional=True)
         project = hetzner.servers()
         servers = _own_servers(stack, project)
@@ -47,7 +48,7 @@ class Losses:
         managers = cluster.servers.keys()
         nodes = stack.outputs()["nodes"]
         lost = [name for name in nodes if name not in project]
-        _require_silence(cluster, lost)
+        _require_unreachable(cluster, lost)
         off = [name for name in servers if name in nodes and project[name].status == "off"]
         return Losses(servers, lost, off, majority_lost=2 * len(managers - lost) <= len(managers))
 
@@ -58,20 +59,24 @@ class Losses:
     def __str__(self) -> str:
         if self.keys_missing:
             return (
-                f"Hetzner has {', '.join(self.servers) or 'no server'}, and this state has no keys"
+                f"Hetzner has {', '.join(self.servers) or 'no server'}, and the Pulumi state "
+                "has no cluster keys"
             )
         if self.discarded:
             return "a rebuild of the cluster is unfinished"
-        parts = [f"{name} is switched off" for name in self.off]
+        parts = [f"{name} is powered off" for name in self.off]
         if self.lost:
-            parts.append(f"Hetzner has no server {', '.join(self.lost)} any more")
+            parts.append(f"Hetzner no longer has the server {', '.join(self.lost)}")
         if self.majority_lost and self.servers:
-            parts.append("the cluster cannot go on without a majority of its managers")
+            parts.append("etcd has lost quorum, which needs a majority of the managers")
         return "; ".join(parts) or "no server is lost"
 
 
 def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -> Losses:
-    """Without outputs nothing can connect to the cluster, so any lost server loses all of it."""
+    """Return the losses of a cluster whose creation or rebuild is unfinished.
+
+    Without stack outputs nothing can connect to it, so one lost server counts as a lost cluster.
+    """
     lost = sorted(outage.joined_servers(resources).keys() - {*servers})
     return Losses(
         servers,
@@ -87,11 +92,12 @@ def _own_servers(stack: Stack, project: Mapping[str, Server]) -> list[str]:
     return sorted(name for name in project if labels <= filled(project[name].labels).items())
 
 
-def _require_silence(cluster: Cluster, lost: Sequence[str]) -> None:
+def _require_unreachable(cluster: Cluster, lost: Sequence[str]) -> None:
     for name, url in cluster.servers.items():
         if name in lost and cluster.try_server(url, "/readyz").ok:
             raise OpsError(
-                f"{name} answers, but Hetzner shows no server with that name: it was renamed, or "
-                "the token is for another project",
-                "give it its name again, or: pulumi config set --secret honeydue:hcloudToken",
+                f"{name} responds, but Hetzner lists no server with that name: it was "
+                "renamed, or the token is for another project",
+                "restore the server's name, or: "
+                f"{commands.pulumi('config set --secret honeydue:hcloudToken')}",
             )

@@ -1,4 +1,4 @@
-"""The plan of `ops nodes`: an object in the cluster, which only one command can create."""
+"""Stores the maintenance plan of `ops nodes` in a ConfigMap, which only one command can create."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import Final
 from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.core_v1 import ConfigMap
 
+from honeydue import commands
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import SYSTEM
@@ -31,12 +32,15 @@ _ALLOWED_STEPS: Final = {
 
 @dataclass(frozen=True)
 class MaintenancePlan:
-    """`steps`: node → what is done to it, and its boot ID before that: `reboot 3f2a…`."""
+    """The remaining work of an `ops nodes` command.
+
+    `steps` maps each node to its action and its boot ID before that action: `reboot 3f2a…`.
+    """
 
     command: str
     began: datetime
     steps: Mapping[str, str]
-    k3s: str = ""  # of an upgrade: honeydue:k3s, so that another machine goes on with the same one
+    k3s: str = ""  # The target honeydue:k3s, so that any machine resumes with the same version.
 
 
 class ForgedPlanError(OpsError):
@@ -44,19 +48,24 @@ class ForgedPlanError(OpsError):
 
     def __init__(self) -> None:
         super().__init__(
-            "no `ops nodes` has written this plan, so somebody else writes to the cluster",
+            "the maintenance plan was not written by `ops nodes`, so someone else may have "
+            "write access to the cluster",
             f"kubectl -n {SYSTEM} delete configmap {PLAN}; if it was not you: "
             "docs/stolen-laptop.md",
         )
 
 
 def unfinished(cluster: Cluster) -> MaintenancePlan | None:
-    """Raises ForgedPlanError: the content goes into commands, settings and requests to Hetzner."""
+    """Return the unfinished maintenance plan, or None.
+
+    Raises ForgedPlanError if it is invalid, because its content is used in commands, settings and
+    Hetzner requests.
+    """
     config_map = cluster.find(ConfigMap, PLAN, SYSTEM)
     if config_map is None:
         return None
     steps = dict(config_map.data or {})
-    # The key has this name since version 1.0.
+    # The key keeps its name from version 1.0.
     command = steps.pop("verb", "")
     k3s = steps.pop("k3s", "")
     action, _, node = command.partition(" ")
@@ -72,19 +81,22 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
 
 
 def refuse_other_plan(plan: MaintenancePlan | None, command: str = "") -> None:
-    """One maintenance at a time. `command` may go on with its own."""
+    """Raise OpsError if an unfinished plan belongs to a command other than `command`."""
     if plan and plan.command != command:
         raise OpsError(
-            f"`nodes {plan.command}`, begun {ago(plan.began)}, has not ended",
-            f"finish it first: ops nodes {plan.command}",
+            f"`ops nodes {plan.command}` started {ago(plan.began)} and has not finished",
+            f"finish it first: {commands.ops('nodes')} {plan.command}",
         )
 
 
 def refuse_during_maintenance(stack: Stack) -> None:
-    """`ops nodes` renames the DNS records of a node before it switches it off. A repair would name
-    them back, and send users there."""
+    """Raise OpsError if node maintenance is unfinished.
+
+    `ops nodes` renames a node's DNS records before shutting it down. A repair would revert that,
+    and send traffic to the stopped node.
+    """
     plan = None
-    with suppress(OpsError):  # there may be no cluster that answers
+    with suppress(OpsError):  # The cluster may be unreachable.
         plan = unfinished(stack.connect())
     refuse_other_plan(plan)
 
@@ -92,11 +104,11 @@ def refuse_during_maintenance(stack: Stack) -> None:
 def create_plan(
     cluster: Cluster, command: str, steps: Mapping[str, str], k3s: str = ""
 ) -> MaintenancePlan:
-    """Fails when another operator was faster."""
+    """Store and return a new plan. Raises OpsError if another command has created one first."""
     data = {"verb": command, "k3s": k3s, **steps}
     cluster.create(ConfigMap(metadata=ObjectMeta(name=PLAN), data=data), SYSTEM)
     plan = unfinished(cluster)
-    assert plan  # just made
+    assert plan  # just created
     return plan
 
 

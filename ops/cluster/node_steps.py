@@ -1,4 +1,4 @@
-"""What is done to one node in a maintenance, and which nodes are behind."""
+"""Reboots, reinstalls or updates a single node, and detects outdated nodes."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from hcloud.servers import Server
 from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet
 
+from honeydue import commands
 from honeydue.clients.cluster import WHERE_TO_LOOK, Node
 from honeydue.clients.kubernetes import SYSTEM, TRAEFIK_PODS
 from honeydue.clients.objects import annotation, filled, label, node_of
@@ -27,12 +28,12 @@ from ops.terminal import phase
 from ops.vendors import dns
 
 ACTIONS: Final = {"rebuild": {"rebuild_server"}, "reboot": {"reboot_server", "reset_server"}}
-"""Hetzner's names of these actions."""
-AGAIN: Final = "run the same again: it goes on from here"
+"""The Hetzner API's names for each maintenance action."""
+RESUME: Final = "rerun the command to resume"
 
 
 class Maintenance:
-    """Each step first checks whether it is already done."""
+    """Performs maintenance on nodes. Completed steps are skipped, so that a run can resume."""
 
     def __init__(self, stack: Stack) -> None:
         self.cluster = stack.connect()
@@ -47,60 +48,62 @@ class Maintenance:
 
     def reboot(self, name: str, boot_id: str) -> None:
         if not self._is_requested("reboot", name):
-            self._leave(name, for_good=False)
-            with phase("Hetzner reboots it"):
-                # A system that hangs does not hear that it should reboot.
+            self._take_out_of_service(name, permanently=False)
+            with phase("rebooting the server"):
+                # A hung system ignores a soft reboot.
                 is_ready = self.cluster.nodes()[name].ready
                 self._hetzner.power(self._server(name), "reboot" if is_ready else "reset")
-        self._come_back(name, boot_id)
+        self._return_to_service(name, boot_id)
 
     def rebuild(self, name: str, boot_id: str) -> None:
         if not self._is_requested("rebuild", name):
-            with phase("preparing the new system"):
+            with phase("rendering the cloud-init config"):
                 servers = self._stack.engine.planned_outputs("honeydue:hetzner:Servers")
                 user_data = servers["userData"]
-                if name not in user_data:  # its entry was deleted meanwhile
+                if name not in user_data:  # The node has since been removed from the settings.
                     return
                 new = self._stack.settings.reveal(user_data[name])
             if self.k3s.sha256 not in new:
                 raise OpsError(
-                    f"{K3S} has changed meanwhile", f"pulumi config set {K3S} {self.k3s}"
+                    f"{K3S} has changed since the maintenance started",
+                    commands.pulumi(f"config set {K3S} {self.k3s}"),
                 )
-            self._leave(name, for_good=True)
-            with phase("it leaves etcd, and Hetzner rebuilds it"):
+            self._take_out_of_service(name, permanently=True)
+            with phase("leaving etcd and reinstalling the server"):
                 server = self._server(name)
                 self._hetzner.protect(server, on=False)
                 self.cluster.remove(name)
                 self._hetzner.reinstall(server, NODE_IMAGE, new)
-        self._come_back(name, boot_id)
+        self._return_to_service(name, boot_id)
 
     def renew(self, name: str, _boot_id: str) -> None:
-        """A drain terminates its Traefik too, and Kubernetes starts the new one."""
-        self._leave(name, for_good=False)
-        self._come_back(name, "")
+        """Update the node's Traefik pod by draining the node, so that Kubernetes recreates it."""
+        self._take_out_of_service(name, permanently=False)
+        self._return_to_service(name, "")
 
-    def _leave(self, name: str, *, for_good: bool) -> None:
-        """Takes users and pods off the node. If that fails, the node gets them back."""
+    def _take_out_of_service(self, name: str, *, permanently: bool) -> None:
+        """Remove the node from DNS and drain it. On failure, put it back into service."""
         node = self.cluster.nodes().get(name)
         try:
-            with phase("can the others do without it?"):
-                self.cluster.require_quorum_without(name, leaves=for_good)
-            with phase("Cloudflare sends users to the others"):
-                self._send_users(name, serves=False)
+            with phase("checking etcd quorum without this node"):
+                self.cluster.require_quorum_without(name, leaves=permanently)
+            with phase("removing the node from DNS"):
+                self._route_traffic(name, serves=False)
                 self._stack.changes.append(name)
             if node and node.ready:
-                with phase("its pods start elsewhere"):
+                with phase("draining the node"):
                     self.cluster.drain(name)
-                    self.cluster.require_quorum_without(name, leaves=for_good)  # still?
+                    # Another manager may have failed during the drain.
+                    self.cluster.require_quorum_without(name, leaves=permanently)
         except OpsError:
             with suppress(OpsError):
                 delete_plan(self.cluster)
                 if node and node.ready:
                     self.cluster.patch(core_v1.Node, name, spec={"unschedulable": None})
-                    self._send_users(name, serves=True)
+                    self._route_traffic(name, serves=True)
             raise
 
-    def _come_back(self, name: str, boot_id: str) -> None:
+    def _return_to_service(self, name: str, boot_id: str) -> None:
         self._stack.changes.append(name)
 
         def problems() -> list[str]:
@@ -109,8 +112,9 @@ class Maintenance:
                 return [f"{name} has not started"]
             return [node.problem] if node.problem else []
 
-        with phase("it is healthy again"):
-            self._send_users(name, serves=False)  # An interrupted run may have sent them back.
+        with phase("waiting for the node to become healthy"):
+            # An interrupted run may have restored the DNS records.
+            self._route_traffic(name, serves=False)
             _wait_for_node(problems)
             # A pod from before the boot is reported as Ready until the kubelet corrects that, and a
             # Traefik that is starting has no certificate. Only a new pod's status is certain.
@@ -118,10 +122,10 @@ class Maintenance:
             _wait_for_node(lambda: self.cluster.unready_pods(name))
             self._hetzner.protect(self._server(name), on=self._settings.protect)
             self.cluster.patch(core_v1.Node, name, spec={"unschedulable": None})
-        with phase("Cloudflare sends users to it again"):
-            self._send_users(name, serves=True)
+        with phase("adding the node back to DNS"):
+            self._route_traffic(name, serves=True)
 
-    def _send_users(self, name: str, *, serves: bool) -> None:
+    def _route_traffic(self, name: str, *, serves: bool) -> None:
         dns.set_parked(self._stack, [name], parked=not serves)
 
     # Hetzner
@@ -129,12 +133,14 @@ class Maintenance:
     def _server(self, name: str) -> Server:
         server = self._hetzner.server(name)
         if server is None:
-            raise OpsError(f"Hetzner has no server {name}", "ops status")
+            raise OpsError(f"Hetzner has no server {name}", commands.ops("status"))
         return server
 
     def _is_requested(self, work: str, name: str) -> bool:
-        """True when Hetzner has done this since the plan was made, and the node may still start by
-        it. Otherwise it is ordered again."""
+        """Return whether this plan has already started the action at Hetzner.
+
+        An action that failed or is older than the boot timeout does not count, so it is retried.
+        """
         since = max(self.began, datetime.now(UTC) - timedelta(seconds=BOOT_SECONDS))
         return any(
             action.command in ACTIONS[work]
@@ -143,11 +149,11 @@ class Maintenance:
             for action in self._hetzner.recent_actions(self._server(name))
         )
 
-    # What is behind
+    # Outdated nodes
 
     @waiting_for("the nodes")
     def behind(self, nodes: Mapping[str, Node]) -> dict[str, tuple[str, str]]:
-        """Node → what brings it up to date, and why."""
+        """Map each outdated node to the action it needs and the update it will get."""
         servers = self._hetzner.servers()
         images = {name: server.image.name for name, server in servers.items() if server.image}
         old_traefik = self._old_traefik()
@@ -166,12 +172,12 @@ class Maintenance:
         return work
 
     def _log(self, name: str) -> str:
-        """/var/log/dpkg.log, which names each installed kernel. It begins anew each month."""
+        """Return the node's current and previous monthly dpkg.log, which list installed kernels."""
         logs = (f"/api/v1/nodes/{name}/proxy/logs/dpkg.log{end}" for end in (".1", ""))
         return "".join(map(self.cluster.text, logs))
 
     def _old_traefik(self) -> set[str]:
-        """Nodes whose Traefik is older than its DaemonSet."""
+        """Return the nodes whose Traefik pod is older than the DaemonSet's template."""
         traefik = self.cluster.find(DaemonSet, "traefik", SYSTEM)
         newest = traefik and annotation(traefik, "deprecated.daemonset.template.generation")
         pods = self.cluster.all(core_v1.Pod, SYSTEM, labels=TRAEFIK_PODS) if newest else []
@@ -182,14 +188,14 @@ def _wait_for_node(problems: Callable[[], list[str]]) -> None:
     def check() -> list[str]:
         try:
             return problems()
-        except UnreachableError:  # etcd may choose another leader just now
-            return ["the cluster does not answer"]
+        except UnreachableError:  # etcd may be electing a new leader.
+            return ["the cluster is unreachable"]
 
-    if left := wait_until(check, BOOT_SECONDS):
-        raise OpsError("; ".join(left), f"{WHERE_TO_LOOK}, then {AGAIN}")
+    if remaining := wait_until(check, BOOT_SECONDS):
+        raise OpsError("; ".join(remaining), f"{WHERE_TO_LOOK}, then {RESUME}")
 
 
 def newest_kernel(log: str) -> str:
-    """The newest kernel in a dpkg.log. Empty when the log names none."""
+    """Return the last kernel version installed according to a dpkg.log, or "" if there is none."""
     installed = re.findall(r" status installed linux-image-(\d\S*?)(?::\w+)? ", log)
     return str((installed or [""])[-1])

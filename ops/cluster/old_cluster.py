@@ -1,6 +1,6 @@
-"""What commands ask about a cluster that was set up by hand. These answers are for no such cluster.
+"""Hooks for moving from a manually built cluster. The defaults assume that there is none.
 
-While ops/moving exists, cli.py puts its answers in their place.
+While the ops/moving package exists, cli.py replaces `current` with its implementation.
 """
 
 from __future__ import annotations
@@ -19,25 +19,28 @@ from ops.pulumi.stack import Stack
 
 class OldCluster:
     def take_over(self, stack: Stack, kubeconfig: str) -> None:
-        """Write the settings with which the new cluster runs the same."""
-        raise OpsError("the code of the move was deleted", "run the same without --from")
+        """Write settings that reproduce the old cluster's workloads."""
+        raise OpsError(
+            "--from is unavailable because ops/moving was deleted",
+            "rerun the command without --from",
+        )
 
     def report(self, stack: Stack, kubeconfig: str) -> str:
-        """Say what the settings leave out."""
+        """Return a report of the parts of the old cluster that the settings do not cover."""
         return ""
 
     def unfinished_move(self, stack: Stack) -> str:
-        """Return the command that brings the workers to the users, or "" when they are there."""
+        """Return the command that resumes an unfinished move, or "" if there is none."""
         return ""
 
     def expected(self, stack: Stack, cluster: Cluster) -> Expected:
-        """Return what counts as declared while workers move."""
+        """Return a function that adjusts manifests, so that a move is not reported as drift."""
         return as_declared
 
     def check(
-        self, stack: Stack, cluster: Cluster | None, table: Services
+        self, stack: Stack, cluster: Cluster | None, services: Services
     ) -> Iterable[Fact | Finding]:
-        """Return the lines of `status` about the move."""
+        """Return the facts and findings about the move, for `ops status`."""
         return ()
 
 

@@ -1,1 +1,1 @@
-"""A file for each command: its options, then a list of steps. None imports another."""
+"""One module per command, with its options and its steps. Commands never import each other."""

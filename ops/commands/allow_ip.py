@@ -1,4 +1,4 @@
-"""`ops allow-ip`: lets this machine through the firewall, and changes nothing else."""
+"""`ops allow-ip`: adds an IP address to the firewall without applying other changes."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from typing import Annotated
 
 import typer
 
+from honeydue import commands
 from honeydue.errors import OpsError
 from ops.command import Commands, StackOption, Yes
 from ops.terminal import confirmed
 from ops.vendors import firewall
 
 Address = Annotated[
-    str, typer.Argument(help="A public IPv4 address.", show_default="this machine's address")
+    str,
+    typer.Argument(help="The public IPv4 address to allow.", show_default="this machine's address"),
 ]
 
 app = Commands(first=None, needs_cluster=False)
@@ -25,7 +27,7 @@ def allow_ip(stack: StackOption, address: Address = "", *, yes: Yes = False) -> 
     try:
         address = str(IPv4Address(address or firewall.own_address()))
     except ValueError:
-        raise OpsError(f"{address} is not an IPv4 address", firewall.ALLOW_IP) from None
+        raise OpsError(f"{address} is not an IPv4 address", commands.ops("allow-ip")) from None
     if not confirmed(f"Allow {address} to reach the API server of {stack.name}?", yes=yes):
         return False
     firewall.allow(stack, address)

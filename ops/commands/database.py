@@ -1,8 +1,8 @@
-"""`ops database`: psql, and the backups of the users' data.
+"""`ops database`: opens psql and manages database backups.
 
-restic lists the backups from here. They are made and restored by jobs in the cluster
-(honeydue/application/database_jobs.py), so no user's data comes to this machine. A job goes on when
-the command is killed, and the same command then waits for it.
+Backups are listed locally with restic. Jobs in the cluster create and restore them
+(honeydue/application/database_jobs.py), so user data never reaches this machine. A Job keeps
+running if the command is killed, and rerunning the command waits for that Job.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ import typer
 from lightkube.models.core_v1 import PodSpec
 from pydantic.alias_generators import to_camel
 
+from honeydue import commands
 from honeydue.application import database_runs
 from honeydue.application.database_jobs import USER, libpq_variables
 from honeydue.clients.durations import ago
@@ -44,19 +45,25 @@ def list_(stack: StackOption) -> None:
     print(
         table(("Backup", "Taken", "Age", "Size", "Purpose"), rows)
         if rows
-        else "There is no backup yet."
+        else "There are no backups yet."
     )
 
 
 @app.add
 def psql(
     stack: StackOption,
-    options: Annotated[list[str] | None, typer.Argument(metavar="[-- OPTIONS OF PSQL]")] = None,
+    options: Annotated[
+        list[str] | None,
+        typer.Argument(metavar="[-- PSQL_ARGS...]", help="Arguments to pass to psql."),
+    ] = None,
 ) -> int:
-    """Open psql as the application's user, in a pod of its own."""
+    """Open psql in a temporary pod, as the application's database user.
+
+    Exits with psql's exit code.
+    """
     settings = stack.settings.checked()
     if missing := [part for part in PARTS if part not in settings.connection]:
-        what = f"the database is not declared: {stack.settings.database_path(missing[0])}"
+        what = f"the database is not configured: {stack.settings.database_path(missing[0])}"
         raise OpsError(f"{what} is missing", "docs/book/06-services.md#the-database")
     script = 'cd && printf %s "$CA" > ca.pem && exec psql "$@"'
     container = {
@@ -85,39 +92,51 @@ def _as_json(fields: Mapping[str, object]) -> dict[str, object]:
 
 @app.add
 def backup(stack: StackOption) -> None:
-    """Take a backup now."""
+    """Back up the database now."""
     print(run(stack, "backup", PURPOSE="by hand"))
 
 
 @app.add
 def verify(stack: StackOption) -> None:
-    """Test the newest backup in a temporary PostgreSQL, and name lost rows."""
+    """Test the newest backup. Restores it to a temporary server, and reports missing rows."""
     print(run(stack, "verify"))
 
 
 @app.add
 def restore(
     stack: StackOption,
-    backup: Annotated[str, typer.Argument(help="Its name in the list, or `latest`.")],
-    name: Annotated[str, typer.Argument(help="The name of the new database.")],
+    backup: Annotated[
+        str, typer.Argument(help="A backup ID from `ops database list`, or `latest`.")
+    ],
+    name: Annotated[str, typer.Argument(help="The name of the database to create.")],
     *,
     server: Annotated[
-        str, typer.Option(metavar="HOST:PORT", show_default="the server of the present database")
+        str,
+        typer.Option(
+            metavar="HOST:PORT",
+            help="The PostgreSQL server to restore to.",
+            show_default="the current database server",
+        ),
     ] = "",
     force: Annotated[
-        bool, typer.Option("--force", help="Keep it although it lacks a key or has another locale.")
+        bool,
+        typer.Option(
+            "--force",
+            help="Keep the restored database even if it is incomplete or its locale differs.",
+        ),
     ] = False,
     yes: Yes = False,
 ) -> bool:
-    """Restore a backup as a new database. The present database stays as it is, and in use."""
+    """Restore a backup into a new database. The current database is unchanged and stays in use."""
     known = snapshots(stack)[BACKUP]
     chosen = next((snapshot for snapshot in known if backup in ("latest", snapshot.id)), None)
     if not chosen:
-        raise OpsError(f"there is no backup {backup}", "ops database")
+        raise OpsError(f"there is no backup {backup}", commands.ops("database"))
     print(
-        f"This writes about {chosen.note} to {server or 'the server of the present database'}. "
-        "First check on your vendor's page that its disk has room: when it is full, PostgreSQL "
-        "stops, with all its databases."
+        f"The restore will write about {chosen.note} to "
+        f"{server or 'the current database server'}. First check in your provider's console "
+        "that the server has enough disk space: a full disk stops PostgreSQL for all its "
+        "databases."
     )
     question = f"Restore {chosen.id}, taken {ago(chosen.at)} ({chosen.purpose}), as {name}?"
     if not confirmed(question, yes=yes):
@@ -136,25 +155,25 @@ def _with_port(stack: Stack, server: str) -> str:
 
 
 def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
-    """Print the commands that switch every user of the database to the restored one."""
+    """Print the commands that switch all services to the restored database."""
     host, _, port = server.partition(":")
-    commands = [
-        f"pulumi config set --path {stack.settings.database_path(part)} {shlex.quote(new)}"
+    steps = [
+        f"config set --path {stack.settings.database_path(part)} {shlex.quote(new)}"
         for part, new in (("host", host), ("port", port), ("name", name))
         if new
     ]
     if server and stack.settings.get(DIRECT_HOST):
-        commands.append(f"pulumi config set --path {DIRECT_HOST} {shlex.quote(server)}")
+        steps.append(f"config set --path {DIRECT_HOST} {shlex.quote(server)}")
         print("\nIf the new server has a pooler, use its host and port in the first two commands.")
     print("\nNothing uses the restored database yet. To switch to it:")
-    for command in (*commands, "pulumi up"):
-        print(f"  {command}")
+    for arguments in (*steps, "up"):
+        print(f"  {commands.pulumi(arguments)}")
     if has_redis(stack.settings.services):
         print("", *AFTER_A_DATABASE_SWITCH, sep="\n")
 
 
 def run(stack: Stack, action: str, **variables: str) -> str:
-    """Run this job with progress on the terminal. Return what its steps said."""
+    """Run a database Job, print its progress, and return the output of its steps."""
     return database_runs.run(
         stack.connect(), stack.settings.checked(), action, Clock().say_once, **variables
     )

@@ -1,8 +1,7 @@
-"""`ops init`: from a fresh clone to a complete `pulumi preview`.
+"""`ops init`: configures a stack in a fresh clone, and ends with `pulumi preview`.
 
-It asks for what only the operator knows, finds the rest, and writes each value into
-Pulumi.<stack>.yaml at once. So it can be interrupted and run again: a setting that has a value is
-neither asked for nor changed.
+It prompts for the values that it cannot detect, and saves each one to Pulumi.<stack>.yaml
+immediately. It can be interrupted and rerun, because it skips settings that already have a value.
 """
 
 from __future__ import annotations
@@ -31,30 +30,38 @@ from ops.setup.questions import Question, fill
 
 MOVING_IN: Final = "docs/moving-in.md"
 _LOCATION: Final = """
-The servers will stand in {}. They belong near the database: across an ocean, each query takes
-100 ms longer. A server keeps its location. honeydue:cluster.location may be
+The servers will be created in {}, and cannot be relocated. Choose a location near the database:
+crossing an ocean adds 100 ms to each query. Valid values of honeydue:cluster.location:
 {}."""
 
-app = Commands(first=None, needs_cluster=False)  # it makes the stack and the passphrase
+app = Commands(first=None, needs_cluster=False)  # The stack may not exist yet.
 
 
 @app.add
 def init(
     stack: StackOption,
     *,
-    running: Annotated[
-        str, typer.Option("--from", metavar="KUBECONFIG", help="The cluster that runs today.")
+    kubeconfig: Annotated[
+        str,
+        typer.Option(
+            "--from",
+            metavar="KUBECONFIG",
+            help="Import the settings from the existing cluster that this kubeconfig points to.",
+        ),
     ] = "",
 ) -> None:
-    """Set production up: some questions, then a preview. `--stack staging` sets a staging up."""
+    """Set up a stack interactively, then preview it.
+
+    `--stack staging` creates a staging stack from production's settings.
+    """
     _create(stack)
-    print("Each answer is kept at once: you can stop, and run this again.")
-    if stack.name == stacks.PRODUCTION and not running:
+    print("Each answer is saved immediately, so you can stop and rerun this command.")
+    if stack.name == stacks.PRODUCTION and not kubeconfig:
         questions.ask_about_the_product(stack)
     fill(stack, questions.about_the_vendors(stack))
-    if running and not stack.outputs():
+    if kubeconfig and not stack.outputs():
         answers.keep_encryption(stack, stack.settings.zone_id)
-        old_cluster.current.take_over(stack, running)
+        old_cluster.current.take_over(stack, kubeconfig)
     fill(stack, questions.about_the_rest(stack))
     safeguards.decide(stack, BACKUPS)
     fill(stack, questions.about_the_database(stack))
@@ -63,13 +70,13 @@ def init(
     fill(stack, safeguards.about_alerts(stack))
     stack.settings.checked()
 
-    print("\nNothing is missing. This is what `pulumi up` would do:\n", flush=True)
+    print("\nThe settings are complete. `pulumi up` will make these changes:\n", flush=True)
     stack.engine.preview()
-    if running:
-        print(f"\n{old_cluster.current.report(stack, running)}")
+    if kubeconfig:
+        print(f"\n{old_cluster.current.report(stack, kubeconfig)}")
     _show_next_steps(stack)
-    if running:
-        print(f"That touches no user. The next step: {MOVING_IN}")
+    if kubeconfig:
+        print(f"These commands do not affect live traffic. For the next step, see {MOVING_IN}")
 
 
 def _create(stack: Stack) -> None:
@@ -84,7 +91,7 @@ def _create(stack: Stack) -> None:
 
 
 def _open(stack: Stack) -> None:
-    """Creates the stack. Asks for the passphrase when its settings have another one."""
+    """Create the stack, and prompt until the passphrase decrypts its settings."""
     while True:
         try:
             stack.backend.create_stack()
@@ -94,7 +101,7 @@ def _open(stack: Stack) -> None:
             if passphrase.FILE in os.environ or not sys.stdin.isatty():
                 raise
             print(error.what)
-            os.environ[passphrase.VALUE] = getpass.getpass("Passphrase (nothing is shown): ")
+            os.environ[passphrase.VALUE] = getpass.getpass("Passphrase (input is hidden): ")
 
 
 def _show_next_steps(stack: Stack) -> None:
@@ -102,11 +109,11 @@ def _show_next_steps(stack: Stack) -> None:
     if not stack.outputs():
         print(_LOCATION.format(stack.settings.location, ", ".join(ZONES)))
     if stack.settings.get(questions.BACKUP_PASSWORD):
-        print("\nWithout their password nobody can read the backups. To copy it to a safe place:")
+        print("\nBackups cannot be restored without their password. Print it and store it safely:")
         print(
             f"    pulumi{folder} config get --stack {stack.name} --path {questions.BACKUP_PASSWORD}"
         )
-    print(f"\nKeep the settings (git add {stack.settings.file.name}), then:")
+    print(f"\nCommit the settings (git add {stack.settings.file.name}), then run:")
     if passphrase.VALUE not in os.environ and passphrase.FILE in os.environ:
         print(f"    export {passphrase.FILE}={os.environ[passphrase.FILE]}")
     if stack.name == stacks.PRODUCTION:

@@ -1,4 +1,4 @@
-"""`ops logs [SERVICE]`: the lines of all its pods, in the order of time, with secrets masked."""
+"""`ops logs [SERVICE]`: prints pod logs in chronological order, with secrets masked."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from ops.pulumi.stack import Stack
 from ops.terminal import note
 
 TAIL: Final = 100  # lines
-_UNREAD: Final = "Kubernetes serves only each container's newest file, and none of a deleted pod."
+_UNREAD: Final = "Rotated log files and the logs of deleted pods are not available."
 _UNITS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86400}
 
 app = Commands()
@@ -35,14 +35,16 @@ def _time(text: str) -> datetime:
             return datetime.fromisoformat(text).astimezone(UTC)
         today = datetime.fromisoformat(f"{date.today()} {text.zfill(5)}").astimezone(UTC)
         return today - timedelta(days=today > datetime.now(UTC))
-    raise typer.BadParameter("write it as 10m, 2h, 03:15 or '2026-12-24 18:00'")
+    raise typer.BadParameter(
+        "use a duration or a time, such as 10m, 2h, 03:15 or '2026-12-24 18:00'"
+    )
 
 
 def _pattern(text: str) -> re.Pattern[str]:
     try:
         return re.compile(text, re.IGNORECASE)
     except re.error as error:
-        raise typer.BadParameter(f"{error}; write \\ before ( [ * + and ?") from None
+        raise typer.BadParameter(f"{error}; escape ( [ * + and ? with \\") from None
 
 
 @app.add
@@ -50,30 +52,44 @@ def logs(
     stack: StackOption,
     service: Annotated[
         str,
-        typer.Argument(help="Such as api, or traefik.", show_default="all but traefik"),
+        typer.Argument(
+            help="The service whose logs to show, or redis, database or traefik.",
+            show_default="all except traefik",
+        ),
     ] = "",
     *,
     follow: Annotated[
-        bool, typer.Option("--follow", "-f", help="Go on until Ctrl-C, also with new pods.")
+        bool,
+        typer.Option(
+            "--follow", "-f", help="Stream logs until Ctrl-C, including those of new pods."
+        ),
     ] = False,
     since: Annotated[
         datetime | None,
-        typer.Option(metavar="TIME", parser=_time, help="Such as 10m, 2h or 03:15."),
+        typer.Option(
+            metavar="TIME",
+            parser=_time,
+            help="Show only lines newer than a duration or local time, such as 10m, 2h or 03:15.",
+        ),
     ] = None,
     grep: Annotated[
         re.Pattern[str] | None,
-        typer.Option(metavar="REGEX", parser=_pattern, help="Only such lines, in any case."),
+        typer.Option(
+            metavar="REGEX", parser=_pattern, help="Show only matching lines (case-insensitive)."
+        ),
     ] = None,
     previous: Annotated[
-        bool, typer.Option("--previous", help="Of the containers before their last restart.")
+        bool,
+        typer.Option("--previous", help="Show the logs from before each container's last restart."),
     ] = False,
 ) -> bool:
-    """Show the logs of all pods of a service: the last 100 lines, or all that --since and --grep
-    choose. A pod's log is deleted with the pod."""
+    """Show the logs of all pods of a service.
+
+    Prints the last 100 lines, or every line that matches --since and --grep. The logs of deleted
+    pods are not available.
+    """
     if follow and previous:
-        raise OpsError(
-            "a container that has terminated writes no more", "leave out -f or --previous"
-        )
+        raise OpsError("cannot follow the log of a terminated container", "omit -f or --previous")
     reader = Reader(stack.connect(), service, since, grep)
     containers = reader.new_containers(previous=previous)
     if not containers:
@@ -88,9 +104,9 @@ def logs(
         sys.stdout = None
         return True
     if containers:
-        _say_what_was_read(entries, shown, is_filtered=is_filtered)
+        _print_summary(entries, shown, is_filtered=is_filtered)
     else:
-        what = "no container has restarted" if previous else "there is no pod that has started"
+        what = "no container has restarted" if previous else "no pod has started"
         note(f"Nothing to show: {what}.")
     return reader.is_complete
 
@@ -98,7 +114,7 @@ def logs(
 def _require_service(stack: Stack, service: str) -> None:
     names = [*stack.settings.services, REDIS, DATABASE, TRAEFIK]
     if service and service not in names:
-        raise OpsError(f"there is no service {service}", f"take one of {', '.join(names)}")
+        raise OpsError(f"there is no service {service}", f"choose one of {', '.join(names)}")
 
 
 def _options(*, previous: bool, is_filtered: bool) -> dict[str, object]:
@@ -106,11 +122,11 @@ def _options(*, previous: bool, is_filtered: bool) -> dict[str, object]:
     return options if is_filtered else options | {"tailLines": TAIL}
 
 
-def _say_what_was_read(entries: Sequence[Entry], shown: int, *, is_filtered: bool) -> None:
+def _print_summary(entries: Sequence[Entry], shown: int, *, is_filtered: bool) -> None:
     if not entries:
-        note(f"There is no line in what was read. {_UNREAD}")
+        note(f"No log lines were found. {_UNREAD}")
     elif is_filtered:
         begins = f"{entries[0][1].at.astimezone():%d %b %H:%M}"
-        note(f"{shown} of {len(entries)} lines, from {begins} on. {_UNREAD}")
+        note(f"Showing {shown} of {len(entries)} lines since {begins}. {_UNREAD}")
     elif len(entries) >= TAIL:
-        note(f"These are the last {TAIL} lines. --since 1h shows more.")
+        note(f"Showing the last {TAIL} lines. Use --since 1h to see more.")

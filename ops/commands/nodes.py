@@ -1,13 +1,13 @@
-"""`ops nodes`: what each node runs, and its maintenance, unnoticed by users.
+"""`ops nodes`: lists the nodes, and maintains them without downtime.
 
-    upgrade [v1.37] K3s, Ubuntu and Traefik, on every node that is behind
-    restart [NAME]  reboots all nodes, or one; K3s then renews its certificates
-    replace NAME    sets a node up anew, on the same server with the same addresses
+    upgrade [v1.37] upgrades K3s, Ubuntu and Traefik on every outdated node
+    restart [NAME]  reboots one or all nodes, which makes K3s renew its certificates
+    replace NAME    reinstalls a node on the same server, with the same IP addresses
 
-One node after the other: etcd can do without it → Cloudflare leaves it out → its pods start
-elsewhere → Hetzner rebuilds or reboots it → it is healthy → Cloudflare sends users again.
+For each node in turn: check etcd quorum, remove the node from DNS, drain it, reinstall or reboot
+it, wait until it is healthy, and add it back to DNS.
 
-The plan is an object in the cluster. After a kill the same command goes on with it, on any machine.
+The plan is stored in the cluster, so an interrupted command can be resumed from any machine.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from typing import Annotated, Final
 
 import typer
 
+from honeydue import commands
 from honeydue.clients.cluster import Node
 from honeydue.clients.durations import ago
 from honeydue.config.versions import K3S_PATTERN
@@ -33,7 +34,7 @@ from ops.cluster.maintenance import (
     refuse_other_plan,
     unfinished,
 )
-from ops.cluster.node_steps import AGAIN, Maintenance
+from ops.cluster.node_steps import RESUME, Maintenance
 from ops.command import BreakLock, Commands, StackOption, Yes
 from ops.pulumi.settings import K3S
 from ops.pulumi.stack import Stack
@@ -44,16 +45,16 @@ from ops.vendors import images, k3s
 from ops.vendors.state import note_applied
 
 WORK: Final = {
-    "rebuild": ("rebuilt: the same server, a new system", "5 min"),
-    "reboot": ("rebooted", "3 min"),
-    "traefik": ("given its new Traefik", "1 min"),
+    "rebuild": ("reinstall the server", "5 min"),
+    "reboot": ("reboot", "3 min"),
+    "traefik": ("update Traefik", "1 min"),
 }
 
 Choice = Callable[[Maintenance, Mapping[str, Node]], Mapping[str, str]]
-"""Says what is done to which node."""
+"""A function that returns the maintenance action for each node, by node name."""
 
 
-# The commands. Each returns False when the operator has answered with no.
+# Commands. Each returns False if the operator declines.
 
 
 app = Commands()
@@ -61,7 +62,7 @@ app = Commands()
 
 @app.add
 def list_(stack: StackOption) -> None:
-    """What each node runs, and what is behind."""
+    """List the nodes with their health, versions and pending updates."""
     maintenance = Maintenance(stack)
     nodes = maintenance.cluster.nodes()
     behind = maintenance.behind(nodes)
@@ -75,24 +76,30 @@ def list_(stack: StackOption) -> None:
         )
         for name, node in nodes.items()
     ]
-    print(table(("Node", "State", "K3s", "Kernel", "Behind"), rows))
+    print(table(("Node", "State", "K3s", "Kernel", "Pending update"), rows))
     if behind:
-        print("To bring them up to date: ops nodes upgrade")
+        print(f"To apply the updates: {commands.ops('nodes upgrade')}")
 
 
 @app.add
 def upgrade(
     stack: StackOption,
     version: Annotated[
-        str, typer.Argument(help="Of K3s, such as v1.37.", show_default="the minor one that runs")
+        str,
+        typer.Argument(
+            help="The K3s version to upgrade to, such as v1.37 or v1.37.2+k3s1.",
+            show_default="the latest patch of the running minor version",
+        ),
     ] = "",
     *,
     yes: Yes = False,
     break_lock: BreakLock = False,
 ) -> bool:
-    """Bring K3s, Ubuntu and Traefik up to date, node by node."""
+    """Upgrade K3s, Ubuntu and Traefik, one node at a time."""
     if version and not re.fullmatch(rf"v1\.\d+|{K3S_PATTERN}", version):
-        raise OpsError(f"{version} is no version of K3s", "write it as v1.37, or as v1.37.2+k3s1")
+        raise OpsError(
+            f"{version} is not a valid K3s version", "use the form v1.37 or v1.37.2+k3s1"
+        )
 
     def choose(maintenance: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
         running = [node.k3s for node in nodes.values() if node.k3s]
@@ -100,7 +107,7 @@ def upgrade(
         check_step(running, channel)
         maintenance.k3s = k3s.newest(channel, maintenance.k3s)
         oldest = min(running, key=numbers)
-        print(f"K3s {oldest} runs. The newest of {channel}: {maintenance.k3s.version}")
+        print(f"Running K3s {oldest}. Latest release of {channel}: {maintenance.k3s.version}")
         return {name: work for name, (work, _) in maintenance.behind(nodes).items()}
 
     return run(stack, "upgrade", choose, yes=yes, break_lock=break_lock)
@@ -109,15 +116,15 @@ def upgrade(
 @app.add
 def restart(
     stack: StackOption,
-    name: Annotated[str, typer.Argument()] = "",
+    name: Annotated[str, typer.Argument(help="The node to reboot.", show_default="all nodes")] = "",
     *,
     yes: Yes = False,
     break_lock: BreakLock = False,
 ) -> bool:
-    """Reboot all nodes, or one: a new kernel, and renewed certificates."""
+    """Reboot nodes one at a time. This loads a new kernel and renews the K3s certificates."""
 
     def choose(_: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
-        return dict.fromkeys([_named(nodes, name)] if name else nodes, "reboot")
+        return dict.fromkeys([_require_node(nodes, name)] if name else nodes, "reboot")
 
     return run(
         stack, f"restart {name}" if name else "restart", choose, yes=yes, break_lock=break_lock
@@ -126,19 +133,23 @@ def restart(
 
 @app.add
 def replace(
-    stack: StackOption, name: str, *, yes: Yes = False, break_lock: BreakLock = False
+    stack: StackOption,
+    name: Annotated[str, typer.Argument(help="The node to reinstall.")],
+    *,
+    yes: Yes = False,
+    break_lock: BreakLock = False,
 ) -> bool:
-    """Set a node up anew, on the same server with the same addresses."""
+    """Reinstall a node on the same server, keeping its IP addresses."""
 
     def choose(_: Maintenance, nodes: Mapping[str, Node]) -> dict[str, str]:
-        return {_named(nodes, name): "rebuild"}
+        return {_require_node(nodes, name): "rebuild"}
 
     return run(stack, f"replace {name}", choose, yes=yes, break_lock=break_lock)
 
 
-def _named(nodes: Mapping[str, Node], name: str) -> str:
+def _require_node(nodes: Mapping[str, Node], name: str) -> str:
     if name not in nodes:
-        raise OpsError(f"there is no node {name}", f"take one of {', '.join(nodes)}")
+        raise OpsError(f"there is no node {name}", f"choose one of {', '.join(nodes)}")
     return name
 
 
@@ -153,9 +164,9 @@ def run(
     yes: bool,
     break_lock: bool,
 ) -> bool:
-    """Plan the maintenance or go on with it, ask, and carry it out."""
+    """Create or resume a maintenance plan, prompt for confirmation, and execute it."""
     if (losses := Losses.of(stack)).lost:
-        raise OpsError(str(losses), "ops status")
+        raise OpsError(str(losses), commands.ops("status"))
     break_cluster_lock(stack, force=break_lock)
     with acquire_lock(stack, f"nodes {command}"):
         maintenance = Maintenance(stack)
@@ -163,17 +174,17 @@ def run(
         refuse_other_plan(plan, command)
         steps = _resume(maintenance, plan) if plan else _choose_steps(maintenance, choose)
         managers = maintenance.cluster.servers.keys()
-        # Kubernetes supports no agent that is newer than a manager.
+        # Managers go first: Kubernetes does not support a kubelet newer than the API server.
         order = sorted(steps, key=lambda name: (name not in managers, name))
         rebuilt = _check_rebuilt_nodes(stack, maintenance, steps)
-        if not _agreed(order, steps, yes=yes):
+        if not _confirm_plan(order, steps, yes=yes):
             return False
         version = str(maintenance.k3s)
         if command == "upgrade":
             stack.settings.set(K3S, version)
         if len(managers) == 1 and rebuilt & managers:
-            return _make_the_cluster_anew(stack, yes=yes, break_lock=break_lock)
-        _carry_out(
+            return _recreate_cluster(stack, yes=yes, break_lock=break_lock)
+        _execute(
             maintenance, plan or create_plan(maintenance.cluster, command, steps, version), order
         )
         if command == "upgrade":
@@ -182,7 +193,7 @@ def run(
 
 
 def _resume(maintenance: Maintenance, plan: MaintenancePlan) -> Mapping[str, str]:
-    print(f"This goes on with what was begun {ago(plan.began)}.")
+    print(f"Resuming the maintenance that started {ago(plan.began)}.")
     maintenance.k3s = K3s.read(plan.k3s or str(maintenance.k3s))
     running = [node.k3s for node in maintenance.cluster.nodes().values() if node.k3s]
     check_step(running, maintenance.k3s.version)
@@ -195,37 +206,43 @@ def _choose_steps(maintenance: Maintenance, choose: Choice) -> Mapping[str, str]
     return {name: f"{work} {nodes[name].boot_id}" for name, work in chosen.items()}
 
 
-def _make_the_cluster_anew(stack: Stack, *, yes: bool, break_lock: bool) -> bool:
-    print("The only manager has all of the cluster's data, so the cluster is made anew.")
+def _recreate_cluster(stack: Stack, *, yes: bool, break_lock: bool) -> bool:
+    print("The only manager holds all etcd data, so the cluster will be recreated.")
     return rebuild(stack, Options(yes=yes, break_lock=break_lock), reinstall_all=True)
 
 
 def _check_rebuilt_nodes(
     stack: Stack, maintenance: Maintenance, steps: Mapping[str, str]
 ) -> set[str]:
-    """Return the nodes that lose their K3s and images. Refuse if they could get no new ones."""
+    """Return the nodes that will be reinstalled.
+
+    Raises OpsError if they would be unable to download K3s or pull the application's images.
+    """
     rebuilt = {name for name in steps if steps[name].startswith("rebuild")}
     if rebuilt:
         try:
             k3s.verify(maintenance.k3s)
-            if gone := images.missing(stack, maintenance.cluster):
-                raise OpsError(f"a new node could not pull {gone[0]}", "ops status")
+            if missing := images.missing(stack, maintenance.cluster):
+                raise OpsError(
+                    f"a reinstalled node would be unable to pull {missing[0]}",
+                    commands.ops("status"),
+                )
         except UnreachableError as error:
             what = f"no server was reinstalled, because it might not start: {error.what}"
             raise OpsError(what, "rerun the command later") from None
     return rebuilt
 
 
-def _agreed(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:
+def _confirm_plan(order: list[str], steps: Mapping[str, str], *, yes: bool) -> bool:
     if not order:
         print("Every node is up to date.")
         return True
     rows = [(name, *WORK[steps[name].split()[0]]) for name in order]
-    print(table(("One by one", "is", "in about"), rows))
-    return confirmed("Begin?", yes=yes)
+    print(table(("Node", "Action", "Estimated time"), rows))
+    return confirmed("Proceed, one node at a time?", yes=yes)
 
 
-def _carry_out(maintenance: Maintenance, plan: MaintenancePlan, order: list[str]) -> None:
+def _execute(maintenance: Maintenance, plan: MaintenancePlan, order: list[str]) -> None:
     maintenance.began = plan.began
     for name in order:
         print(paint(f"\n{name}", "bold"))
@@ -233,6 +250,6 @@ def _carry_out(maintenance: Maintenance, plan: MaintenancePlan, order: list[str]
         try:
             maintenance.maintain_node(work, name, boot_id)
         except OpsError as error:
-            raise OpsError(error.what, error.fix or AGAIN) from None
+            raise OpsError(error.what, error.fix or RESUME) from None
         mark_done(maintenance.cluster, name)
     delete_plan(maintenance.cluster)

@@ -1,4 +1,4 @@
-"""`ops rebuild`: restores what was running, with whatever is still available."""
+"""`ops rebuild`: disaster recovery. Restores the deployed release, reusing surviving resources."""
 
 from __future__ import annotations
 
@@ -19,15 +19,28 @@ FromFile = Annotated[
 ]
 Build = Annotated[
     bool,
-    typer.Option("--build", help="Without a state, build images instead of using registry tags."),
+    typer.Option(
+        "--build",
+        help="If the Pulumi state is lost, build the images instead of using registry tags.",
+    ),
 ]
 ServerType = Annotated[
-    str, typer.Option(metavar="TYPE", help="Order missing servers with this type.")
+    str, typer.Option(metavar="TYPE", help="The Hetzner server type for replacement servers.")
 ]
 Location = Annotated[
-    str, typer.Option(metavar="NAME", help="Order missing servers here, with new addresses.")
+    str,
+    typer.Option(
+        metavar="NAME",
+        help="The Hetzner location for replacement servers. They get new IP addresses.",
+    ),
 ]
-DryRun = Annotated[bool, typer.Option("--dry-run", help="Only check whether a rebuild would work.")]
+DryRun = Annotated[
+    bool,
+    typer.Option(
+        "--dry-run",
+        help="Check whether a rebuild is possible, and change nothing. Exits with 1 if it is not.",
+    ),
+]
 
 app = Commands(needs_cluster=False)
 
@@ -46,7 +59,7 @@ def rebuild(
     allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
 ) -> bool:
-    """Restore production after servers, keys or the state are lost."""
+    """Restore the stack after losing servers, keys or the Pulumi state."""
     options = Options(
         new_keys=new_keys,
         from_file=from_file,

@@ -1,4 +1,4 @@
-"""`ops releases`: the history of production."""
+"""`ops releases`: lists the stack's release history."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Annotated
 
 import typer
 
+from honeydue import commands
 from honeydue.clients.log_lines import sanitize
 from honeydue.release.history import Revision
 from ops.command import Commands, StackOption
@@ -32,7 +33,7 @@ def show(
     if revisions[0].status == "pending":
         say("\npending: still running, interrupted, or stopped by a build or provider error.")
     if len(revisions) > limit:
-        say(f"\nTo list all revisions: ops releases --limit {len(revisions)}")
+        say(f"\nTo list all revisions: {commands.ops('releases')} --limit {len(revisions)}")
 
 
 def _lines(revision: Revision) -> Iterator[tuple[str, ...]]:

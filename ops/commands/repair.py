@@ -1,10 +1,12 @@
-"""`ops repair`: reverts drift, and resumes a run that was killed or lost a vendor's response.
+"""`ops repair`: reverts drift, and resumes a run that was killed or lost an API response.
 
-It completes Pulumi's state (ops/vendors/state.py), and runs `pulumi up`.
+It reconciles the Pulumi state with the existing resources (ops/vendors/state.py), then runs `pulumi
+up`.
 """
 
 from __future__ import annotations
 
+from honeydue import commands
 from honeydue.config import mode
 from honeydue.errors import OpsError
 from honeydue.release.dangers import dangers
@@ -31,10 +33,12 @@ def repair(
     allow_danger: AllowDanger = False,
     break_lock: BreakLock = False,
 ) -> bool:
-    """Revert manual changes, and finish what a killed or failed command has left."""
+    """Revert manual changes, and finish the work of an interrupted or failed command."""
     refuse_during_maintenance(stack)
     if not stack.is_reachable() and (losses := Losses.of(stack)).cluster_lost:
-        raise OpsError(f"this is more than a killed command: {losses}", "ops status")
+        raise OpsError(
+            f"the cluster is lost and cannot be repaired: {losses}", commands.ops("status")
+        )
     break_locks(stack, force=break_lock)
     stack.forget()
     with acquire_lock_if_possible(stack, "repair"), variables(**{mode.COMMAND: "repair"}):
@@ -43,17 +47,21 @@ def repair(
         stack.engine.preview()
         live = Live.of(stack)
         found = dangers(live.plan(stack, "repair")) if live.history.deployed else []
-        require_consent(found, allowed=allow_danger, fix=ways_to_proceed(found, "ops repair"))
+        fix = ways_to_proceed(found, commands.ops("repair"))
+        require_consent(found, allowed=allow_danger, fix=fix)
         if not confirmed("Apply these changes?", yes=yes):
             return False
         stack.engine.up(message="repair")
     if fix := old_cluster.current.unfinished_move(stack):
-        raise OpsError("Pulumi's part is repaired, but the worker has not followed the users", fix)
+        raise OpsError("the stack is repaired, but `ops move` has not moved the workers yet", fix)
     return True
 
 
 def _refuse_another_release(stack: Stack) -> None:
-    """The settings file gets the commit of a deploy or rollback only when that has succeeded."""
+    """Raise OpsError if `pulumi up` would undo an unfinished deploy or rollback.
+
+    Those commands write their commit to the stack file only after they succeed.
+    """
     history = stack.releases()
     if not (history.deployed and history.unfinished):
         return
@@ -63,5 +71,6 @@ def _refuse_another_release(stack: Stack) -> None:
     if last.commit != (stack.settings.checked().release or ""):
         raise OpsError(
             f"the state is repaired, but the deploy of {last.commit} is unfinished",
-            f"to resume it: ops deploy {last.commit}\n       otherwise: {recovery(history)}",
+            f"to resume it: {commands.ops('deploy')} {last.commit}\n"
+            f"       otherwise: {recovery(history)}",
         )

@@ -1,4 +1,4 @@
-"""`ops run SERVICE -- COMMAND`: a command with that row's image, variables and secrets."""
+"""`ops run SERVICE -- COMMAND`: runs a command with a service's image, variables and secrets."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Annotated, cast
 import typer
 from lightkube.models.core_v1 import PodSpec
 
+from honeydue import commands
 from honeydue.clients.kubernetes import Manifest, name_in
 from honeydue.errors import OpsError
 from honeydue.kubernetes.manifests import SERVING
@@ -22,26 +23,33 @@ app = Commands()
 @app.add
 def run(
     stack: StackOption,
-    service: Annotated[str, typer.Argument(help="A row of honeydue:services.")],
+    service: Annotated[
+        str, typer.Argument(help="The service whose image and configuration to use.")
+    ],
     command: Annotated[
         list[str] | None,
-        typer.Argument(metavar="-- COMMAND...", help="It replaces the image's CMD."),
+        typer.Argument(
+            metavar="-- COMMAND...", help="The command to run. Overrides the image's CMD."
+        ),
     ] = None,
     *,
     entrypoint: Annotated[
-        str, typer.Option(metavar="PROGRAM", help="In place of the image's ENTRYPOINT.")
+        str, typer.Option(metavar="PROGRAM", help="Override the image's ENTRYPOINT.")
     ] = "",
 ) -> int:
-    """Run a command once, in a pod of its own with the image, variables, secrets and network rules
-    of a service. It gets no users. The exit code is the command's."""
+    """Run a one-off command in a temporary pod, and exit with the command's exit code.
+
+    The pod has the service's image, environment variables, secrets and network policy, but receives
+    no traffic.
+    """
     if not command and not entrypoint:
-        raise OpsError("the command is missing", f"ops run {service} -- COMMAND")
-    spec = pod_for(_declared(stack, service), command or (), entrypoint)
+        raise OpsError("the command is missing", commands.ops(f"run {service} -- COMMAND"))
+    spec = pod_for(_deployed_pod_spec(stack, service), command or (), entrypoint)
     return run_once(stack.connect(), service, spec)
 
 
-def _declared(stack: Stack, service: str) -> Manifest:
-    """The spec of its pods, as the last release has declared it."""
+def _deployed_pod_spec(stack: Stack, service: str) -> Manifest:
+    """Return the service's pod spec from the Pulumi state."""
     specs = {
         name_in(manifest): manifest["spec"].get("jobTemplate", manifest)
         for entry in stack.backend.state()["resources"]
@@ -52,14 +60,15 @@ def _declared(stack: Stack, service: str) -> Manifest:
     if service in specs:
         return dict(specs[service]["spec"]["template"]["spec"])
     if service in stack.settings.services:
-        raise OpsError(f"{service} has not been deployed yet", "ops deploy")
-    raise OpsError(f"there is no service {service}", f"take one of {', '.join(sorted(specs))}")
+        raise OpsError(f"{service} has not been deployed yet", commands.ops("deploy"))
+    raise OpsError(f"there is no service {service}", f"choose one of {', '.join(sorted(specs))}")
 
 
 def pod_for(template: Manifest, command: Sequence[str], entrypoint: str = "") -> PodSpec:
-    """Return the row's pod without what serves users.
+    """Return the service's pod spec, adapted to run a one-off command.
 
-    A sidecar would keep it from ending, and a probe would kill it.
+    Sidecars are removed because they would keep the pod running, and probes because they would kill
+    it.
     """
     spec = cast("PodSpec", PodSpec.from_dict(template))
     container = spec.containers[0]
@@ -74,5 +83,5 @@ def pod_for(template: Manifest, command: Sequence[str], entrypoint: str = "") ->
     spec.containers = [container]
     spec.tolerations = None
     spec.topologySpreadConstraints = None
-    spec.priorityClassName = SERVING  # No pod of ours has a higher one, so none takes its place.
+    spec.priorityClassName = SERVING  # Our highest priority, so that no service preempts it.
     return spec

@@ -1,4 +1,4 @@
-"""`ops status`: is production well? If not: the cause, and the line that fixes it."""
+"""`ops status`: checks the stack's health, and shows the cause and fix of each problem."""
 
 from __future__ import annotations
 
@@ -10,7 +10,10 @@ app = Commands(first=check_this_machine, needs_cluster=False)
 
 @app.add
 def status(stack: StackOption) -> bool:
-    """Is production well? If not: the cause, and the line that fixes it. Exit code 1: not well."""
+    """Check the stack's health, and show the cause and fix of each problem.
+
+    Exits with 0 if the stack is healthy, and with 1 if it is unhealthy or its health is unknown.
+    """
     result = read(stack)
     print(screen(result))
     return result.verdict == "well"

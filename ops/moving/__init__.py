@@ -1,10 +1,10 @@
-"""`ops init --from` and `ops move`. docs/moving-in.md says how to delete this folder afterwards.
+"""`ops init --from` and `ops move`. docs/moving-in.md explains how to delete this package later.
 
-entry                             what the other commands know of it
-routes, workloads, application    read the old cluster, which was set up by hand
-images, take_over, set_up         write the settings with which the new one runs the same
-subtraction, behaviour            name what is left out, and what answers differently
-command, sides, redis, progress   move users, workers and Redis
-json_cluster                      both clusters' objects, as JSON
-checks                            what `status` asks while both clusters exist
+entry                             hooks for the other commands
+routes, workloads, application    read the old, manually built cluster
+images, take_over, set_up         write settings that reproduce its workloads
+subtraction, behaviour            report what was not imported, and which responses differ
+command, sides, redis, progress   move traffic, workers and Redis data
+json_cluster                      reads both clusters' objects as JSON
+checks                            checks for `ops status` while both clusters exist
 """

@@ -1,4 +1,4 @@
-"""The application in the old cluster: the objects of its namespace, and how they fit together."""
+"""Discovers the application in the old cluster: its objects and their relationships."""
 
 from __future__ import annotations
 
@@ -24,26 +24,28 @@ from ops.moving.workloads import Workload, repository_of
 
 REDIS_PASSWORD: Final = "$(REDIS_PASSWORD)"
 REDIS_URL: Final = f"redis://:{REDIS_PASSWORD}@{REDIS}:6379/0"
-"""What a row gets with `calls: [redis]`."""
-_RECORDS: Final = ("Event", "Endpoints", "EndpointSlice", "PodMetrics", "Lease")
-"""Kinds in which Kubernetes writes down what happens. Nobody declares them."""
+"""The URL that a service receives with `calls: [redis]`."""
+_RUNTIME_KINDS: Final = ("Event", "Endpoints", "EndpointSlice", "PodMetrics", "Lease")
+"""Kinds that Kubernetes generates at runtime, and that are never imported."""
 _REDIS_URL: Final = r"rediss?://(?:([^:@/]*)(?::(.*))?@)?([^/:?]+)(?::\d+)?(?:/(\d*))?"
 
 
 class OldApplication:
-    """Raises OpsError."""
+    """The application's namespace in the old cluster. Methods raise OpsError."""
 
     def __init__(self, cluster: Cluster, hosts: Sequence[str], *, tls: bool) -> None:
-        """`hosts`: the first of them that the cluster serves is the primary's. `tls`: Cloudflare
-        asks port 443."""
+        """Find the application behind the first of `hosts` that the cluster serves.
+
+        That host identifies the primary workload. `tls` means that Cloudflare connects to port 443.
+        """
         self.cluster, self.tls, self.rules = cluster, tls, routes.rules_of(cluster)
         served = (rule for host in hosts for rule in self.rules_for(host) if rule.service)
         if not (entrance := next(served, None)):
-            what = f"no Ingress or IngressRoute of the old cluster has {' or '.join(hosts)}"
+            what = f"no Ingress or IngressRoute in the old cluster serves {' or '.join(hosts)}"
             raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
         self.host, self.namespace = entrance.host, entrance.namespace
         self.unread: list[str] = []
-        """The kinds of objects that the cluster did not list."""
+        """The API paths that could not be listed."""
         self.objects = self._list_everything()
         self.workloads = [
             Workload(cluster, self.objects, manifest)
@@ -52,7 +54,9 @@ class OldApplication:
             if not self.is_derived(manifest)
         ]
         if not (primary := self.behind(entrance.service)):
-            what = f"{self.host} leads to the Service {entrance.service}, and that to no Deployment"
+            what = (
+                f"{self.host} routes to the Service {entrance.service}, which selects no Deployment"
+            )
             raise OpsError(what, f"kubectl -n {self.namespace} describe service {entrance.service}")
         self.primary = primary
 
@@ -60,36 +64,36 @@ class OldApplication:
         return routes.in_force(self.rules, host, tls=self.tls)
 
     def behind(self, service: str) -> Workload | None:
-        """The workload whose pods this Service selects. Of several, the one with most of them."""
+        """Return the workload that a Service selects, preferring the one with the most replicas."""
         selected = [w for w in self.workloads if service in map(name_of, w.services)]
         return max(selected, key=lambda w: w.manifest["spec"].get("replicas", 1), default=None)
 
     def is_derived(self, item: Object) -> bool:
-        """True for what a controller has made of another object of this namespace."""
+        """Return whether the object is owned by another object in this namespace."""
         owners = item["metadata"].get("ownerReferences") or ()
         return any(owner["name"] in self.objects.get(owner["kind"], ()) for owner in owners)
 
     def _list_everything(self) -> dict[str, dict[str, Object]]:
-        """Asks the cluster which kinds there are, so that none is missed."""
+        """Return all objects in the namespace by kind and name, using API discovery."""
         groups = self.cluster.request("GET", "/apis").json["groups"]
         roots = ["/api/v1", *(f"/apis/{g['preferredVersion']['groupVersion']}" for g in groups)]
 
         def items(path: str, field: str) -> list[Object]:
-            answer = self.cluster.try_request("GET", path)
-            for _ in range(3):  # A kind that nobody has listed before answers 429 at first.
-                if not answer.status:
+            response = self.cluster.try_request("GET", path)
+            for _ in range(3):  # The first list request for a kind may return 429.
+                if not response.status:
                     time.sleep(1)
-                    answer = self.cluster.try_request("GET", path)
-            if not answer.ok and "metrics.k8s.io" not in path:
+                    response = self.cluster.try_request("GET", path)
+            if not response.ok and "metrics.k8s.io" not in path:
                 self.unread.append(path)
-            return list(answer.json[field] or ()) if answer.ok else []
+            return list(response.json[field] or ()) if response.ok else []
 
         def of_group(root: str) -> list[Object]:
             return [
                 {**item, "kind": resource["kind"]}
                 for resource in items(root, "resources")
                 if resource["namespaced"] and "list" in resource["verbs"]
-                if resource["kind"] not in _RECORDS
+                if resource["kind"] not in _RUNTIME_KINDS
                 for item in items(f"{root}/namespaces/{self.namespace}/{resource['name']}", "items")
             ]
 
@@ -99,70 +103,74 @@ class OldApplication:
                 objects[item["kind"]][name_of(item)] = item
         return objects
 
-    # Rows
+    # Workloads that become services
 
     @cached_property
     def prefix(self) -> str:
-        """`gitea.treytartt.com/admin/honeydue`, when the primary's image is that and `-api`."""
+        """Return the primary's image repository without its last suffix, such as `-api`."""
         parts = re.fullmatch(
             r"([^/]+[.:][^/]+/[^/]+/[^/]+)-[a-z0-9]+", repository_of(self.primary.image)
         )
         return parts[1] if parts else ""
 
     def stage_of(self, workload: Workload) -> str:
-        """`worker` for the image `<prefix>-worker`. Empty for any other image."""
+        """Return the build stage, such as `worker` for `<prefix>-worker`, or "" for other
+        images."""
         start, repository = f"{self.prefix}-", repository_of(workload.image)
         return repository.removeprefix(start) if repository.startswith(start) else ""
 
-    def why_no_row(self, workload: Workload) -> str:
-        """Empty for a workload that becomes one."""
+    def skip_reason(self, workload: Workload) -> str:
+        """Return why a workload cannot be imported as a service, or "" if it can."""
         if workload is self.primary:
             return ""
         reasons = {
-            "the new cluster has a Redis of its own": workload is self.redis_workload,
-            "its data is on a volume, which no row may have": workload.has_a_volume,
-            "no row is of this kind": workload.kind in ("StatefulSet", "DaemonSet"),
-            "it ran once, and is no migration": workload.kind == "Job"
+            "the new cluster has its own Redis": workload is self.redis_workload,
+            "services cannot have persistent volumes": workload.has_a_volume,
+            "this kind of workload is not supported": workload.kind in ("StatefulSet", "DaemonSet"),
+            "it is a one-off Job, not a migration": workload.kind == "Job"
             and not workload.is_a_migration,
-            "no cron line says its schedule": "@every"
+            "its schedule has no cron equivalent": "@every"
             in workload.manifest["spec"].get("schedule", ""),
-            "another Job migrates differently; give a row the right command as preDeploy": (
+            "migration Jobs use different commands; set the correct one as a service's preDeploy": (
                 workload.is_a_migration and len(self._migrations(workload.image)) > 1
             ),
         }
         return next((reason for reason in reasons if reasons[reason]), "")
 
     def _migrations(self, image: str) -> set[tuple[str, ...]]:
-        """The commands with which this image has migrated."""
+        """Return the distinct commands of the migration Jobs that use this image."""
         jobs = [w for w in self.workloads if repository_of(w.image) == repository_of(image)]
         return {tuple(job.command) for job in jobs if job.is_a_migration}
 
     @cached_property
-    def rows(self) -> dict[str, Workload]:
-        """By the names of their rows, the primary first. A row that an image is named after has
-        that name, so that the image keeps its own. Of the runs of a migration, the last counts."""
-        wanted = [w for w in self.workloads if w.kind != "Job" and not self.why_no_row(w)]
-        jobs = [w for w in self.workloads if w.kind == "Job" and not self.why_no_row(w)]
+    def importable(self) -> dict[str, Workload]:
+        """Return the workloads to import, by service name, with the primary first.
+
+        A service is named after its image's suffix, so that the image name does not change. Only
+        the latest Job of each migration is included.
+        """
+        wanted = [w for w in self.workloads if w.kind != "Job" and not self.skip_reason(w)]
+        jobs = [w for w in self.workloads if w.kind == "Job" and not self.skip_reason(w)]
         jobs.sort(key=lambda job: job.manifest["metadata"]["creationTimestamp"])
         wanted += {repository_of(job.image): job for job in jobs}.values()
         wanted.sort(key=lambda w: (w is not self.primary, w.name != self.stage_of(w)))
-        rows: dict[str, Workload] = {}
+        importable: dict[str, Workload] = {}
         application = self.prefix.rpartition("/")[2]
         for workload in wanted:
             name = "migrate" if workload.kind == "Job" else workload.name
             name = re.sub("^[^a-z]+", "", name.removeprefix(f"{application}-")).replace(".", "-")
             name = name[:34].strip("-") or "row"
             stage = self.stage_of(workload) if workload.kind == "Deployment" else ""
-            names = (stage, name, f"{name}-{len(rows)}")
-            rows[next(n for n in names if n and n not in (*rows, *RESERVED))] = workload
-        return rows
+            names = (stage, name, f"{name}-{len(importable)}")
+            importable[next(n for n in names if n and n not in (*importable, *RESERVED))] = workload
+        return importable
 
-    def row_behind(self, service: str) -> str:
+    def service_behind(self, service: str) -> str:
         workload = self.behind(service)
-        return next((name for name in self.rows if self.rows[name] is workload), "")
+        return next((name for name in self.importable if self.importable[name] is workload), "")
 
     def target_port(self, service: str, port: int | str | None) -> int | None:
-        """The container's port to which this port of a Service leads."""
+        """Return the container port that this Service port routes to."""
         workload, ports = (
             self.behind(service),
             dig(self.objects, "Service", service, "spec", "ports"),
@@ -172,7 +180,7 @@ class OldApplication:
         return workload.port_number(target) if workload else None
 
     def port_of(self, workload: Workload) -> int | None:
-        """The one that gets users' requests, or else other requests, or else a probe's."""
+        """Return the workload's main port: that of an Ingress, else a Service, else a probe."""
         names = [name_of(service) for service in workload.services]
         rules = [r for r in self.rules if r.namespace == self.namespace and r.service in names]
         rules.sort(key=lambda rule: (rule.host != self.host, len(rule.path)))
@@ -181,10 +189,10 @@ class OldApplication:
         ports += [workload.port_number(request["port"]) for request in http_probes(workload)]
         return next(filter(None, ports), None) if workload.kind == "Deployment" else None
 
-    # Addresses inside of the cluster
+    # In-cluster addresses
 
     def services_in(self, text: str, variable: str = "") -> list[str]:
-        """The Services of its namespace whose address is in a value."""
+        """Return the Services of this namespace whose address appears in `text`."""
         services = self.objects["Service"]
         return [name for name in services if self._address(services[name], variable).search(text)]
 
@@ -195,8 +203,10 @@ class OldApplication:
         return is_its_password or bool(self._address(self.redis_service, variable).search(text))
 
     def translated(self, text: str, variable: str = "", *, domain: str = "") -> str:
-        """A value with the addresses of the new cluster. For a variable, with its Redis, too.
-        `domain` follows the name of a row."""
+        """Rewrite the in-cluster addresses in `text` for the new cluster.
+
+        If `variable` is given, rewrite Redis settings too. `domain` is appended to service names.
+        """
         if variable and self.redis:
             if self.uses_redis(text, variable):
                 return self._for_the_new_redis(text.strip(), variable, self.redis)
@@ -205,25 +215,27 @@ class OldApplication:
             if variable == "REDIS_PORT":
                 return "6379"
         for service in self.services_in(text, variable):
-            if row := self.row_behind(service):
+            if service_name := self.service_behind(service):
                 address = self._address(self.objects["Service"][service], variable)
-                text = address.sub(partial(self._of_a_row, service, row, domain), text)
+                text = address.sub(partial(self._new_address, service, service_name, domain), text)
         return text
 
     def for_traefik(self, spec: Object) -> Object:
-        """A middleware's. Traefik is in another namespace."""
+        """Rewrite a middleware's addresses as qualified names, for Traefik's separate namespace."""
         return json.loads(self.translated(json.dumps(spec), domain=f".{NAMESPACE}.svc"))
 
     def ports_in(self, text: str, variable: str, service: str) -> set[int | None]:
-        """The ports of the containers to which a value leads by this Service."""
+        """Return the container ports that the addresses in `text` reach through this Service."""
         matches = self._address(self.objects["Service"][service], variable).finditer(text)
         return {self.target_port(service, int(m["port"]) if m["port"] else None) for m in matches}
 
-    def _of_a_row(self, service: str, row: str, domain: str, address: re.Match[str]) -> str:
+    def _new_address(
+        self, service: str, service_name: str, domain: str, address: re.Match[str]
+    ) -> str:
         port = address["port"] and int(address["port"])
         target = self.target_port(service, port or 80) or port
-        is_needed = port or target not in (None, self.port_of(self.rows[row]))
-        return f"{row}{domain}:{target}" if is_needed else row + domain
+        is_needed = port or target not in (None, self.port_of(self.importable[service_name]))
+        return f"{service_name}{domain}:{target}" if is_needed else service_name + domain
 
     def _for_the_new_redis(self, text: str, variable: str, redis: RedisServer) -> str:
         if text == redis.password:
@@ -236,8 +248,11 @@ class OldApplication:
         return address.sub(lambda match: f"{REDIS}:6379" if match["port"] else REDIS, text)
 
     def _address(self, service: Object, variable: str) -> re.Pattern[str]:
-        """A Service's name alone is a common word. It counts only in a URL, before one of its
-        ports, or as the whole value of a variable that holds a host."""
+        """Return a pattern that matches the addresses of a Service.
+
+        A bare Service name may be a common word, so it matches only in a URL, before one of its
+        ports, or as the whole value of a host variable.
+        """
         name, namespace = (re.escape(service["metadata"][key]) for key in ("name", "namespace"))
         ports = "|".join(str(port["port"]) for port in service["spec"].get("ports") or ()) or "0"
         pod = r"(?:[a-z0-9-]+\.)?" if service["spec"].get("clusterIP") == "None" else ""
@@ -249,11 +264,11 @@ class OldApplication:
             forms += [rf"^{name}$"] if re.search("HOST|ADDR|SERVER", variable.upper()) else []
         return re.compile(rf"(?<![\w.-])(?:{'|'.join(forms)})(?![\w.@-])(?::(?P<port>\d+))?")
 
-    # Its Redis
+    # Redis
 
     @cached_property
     def redis_service(self) -> Object:
-        """The one that the primary names, or else the only one beside it. None without one."""
+        """Return the Redis Service that the primary references, one in its namespace, or None."""
         services = [
             service
             for service in self.cluster.all("Service", "")
@@ -268,12 +283,15 @@ class OldApplication:
 
     @property
     def redis_workload(self) -> Workload | None:
-        is_beside = dig(self.redis_service, "metadata", "namespace") == self.namespace
-        return self.behind(name_of(self.redis_service)) if is_beside else None
+        is_in_namespace = dig(self.redis_service, "metadata", "namespace") == self.namespace
+        return self.behind(name_of(self.redis_service)) if is_in_namespace else None
 
     @cached_property
     def redis(self) -> RedisServer | None:
-        """Only the application knows which of its variables wins, so Redis is asked with each."""
+        """Connect to the application's Redis, or return None if it has none.
+
+        Try every credential in its variables, since their precedence is unknown.
+        """
         if not self.redis_service:
             return None
         values = [*self._values_of_the_primary()]
@@ -286,8 +304,10 @@ class OldApplication:
         ]
         of_the_url = [int(url[4] or 0) for url in urls[:1]]
         numbers = [int(text) for name, text in values if name == "REDIS_DB" and text.isdigit()]
-        about = self.redis_service["metadata"]
-        server = RedisServer.behind(self.cluster, about["namespace"], about["name"], credentials)
+        metadata = self.redis_service["metadata"]
+        server = RedisServer.behind(
+            self.cluster, metadata["namespace"], metadata["name"], credentials
+        )
         server.find_the_main_database(of_the_url, numbers)
         return server
 
@@ -298,14 +318,14 @@ class OldApplication:
 
 
 def http_probes(workload: Workload) -> list[Object]:
-    """The requests of its probes, that for readiness first."""
+    """Return the `httpGet` actions of the workload's probes, starting with the readiness probe."""
     kinds = ("readinessProbe", "startupProbe", "livenessProbe")
     return [request for kind in kinds if (request := dig(workload.container, kind, "httpGet"))]
 
 
 def _is_for_redis(port: Object, service: Object) -> bool:
-    is_named_so = re.search("redis|valkey", f"{port.get('name')} {name_of(service)}")
-    is_beside_it = re.search(
+    has_redis_name = re.search("redis|valkey", f"{port.get('name')} {name_of(service)}")
+    is_auxiliary = re.search(
         "metrics|export|sentinel|insight|commander|ui", f"{port.get('name')} {name_of(service)}"
     )
-    return 6379 in (port["port"], port["targetPort"]) or bool(is_named_so and not is_beside_it)
+    return 6379 in (port["port"], port["targetPort"]) or bool(has_redis_name and not is_auxiliary)

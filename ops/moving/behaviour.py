@@ -1,7 +1,7 @@
-"""Asks every host and path of both clusters as a user does, and names the differences.
+"""Requests every host and path from both clusters, and reports the differences.
 
-Before users move, the new cluster is asked by the names `standby-…`. For that minute it has a copy
-of its routes for those names, which only requests with a random header take.
+Before traffic moves, the new cluster is reached through its `standby-…` host names. It gets a
+temporary copy of its routes for those names, which match only requests with a random header.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 import httpx
 
+from honeydue import commands
 from honeydue.clients import urls
 from honeydue.clients.https import stopped_by_cloudflare
 from honeydue.clients.kubernetes import APPLY, NAMESPACE
@@ -39,32 +40,35 @@ _MARK: Final = "X-Move-Comparison"
 _NAME: Final = "move-comparison"
 _CUSTOM: Final = f"/apis/traefik.io/v1alpha1/namespaces/{NAMESPACE}"
 _BLOCKED: Final = -1
-"""In place of a status: Cloudflare has answered itself."""
+"""A pseudo status code for a request that Cloudflare blocked."""
 
 
 class Reply(NamedTuple):
     status: int
-    """0 without an answer."""
+    """The HTTP status code, or 0 if there was no response."""
     headers: Sequence[str] = ()
-    """The names of its security headers."""
+    """The names of the security headers in the response."""
 
 
 Replies = Mapping[str, Reply]
-"""By host and path, such as `admin.myhoneydue.com/`."""
-Ask = Callable[[str], Reply]
+"""Responses by host and path, such as `admin.example.com/`."""
+Fetch = Callable[[str], Reply]
 
 
 @dataclass(frozen=True)
 class Difference:
     url: str
+    key: str
+    """Stored in honeydue:move.accepted and hashed into the ID, so it must never be reworded."""
     what: str
+    """The description shown to the operator."""
 
     def __str__(self) -> str:
-        return f"{self.url} {self.what}"
+        return f"{self.url} {self.key}"
 
     @property
     def id(self) -> str:
-        """For `ops move --accept`."""
+        """Return the ID to pass to `ops move --accept`."""
         return content_hash({"difference": str(self)})[:6]
 
 
@@ -75,12 +79,16 @@ def as_lines(differences: Iterable[Difference]) -> list[str]:
 def of_the_old_cluster(
     hosts: Iterable[str], rules: Sequence[IngressRule], settings: Settings
 ) -> dict[str, Reply]:
-    """Asks each path that either cluster knows. A host that serves no users is left out."""
-    table, wanted = settings.services, []
+    """Return the old cluster's response for each path of either cluster. Skip unused hosts."""
+    declared, wanted = settings.services, []
     for host in hosts:
         paths = {"/", *(rule.path for rule in rules if rule.host in (host, ""))}
-        paths |= {route.path for route in middlewares.chains(table) if route.host == host}
-        paths |= {row.health_path for row in table.values() if host in services.hosts([row])}
+        paths |= {route.path for route in middlewares.chains(declared) if route.host == host}
+        paths |= {
+            service.health_path
+            for service in declared.values()
+            if host in services.hosts([service])
+        }
         wanted += [host + path for path in sorted(paths)]
     with ThreadPoolExecutor(4) as pool:
         replies = dict(zip(wanted, pool.map(as_a_user, wanted), strict=True))
@@ -92,13 +100,15 @@ def of_the_old_cluster(
     }
 
 
-def compare(old: Replies, ask: Ask, accepted: Sequence[str], *, seconds: float) -> list[Difference]:
-    """Asks again for so many seconds while an answer differs."""
+def compare(
+    old: Replies, fetch: Fetch, accepted: Sequence[str], *, seconds: float
+) -> list[Difference]:
+    """Return the unaccepted differences that remain after retrying for up to `seconds`."""
     differences: dict[str, Difference | None] = dict.fromkeys(old)
 
     def remaining() -> list[str]:
         for url in [*differences]:
-            difference = differences[url] = _difference(url, old[url], ask(url))
+            difference = differences[url] = _difference(url, old[url], fetch(url))
             if not difference or str(difference) in accepted:
                 del differences[url]
         return [*differences]
@@ -109,13 +119,13 @@ def compare(old: Replies, ask: Ask, accepted: Sequence[str], *, seconds: float) 
 
 def _difference(url: str, old: Reply, new: Reply) -> Difference | None:
     if _BLOCKED in (old.status, new.status):
-        return Difference(url, "cannot be compared: Cloudflare stops this program")
+        key = "cannot be compared: Cloudflare stops this program"
+        return Difference(url, key, "cannot be compared: Cloudflare blocks the request")
     if old.status != new.status:
-        return Difference(
-            url, f"answers {new.status or 'nothing'} instead of {old.status or 'nothing'}"
-        )
-    missing = [name for name in old.headers if name not in new.headers]
-    return Difference(url, f"lacks {', '.join(missing)}") if missing else None
+        change = f"{new.status or 'nothing'} instead of {old.status or 'nothing'}"
+        return Difference(url, f"answers {change}", f"returns {change}")
+    missing = ", ".join(name for name in old.headers if name not in new.headers)
+    return Difference(url, f"lacks {missing}", f"is missing {missing}") if missing else None
 
 
 def as_a_user(url: str) -> Reply:
@@ -123,8 +133,8 @@ def as_a_user(url: str) -> Reply:
 
 
 @contextmanager
-def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
-    """Asks the new cluster through Cloudflare, with the Ingresses that it really has."""
+def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
+    """Yield a function that requests a URL from the standby cluster, through Cloudflare."""
     rules = [
         rule
         for rule in routes.rules_of(cluster)
@@ -132,7 +142,7 @@ def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
     ]
     token, zone = secrets.token_hex(16), settings.dns.zone
 
-    def ask(url: str) -> Reply:
+    def fetch(url: str) -> Reply:
         host, path = _host(url), url.removeprefix(_host(url))
         if not any(rule.host == host and path.startswith(rule.path) for rule in rules):
             return Reply(404, ["x-content-type-options"])  # Traefik's own page
@@ -145,24 +155,25 @@ def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Ask]:
             )
             return [] if is_final else [str(_reply(response).status or "nothing")]
 
-        if wrong := wait_until(is_unmarked, urls.TIMEOUT_SECONDS):
-            what = f"the new cluster is not reached: https://{standby} answers {wrong[0]}"
-            raise OpsError(what, "pulumi up; then: ops status")
+        if errors := wait_until(is_unmarked, urls.TIMEOUT_SECONDS):
+            what = f"cannot reach the new cluster: https://{standby} returns {errors[0]}"
+            raise OpsError(what, f"{commands.pulumi('up')}; then: {commands.ops('status')}")
         return _reply(responses[-1])
 
     objects = dict(_copies(rules, token, zone))
     try:
-        for where, manifest in objects.items():
-            cluster.request(APPLY, f"{where}?fieldManager={_NAME}&force=true", manifest)
-        yield ask
+        for api_path, manifest in objects.items():
+            cluster.request(APPLY, f"{api_path}?fieldManager={_NAME}&force=true", manifest)
+        yield fetch
     finally:
-        with suppress(OpsError):  # Nobody knows its token, and the next move replaces it.
-            for where in reversed(objects):
-                cluster.request("DELETE", where, also_ok=(404,))
+        # Leftovers are harmless: their token is secret, and the next move replaces them.
+        with suppress(OpsError):
+            for api_path in reversed(objects):
+                cluster.request("DELETE", api_path, also_ok=(404,))
 
 
 def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tuple[str, Object]]:
-    """Each object with its path in the API."""
+    """Yield the API path and manifest of each temporary Middleware and IngressRoute."""
 
     def custom(kind: str, name: str, spec: Object) -> tuple[str, Object]:
         manifest = {"apiVersion": "traefik.io/v1alpha1", "kind": kind, "metadata": {"name": name}}

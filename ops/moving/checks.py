@@ -1,4 +1,4 @@
-"""What `status` asks while both clusters exist."""
+"""The checks that `ops status` runs while both clusters exist."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ops.moving.sides import ClusterSide, NewSide, OldSide
 from ops.pulumi.stack import Stack
 
 
-def check(stack: Stack, cluster: Cluster | None, table: Services) -> Iterator[Fact | Finding]:
+def check(stack: Stack, cluster: Cluster | None, services: Services) -> Iterator[Fact | Finding]:
     if not (move := progress.of(stack)):
         return
     written = standby.progress(cluster) if cluster else {}
@@ -23,10 +23,13 @@ def check(stack: Stack, cluster: Cluster | None, table: Services) -> Iterator[Fa
     try:
         standby.check_progress(move, written)
     except OpsError as error:
-        cause = "it is not what the last `ops move` has written, so no deploy works from here"
+        cause = (
+            "it differs from what the last `ops move` recorded, so deploys from this clone will "
+            "fail"
+        )
         yield Finding(progress.MOVE, "not up to date", "", cause, error.fix, critical=False)
     if users != worker or move.users != move.worker:
-        cause = "it still runs, or it was killed. Mails and push messages wait until it ends"
+        cause = "it is still running or was interrupted. Background tasks wait until it finishes"
         yield Finding(
             "`move`",
             "unfinished",
@@ -36,15 +39,15 @@ def check(stack: Stack, cluster: Cluster | None, table: Services) -> Iterator[Fa
         )
     elif cluster:
         old, new = (
-            OldSide(stack, move, table),
-            NewSide(stack, move, table),
+            OldSide(stack, move, services),
+            NewSide(stack, move, services),
         )
         if not old.identity:
-            fix = "if its servers are deleted, end the move: docs/moving-in.md"
-            cause = "nobody knows whether a worker runs there, or tasks wait"
+            fix = "if its servers were deleted, finish the move: docs/moving-in.md"
+            cause = "cannot check it for running workers or queued tasks"
             yield Finding(
                 "the old cluster",
-                "no answer",
+                "unreachable",
                 old.problems[0],
                 cause,
                 fix,
@@ -56,18 +59,21 @@ def check(stack: Stack, cluster: Cluster | None, table: Services) -> Iterator[Fa
 
 def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
     fix = standby.command(serving.name)
-    for row in sorted(idle.working()) if idle.identity else ():
-        cause = f"users are at the {serving.name} one, so its work may be done twice"
-        yield Finding(row, f"runs in the {idle.name} cluster", "", cause, fix)
-    wanted = {row.name for row in serving.workers.values() if row.replicas}
-    for row in sorted(wanted - serving.working()) if serving.identity else ():
+    for service in sorted(idle.working()) if idle.identity else ():
+        cause = f"the {serving.name} cluster serves the traffic, so tasks may run twice"
+        yield Finding(service, f"runs in the {idle.name} cluster", "", cause, fix)
+    wanted = {service.name for service in serving.workers.values() if service.replicas}
+    for service in sorted(wanted - serving.working()) if serving.identity else ():
         yield Finding(
-            row,
+            service,
             f"does not run in the {serving.name} cluster",
             "",
-            "users are there, and its work is not done",
+            "that cluster serves the traffic, but its tasks are not being processed",
             fix,
         )
     if idle.redis and (tasks := idle.redis.waiting_tasks()):
-        cause = f"{tasks} wait where no worker runs. If more come, something there still makes them"
+        cause = (
+            f"{tasks} queued where no worker runs. If the number grows, something in that cluster "
+            "still enqueues tasks"
+        )
         yield Finding(f"the {idle.name} queue", "has tasks", "", cause, fix)

@@ -1,9 +1,8 @@
-"""`ops move`: users, workers and Redis go to the new cluster, or back.
+"""`ops move`: moves traffic, workers and Redis data to the new cluster, or back.
 
-    compare → sessions are copied → users → workers stop → tasks are copied → workers start
+    compare → copy sessions → switch DNS → stop workers → copy tasks → start workers
 
-Before each step it writes down where users and workers belong. After a kill, the same command
-goes on.
+Progress is recorded before each step, so rerunning an interrupted command resumes it.
 """
 
 from __future__ import annotations
@@ -17,6 +16,7 @@ from typing import Annotated, Final
 
 import typer
 
+from honeydue import commands
 from honeydue.clients import urls
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.log_lines import sanitize
@@ -38,7 +38,7 @@ from ops.pulumi.stack import Stack
 from ops.release.apply import Outcome
 from ops.terminal import confirmed, paint, phase, url_table
 
-QUIET_MINUTES: Final = range(1, 55)  # reminders are due at the full hour
+QUIET_MINUTES: Final = range(1, 55)  # Reminders are sent on the hour.
 
 app = Commands()
 
@@ -46,20 +46,36 @@ app = Commands()
 @app.add
 def move(
     stack: StackOption,
-    kubeconfig: Annotated[str, typer.Argument(show_default="that of `init --from`")] = "",
+    kubeconfig: Annotated[
+        str,
+        typer.Argument(
+            help="The path of the old cluster's kubeconfig.",
+            show_default="the one given to `init --from`",
+        ),
+    ] = "",
     *,
-    back: Annotated[bool, typer.Option("--back", help="Go back to the old cluster.")] = False,
+    back: Annotated[bool, typer.Option("--back", help="Move back to the old cluster.")] = False,
     accept: Annotated[
         list[str] | None,
-        typer.Option(metavar="ID,…", help="Accept these differences between the clusters."),
+        typer.Option(
+            metavar="ID,…",
+            help="Accept the response differences with these IDs, as listed by an earlier run.",
+        ),
     ] = None,
     old_is_lost: Annotated[
-        bool, typer.Option("--old-is-lost", help="Move without the old cluster and its Redis.")
+        bool,
+        typer.Option(
+            "--old-is-lost",
+            help="Move even if the old cluster is unreachable, without its Redis data.",
+        ),
     ] = False,
     yes: Yes = False,
     break_lock: BreakLock = False,
 ) -> Outcome:
-    """Bring users, workers and Redis here from the old cluster, if both answer alike."""
+    """Move traffic, workers and Redis data from the old cluster to this stack.
+
+    First compares the HTTP responses of both clusters, and stops if they differ.
+    """
     settings = stack.settings.checked()
     if not settings.move:
         raise OpsError(f"there is no old cluster: {MOVE} is not set", "read docs/moving-in.md")
@@ -67,7 +83,7 @@ def move(
     mover.check(without_the_old_one=old_is_lost and not back)
     if not back:
         mover.compare(re.findall(r"\w+", " ".join(accept or ())))
-    if not confirmed(f"Move users and workers to the {mover.target.name} cluster?", yes=yes):
+    if not confirmed(f"Move traffic and workers to the {mover.target.name} cluster?", yes=yes):
         return Outcome.UNCHANGED
     break_locks(stack, force=break_lock)
     with acquire_lock_if_possible(stack, "move"):
@@ -79,7 +95,7 @@ def move(
 
 
 class Mover:
-    """One run of `ops move`. Each step can be repeated after a kill."""
+    """One run of `ops move`. Each step is safe to repeat after an interruption."""
 
     def __init__(
         self, stack: Stack, settings: Settings, move: Move, kubeconfig: str, *, back: bool
@@ -99,33 +115,39 @@ class Mover:
         self._replies = {
             url: Reply(*reply) for url, reply in json.loads(written.get("replies", "{}")).items()
         }
-        """The old cluster's. They are kept, because it cannot be asked once its users are gone."""
+        """The old cluster's responses, saved because DNS no longer points to it after the move."""
         users = users_of(settings.hosts[0], self._records, settings.dns.zone)
         self._is_repeated = users == self._worker == self.target.name
         source, target = self.source.redis, self.target.redis
         self._redis = RedisCopy(source, target) if source and target else None
 
-    # Before anything changes
+    # Preflight checks
 
     def check(self, *, without_the_old_one: bool) -> None:
-        """A problem stops the way in. On the way back, the operator decides."""
-        table, old = self._settings.services, self._old.application
+        """Check both clusters. Problems block a move to the new one, but only warn with --back."""
+        services, old = self._settings.services, self._old.application
         if (
             not self._old.identity and not without_the_old_one
         ) or self._old.identity == self._new.identity:
-            lines = [f"{self._old.kubeconfig} does not open the old cluster", *self._old.problems]
-            fix = "name a copy of its /etc/rancher/k3s/k3s.yaml: ops move FILE"
+            lines = [
+                f"cannot access the old cluster with {self._old.kubeconfig}",
+                *self._old.problems,
+            ]
+            fix = f"pass a copy of its /etc/rancher/k3s/k3s.yaml: {commands.ops('move FILE')}"
             if self.target is self._new and not self._old.identity:
-                fix += "\n       If its servers are off or gone: ops move --old-is-lost"
+                fix += (
+                    "\n       If its servers are down or deleted: "
+                    f"{commands.ops('move --old-is-lost')}"
+                )
             raise OpsError("\n    ".join(lines), fix)
         if self.target is self._new:
             names = [
-                row.name
-                for row in table.values()
-                if row.port and row.replicas and row.name not in self._new.workers
+                service.name
+                for service in services.values()
+                if service.port and service.replicas and service.name not in self._new.workers
             ]
         else:
-            assert old  # it has answered
+            assert old  # The old cluster has responded.
             names = [
                 rule.service
                 for host in self._settings.hosts
@@ -136,31 +158,34 @@ class Mover:
         if self.target is self._new and {*problems} - {*self._old.problems * without_the_old_one}:
             what = "\n    ".join(["nothing was moved", *problems])
             raise OpsError(
-                what, "correct that, then run this again; `pulumi up` applies your settings"
+                what,
+                "fix these problems, then rerun the command; `pulumi up` applies your settings",
             )
         for problem in [*problems, *self._unreachable()]:
             print(paint(problem, "yellow"))
         if not self.source.identity:
             print(
-                paint("Its workers cannot be stopped. If they run, reminders come twice.", "yellow")
+                paint(
+                    f"Cannot stop the {self.source.name} workers, so tasks may run twice.", "yellow"
+                )
             )
 
     def _unreachable(self) -> list[str]:
-        """Asks the old cluster by its parked names. If Cloudflare reaches it, it answers 404."""
+        """Return an error for each `old-…` host that Cloudflare cannot reach. A 404 is expected."""
         hosts = {
             r.name
             for r, _ in self._renames
             if side_of(r) == self.target.name == "old" and r.proxied
         }
-        answers = urls.check([urls.UrlCheck(host, f"https://{host}") for host in hosts])
+        results = urls.check([urls.UrlCheck(host, f"https://{host}") for host in hosts])
         return [
-            f"{a.url}: {a.blocked or a.error}"
-            for a in answers
-            if a.blocked or not 0 < a.status < 500
+            f"{result.url}: {result.blocked or result.error}"
+            for result in results
+            if result.blocked or not 0 < result.status < 500
         ]
 
     def compare(self, ids: Sequence[str]) -> None:
-        """Raises OpsError for a difference that the operator has not accepted."""
+        """Compare both clusters' responses. Raises OpsError for an unaccepted difference."""
         old, settings = self._old.application, self._settings
         if not old or not self._old.identity:
             return
@@ -169,10 +194,10 @@ class Mover:
         hosts = routes.hosts_of(old.cluster, old.host, self._records, settings.dns.zone)
         if not self._renames and not {*hosts} - {*settings.hosts}:
             return
-        with phase("both clusters are asked"):
+        with phase("comparing the responses of both clusters"):
             replies = behaviour.of_the_old_cluster(hosts, old.rules, settings)
-            with behaviour.before_users_come(self._new.cluster, settings) as ask:
-                differences = behaviour.compare(replies, ask, self._accepted, seconds=3)
+            with behaviour.before_users_come(self._new.cluster, settings) as fetch:
+                differences = behaviour.compare(replies, fetch, self._accepted, seconds=3)
         if accepted := [str(difference) for difference in differences if difference.id in ids]:
             self._accepted += accepted
             self._stack.settings.set(f"{MOVE}.accepted", self._accepted)
@@ -180,34 +205,38 @@ class Mover:
             raise OpsError(
                 "\n    ".join(
                     [
-                        "nothing was moved: the new cluster answers differently",
+                        "nothing was moved: the new cluster responds differently",
                         *behaviour.as_lines(differences),
                     ]
                 ),
-                f"correct {self._stack.settings.file.name}, then pulumi up. To accept some or all "
-                "of them: "
-                f"ops move --accept {','.join(difference.id for difference in differences)}",
+                f"correct {self._stack.settings.file.name}, then {commands.pulumi('up')}. To "
+                f"accept some or all differences: {commands.ops('move --accept')} "
+                f"{','.join(difference.id for difference in differences)}",
             )
         self._replies |= replies
-        print(f"\n{len(replies)} paths answer alike{', or as you accept' * bool(self._accepted)}.")
-        if staying := sorted(
+        exceptions = ", apart from accepted differences" if self._accepted else ""
+        print(f"\n{len(replies)} paths respond identically{exceptions}.")
+        if unserved := sorted(
             {url.partition("/")[0] for url, reply in replies.items() if reply.status != 404}
             - {*settings.hosts}
         ):
-            print(f"The new cluster does not serve {', '.join(staying)}.")
+            print(f"The new cluster does not serve {', '.join(unserved)}.")
 
     def wait_for_a_quiet_minute(self) -> None:
-        """Workers stop when the last user has followed, and must not miss the full hour."""
-        minute, minutes = datetime.now(UTC).minute, self._seconds_until_all_follow() // 60
+        """Delay the move if the workers would be stopped on the hour, when scheduled tasks run."""
+        minute, minutes = datetime.now(UTC).minute, self._propagation_seconds() // 60
         is_quiet = all(
             m % 60 in QUIET_MINUTES for m in range(minute, minute + min(minutes, 30) + 1)
         )
         if not is_quiet and self._worker != "none" and self.source.workers and self.source.identity:
-            with phase("reminders of the full hour go out first"):
+            with phase("waiting for tasks scheduled on the hour"):
                 time.sleep(60 * ((61 - minute) % 60))
 
-    def _seconds_until_all_follow(self) -> int:
-        """Phones remember a record that is not proxied: for its TTL, or five minutes for "auto"."""
+    def _propagation_seconds(self) -> int:
+        """Return the DNS propagation time in seconds.
+
+        Clients cache an unproxied record for its TTL, or five minutes for "auto".
+        """
         hosts = self._settings.hosts
         direct = [
             r for r in self._records if re.sub(r"^old[-.]", "", r.name) in hosts and not r.proxied
@@ -220,41 +249,43 @@ class Mover:
         if self._is_repeated and not self._renames:
             return
         if self._redis and not self._is_repeated:
-            with phase("sessions and caches are copied"):
+            with phase("copying sessions and caches"):
                 self._redis.copy_keys(with_queues=False)
         self._write(self._worker)
         self._stack.changes.append("users")
-        with phase(f"users go to the {self.target.name} cluster"):
+        with phase(f"switching traffic to the {self.target.name} cluster"):
             dns, hosts = self._settings.dns, self._settings.hosts
             self._cloudflare.rename(
                 renames(self._cloudflare.records(), dns.zone, hosts, self.target.name)
             )
         if self._redis and not self._is_repeated:
             self._redis.copy_keys(with_queues=False)
-        seconds = self._seconds_until_all_follow()
-        with phase(f"the last ones follow within {seconds} s"):
+        seconds = self._propagation_seconds()
+        with phase(f"waiting {seconds} s for DNS to propagate"):
             time.sleep(seconds)
 
     def hand_over(self) -> None:
-        """No worker runs while a task is in both queues, so none is done twice."""
+        """Stop all workers, move the queued tasks, and start the target cluster's workers.
+
+        No worker runs while a task is in both queues, so no task runs twice.
+        """
         source, target = self.source, self.target
         self._write("none")
         self._stack.changes.append("workers")
-        with phase("the workers stop"):
+        with phase("stopping the workers"):
             for side in (source, target):
                 if side.identity:
                     side.set_workers(running=False)
             target.skip_runs(source.last_runs() if source.identity else {})
         if self._redis:
-            with phase("tasks and the newest keys are copied"):
+            with phase("copying tasks and changed keys"):
                 self._redis.move_tasks()
-                if not self._is_repeated:  # Sessions that have ended since would come back.
+                if not self._is_repeated:  # A second copy would restore sessions that have ended.
                     self._redis.copy_keys(with_queues=True)
-        if (
-            target is self._new
-        ):  # From here on, `pulumi up` can correct a worker that does not start.
+        # Record this first, so that `pulumi up` can fix a worker that fails to start.
+        if target is self._new:
             self._write("new")
-        with phase(f"the {target.name} workers start"):
+        with phase(f"starting the {target.name} workers"):
             target.set_workers(running=True)
         self._write(target.name)
 
@@ -263,11 +294,11 @@ class Mover:
         progress.write(self._stack, cluster, self.target.name, worker, json.dumps(self._replies))
 
     def update_state(self) -> None:
-        """Lets Pulumi write down the move, unless `up` would change something else too."""
+        """Run `pulumi up` to record the move in the state, unless it would apply other changes."""
         if self._new.problems:
             return
-        workers = tuple(f"::workloads-{row}" for row in self._new.workers)
-        with phase("Pulumi's state follows"):
+        workers = tuple(f"::workloads-{service}" for service in self._new.workers)
+        with phase("updating the Pulumi state"):
             steps = [
                 step for step in self._stack.engine.preview(quiet=True) if step.op.value != "same"
             ]
@@ -282,37 +313,47 @@ class Mover:
             ):
                 self._stack.engine.up(message="move", quiet=True)
                 return
-        print("Your settings have other changes too. To see and apply them: pulumi up")
+        print(
+            "Your settings have other changes too. To review and apply them: "
+            f"{commands.pulumi('up')}"
+        )
 
     # Afterwards
 
     def report(self) -> Outcome:
         differences = []
         if self.target is self._new and not self._is_repeated:
-            with phase("every host is asked again"):
+            with phase("checking every host again"):
                 differences = behaviour.compare(
                     self._replies, behaviour.as_a_user, self._accepted, seconds=urls.TIMEOUT_SECONDS
                 )
-        table = self._stack.services_of(self._stack.releases())
-        answers = smoke_test.check_urls(table, timeout=urls.TIMEOUT_SECONDS)
-        print(f"\n{url_table(answers)}\n")
+        services = self._stack.services_of(self._stack.releases())
+        results = smoke_test.check_urls(services, timeout=urls.TIMEOUT_SECONDS)
+        print(f"\n{url_table(results)}\n")
         left_out = self._redis.left_out if self._redis else {}
         keys = sanitize(", ".join([*left_out][:5])) + " …" * (len(left_out) > 5)
         if left_out:
-            print(paint(f"Not copied; Redis has them or cannot take them: {keys}", "yellow"))
+            print(
+                paint(
+                    f"Redis keys not copied (already present, or of an unsupported type): {keys}",
+                    "yellow",
+                )
+            )
         print(
-            f"Users and workers are at the {self.target.name} cluster. "
-            f"Commit and push {self._stack.settings.file.name}."
+            f"Traffic and workers are now on the {self.target.name} cluster. Commit and push "
+            f"{self._stack.settings.file.name}."
         )
         if differences:
             what = "\n    ".join(
-                ["users now get other answers than before", *behaviour.as_lines(differences)]
+                ["responses have changed since the move", *behaviour.as_lines(differences)]
             )
-            raise OpsError(what, "correct that, or: ops move --back")
+            raise OpsError(what, f"fix the differences, or: {commands.ops('move --back')}")
         if {*left_out.values()} & {"list", "stream"}:
-            what = f"if {keys} hold tasks, those of the {self.source.name} Redis are not done"
+            what = f"any tasks in these keys of the {self.source.name} Redis will not run: {keys}"
             raise OpsError(
-                what, "compare both, by LRANGE or XRANGE in: kubectl exec … -- redis-cli"
+                what,
+                "compare the keys in both clusters with LRANGE or XRANGE: kubectl exec … -- "
+                "redis-cli",
             )
         if (
             not self._redis
@@ -320,7 +361,7 @@ class Mover:
             and self.source.problems + self.target.problems
         ):
             raise OpsError(
-                "sessions and waiting tasks were not copied",
-                "when both clusters answer, run this again",
+                "sessions and queued tasks were not copied",
+                "rerun the command when both clusters are reachable",
             )
-        return Outcome.FAILED if any(answer.error for answer in answers) else Outcome.DONE
+        return Outcome.FAILED if any(result.error for result in results) else Outcome.DONE

@@ -1,4 +1,4 @@
-"""Proposes a row's `egress` from the values that its old pods have."""
+"""Infers a service's `egress` ports from its configuration in the old cluster."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ _SCHEMES: Final = {
     **{"postgres": 5432, "postgresql": 5432, "mysql": 3306, "mongodb": 27017, "http": 80},
     **{"redis": 6379, "rediss": 6379, "amqp": 5672, "amqps": 5671, "smtp": 587, "smtps": 465},
 }
-"""The port of a URL that names none."""
-# A host outside has a dot in its name. A scheme may have a suffix: postgresql+psycopg.
+"""The default port of each URL scheme."""
+# An external host has a dot in its name. A scheme may have a suffix: postgresql+psycopg.
 _HOST: Final = r"(?<![\w.-])(?!0\.0\.0\.0|127\.)[\w-]+(?:\.[\w-]+)+"
 _WITH_PORT: Final = re.compile(rf"{_HOST}:(\d{{1,5}})\b(?!\S*@)|(?i:(?<![\w-])port=)(\d{{1,5}})\b")
 _WITHOUT_PORT: Final = re.compile(rf"\b([a-z]+)[\w+]*://(?:\S*@)?{_HOST}(?![\w.:-]|\S*@)")
 
 
 def filled(text: str, values: Mapping[str, str]) -> str:
-    """Replaces each `$(NAME)` that `values` has, as Kubernetes does."""
+    """Expand each `$(NAME)` that is defined in `values`, as Kubernetes does."""
     return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
 
 

@@ -1,4 +1,4 @@
-"""The one way into this folder. Only ops/cli.py imports it."""
+"""The entry point of this package. Only ops/cli.py imports it."""
 
 from __future__ import annotations
 
@@ -30,11 +30,11 @@ class _OldCluster(old_cluster.OldCluster):
         return progress.scaling(stack, cluster).expected
 
     def check(
-        self, stack: Stack, cluster: Cluster | None, table: Services
+        self, stack: Stack, cluster: Cluster | None, services: Services
     ) -> Iterable[Fact | Finding]:
-        return checks.check(stack, cluster, table)
+        return checks.check(stack, cluster, services)
 
 
 def install() -> None:
-    """Let `init`, `repair` and `status` know of the old cluster."""
+    """Install the old-cluster hooks that `init`, `repair` and `status` call."""
     old_cluster.current = _OldCluster()

@@ -1,4 +1,4 @@
-"""Where the image of each row comes from: a checkout that builds it, or the registry as it is."""
+"""Decides whether each imported service builds its image or uses an existing one."""
 
 from __future__ import annotations
 
@@ -23,41 +23,43 @@ _DIGEST: Final = r"@(sha256:[0-9a-f]{64})"
 @dataclass(frozen=True, kw_only=True)
 class ImageSource:
     fields: dict[str, Any]
-    """Of its row: `build`, `image` or `extends`."""
+    """The service's `build`, `image` or `extends` setting."""
     digest: str = ""
-    """Of the image that runs, when the registry has it by the name that this row's builds get."""
+    """The running image's digest, if it is in the repository that this service will push to."""
     has_no_entrypoint: bool = False
-    """True when its Dockerfile shows that a command replaces everything that the image runs."""
+    """True if the Dockerfile has no ENTRYPOINT, so a command replaces the whole command line."""
 
 
 class ImageSources:
-    """Asks for the checkouts that it does not find."""
+    """Finds the image source of each service, and prompts for checkouts that it cannot find."""
 
     def __init__(self, old: OldApplication, folder: Path, checkout: str) -> None:
-        """`folder`: of this repository. `checkout`: the application's, if the settings have it."""
+        """`folder` is this repository. `checkout` is the application's path, if configured."""
         self._old, self._folder = old, folder
         self.checkout, self.release = self._find(checkout), INHERITED
-        self.rows: dict[str, ImageSource] = {}
-        """A row is missing when nobody knows the digest of its image."""
-        builders: dict[str, str] = {}  # repository → its row
-        as_they_are: set[str] = set()
+        self.by_service: dict[str, ImageSource] = {}
+        """Omits services whose image digest is unknown."""
+        builders: dict[str, str] = {}  # image repository → the service that builds it
+        prebuilt: set[str] = set()
         owner = repository_of(old.primary.image).rpartition("/")[0]
-        for row, workload in old.rows.items():
+        for service, workload in old.importable.items():
             repository = repository_of(workload.image)
-            is_own = owner and repository.startswith(f"{owner}/") and repository not in as_they_are
+            is_own = owner and repository.startswith(f"{owner}/") and repository not in prebuilt
             if base := builders.get(repository):
-                bare = self.rows[base].has_no_entrypoint
-                self.rows[row] = ImageSource(fields={"extends": base}, has_no_entrypoint=bare)
-            elif is_own and (source := self._built(row, workload)):
-                builders[repository], self.rows[row] = row, source
+                bare = self.by_service[base].has_no_entrypoint
+                self.by_service[service] = ImageSource(
+                    fields={"extends": base}, has_no_entrypoint=bare
+                )
+            elif is_own and (source := self._built(service, workload)):
+                builders[repository], self.by_service[service] = service, source
             else:
-                as_they_are.add(repository)
+                prebuilt.add(repository)
                 if digest := self.digest_of(workload):
                     image = f"{workload.image.partition('@')[0]}@{digest}"
-                    self.rows[row] = ImageSource(fields={"image": image})
+                    self.by_service[service] = ImageSource(fields={"image": image})
 
     def digest_of(self, workload: Workload) -> str:
-        """From its pod, another pod with that image, or a node that has pulled it. Else empty."""
+        """Return the image digest reported by a pod or a node, or "" if none reports it."""
         names = [
             w.status.get("imageID", "")
             for w in (workload, *self._old.workloads)
@@ -71,7 +73,7 @@ class ImageSources:
         return digest[1] if digest else ""
 
     def credentials(self) -> tuple[str, str] | None:
-        """The user and the token with which the primary's image is pulled."""
+        """Return the user name and token from the primary's image pull secret, or None."""
         primary, objects = self._old.primary, self._old.objects
         account = objects["ServiceAccount"].get(primary.spec.get("serviceAccountName", "default"))
         for named in primary.spec.get("imagePullSecrets") or dig(account, "imagePullSecrets") or ():
@@ -85,22 +87,22 @@ class ImageSources:
         return None
 
     def _find(self, configured: str) -> str:
-        """The checkout that has a stage for the primary's image. Usually it is beside this one."""
-        beside = sorted(file.parent for file in self._folder.parent.glob("*/Dockerfile"))
-        paths = [configured, *(os.path.relpath(folder, self._folder) for folder in beside)]
+        """Return the configured or sibling checkout that builds the primary's image, or ""."""
+        siblings = sorted(file.parent for file in self._folder.parent.glob("*/Dockerfile"))
+        paths = [configured, *(os.path.relpath(folder, self._folder) for folder in siblings)]
         stage = self._old.stage_of(self._old.primary)
         return next((path for path in paths if stage in self._stages(path)), "")
 
-    def _built(self, row: str, workload: Workload) -> ImageSource | None:
-        stage, path = self._old.stage_of(workload) or row, self.checkout
+    def _built(self, service: str, workload: Workload) -> ImageSource | None:
+        stage, path = self._old.stage_of(workload) or service, self.checkout
         if not path or stage not in self._stages(path):
             question = (
-                f"The checkout that builds {repository_of(workload.image)}, such as ../{row}\n"
-                "Without an answer, its row runs that image as it is."
+                f"The checkout that builds {repository_of(workload.image)}, such as ../{service}\n"
+                "Leave empty to run the existing image without building it."
             )
             if not (path := ask(question, self._is_a_checkout)):
                 return None
-        digest = self.digest_of(workload) if self._old.stage_of(workload) == row else ""
+        digest = self.digest_of(workload) if self._old.stage_of(workload) == service else ""
         tag = re.search(r"[:-]([0-9a-f]{7,40})(@|$)", workload.image)
         head = run("git", "-C", str(self._folder / path), "rev-parse", "--short=7", "HEAD")
         commit = tag[1][:7] if tag else INHERITED if digest else head.stdout.strip()
@@ -115,7 +117,7 @@ class ImageSources:
     def _is_a_checkout(self, answer: str) -> str:
         path = answer and os.path.relpath(self._folder / Path(answer).expanduser(), self._folder)
         if path and not self._dockerfile(path):
-            raise ValueError("is no git checkout with a Dockerfile")
+            raise ValueError("is not a git checkout with a Dockerfile")
         return path
 
     def _stages(self, path: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""A cluster whose objects are JSON. The move reads whatever was set up by hand, of any kind."""
+"""An untyped Kubernetes client, because the old cluster may contain objects of any kind."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ Object = Any  # a Kubernetes object as JSON
 
 
 class Cluster:
-    """Methods raise UnreachableError when no manager answers, and OpsError for a refusal."""
+    """Reads and patches Kubernetes objects as JSON.
+
+    Methods raise UnreachableError if no API server responds, and OpsError if a request is rejected.
+    """
 
     def __init__(self, client: Kubernetes) -> None:
         self.client = client
@@ -34,23 +37,23 @@ class Cluster:
         return list(self.request("GET", path(kind, "", namespace)).json["items"])
 
     def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
-        """Returns None when there is no such object."""
-        answer = self.request("GET", path(kind, name, namespace), also_ok=(404,))
-        return answer.json if answer.ok else None
+        """Return the object, or None if it does not exist."""
+        response = self.request("GET", path(kind, name, namespace), also_ok=(404,))
+        return response.json if response.ok else None
 
     def patch(self, kind: str, name: str, namespace: str = NAMESPACE, **fields: Any) -> None:
         self.request("PATCH", path(kind, name, namespace), fields)
 
 
 def path(kind: str, name: str = "", namespace: str = NAMESPACE) -> str:
-    """The path of an object, or of its list. The namespace "" stands for all."""
+    """Return the API path of an object or a collection. An empty namespace means all namespaces."""
     inside = f"/namespaces/{namespace}" if namespace and kind not in ("Node", "Namespace") else ""
     plural = re.sub("y$", "ie", kind.lower()) + ("es" if kind.endswith("s") else "s")
     return f"/{_GROUPS.get(kind, 'api')}/v1{inside}/{plural}/{name}".rstrip("/")
 
 
 def dig(value: Any, *keys: str | int) -> Any:
-    """`value[a][b]…`, or None where there is no such thing."""
+    """Return `value[a][b]…`, or None if a key is missing."""
     for key in keys:
         try:
             value = value[key]
@@ -64,6 +67,6 @@ def name_of(item: Object) -> str:
 
 
 def is_true(item: Object, kind: str) -> bool:
-    """True when the object's condition of that type, such as `Ready`, holds."""
+    """Return whether the object's condition of this type, such as `Ready`, is true."""
     conditions = dig(item, "status", "conditions") or ()
     return any((entry["type"], entry["status"]) == (kind, "True") for entry in conditions)

@@ -1,5 +1,5 @@
--- Every key but Asynq's queue (queue.lua), as the commands that write it: Redis does not read the
--- DUMP of a newer version. Both steps may be repeated.
+-- Exports and imports all keys except Asynq's queues (queue.lua) as Redis commands, because Redis
+-- cannot restore a DUMP from a newer version. Both steps are idempotent.
 local step, given = ARGV[1], cjson.decode(ARGV[2])
 
 local function digest(key)
@@ -7,7 +7,7 @@ local function digest(key)
   return dump and redis.sha1hex(dump) or ''
 end
 
--- A key is written if it is missing, or still is as this script has written it. The answer has
+-- Write a key only if it is missing, or unchanged since this script last wrote it. Return
 -- the digest of each key that was written.
 if step == 'import' then
   local digests = {}

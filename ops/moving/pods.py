@@ -1,4 +1,4 @@
-"""Opens the old cluster, and runs commands in the pods of either cluster."""
+"""Connects to the old cluster, and runs commands in the pods of either cluster."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ def old_cluster(kubeconfig: str) -> Cluster:
     try:
         return Cluster(Kubernetes(shown.stdout))
     except (LookupError, TypeError, ValueError, OSError):
-        what = f"{kubeconfig} is no kubeconfig with a certificate"
-        raise OpsError(what, "name a copy of /etc/rancher/k3s/k3s.yaml") from None
+        what = f"{kubeconfig} is not a kubeconfig with a client certificate"
+        raise OpsError(what, "pass a copy of /etc/rancher/k3s/k3s.yaml") from None
 
 
 def selects(selector: Object, labels: Mapping[str, str]) -> bool:
-    """Evaluates a label selector. An empty one selects everything."""
+    """Return whether a label selector matches. An empty selector matches everything."""
     for rule in selector.get("matchExpressions") or ():
         has = rule["key"] in labels
         if rule["operator"] in ("In", "NotIn"):
@@ -36,8 +36,7 @@ def selects(selector: Object, labels: Mapping[str, str]) -> bool:
 
 
 def pods_of(cluster: Cluster, kind: str, namespace: str, name: str) -> list[Object]:
-    """The pods of a Service or a Deployment that have not terminated, the healthiest and newest
-    last."""
+    """Return the active pods of a Service or a Deployment, with the newest ready pod last."""
     selector = dig(cluster.find(kind, name, namespace), "spec", "selector")
     if not selector:
         raise OpsError(f"there is no {kind} {name} in {namespace}", f"kubectl get {kind} -A")
@@ -58,7 +57,7 @@ def healthiest_last(pod: Object) -> tuple[bool, str]:
 
 @dataclass(frozen=True)
 class RunningContainer:
-    """A container of the old cluster, in which commands can be run."""
+    """A running container in which commands can be executed."""
 
     cluster: Cluster
     pod: Object
@@ -69,7 +68,10 @@ class RunningContainer:
         return kubectl(self.cluster.client, "exec", "--stdin", *where, "--", *command, typed=typed)
 
     def variables(self, process: str = "self") -> dict[str, str]:
-        """As Kubernetes has given them; with the process "1", as a start script has left them.
-        Empty when the image has no `cat`."""
+        """Return the container's environment, or an empty dict if the image has no `cat`.
+
+        Process "self" has the variables that Kubernetes set. Process "1" also reflects a startup
+        script's changes.
+        """
         lines = self.run("cat", f"/proc/{process}/environ").stdout.decode(errors="replace")
         return dict(line.split("=", 1) for line in lines.split("\0") if "=" in line)

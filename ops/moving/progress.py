@@ -1,4 +1,4 @@
-"""How far the move is, for the commands that must not get in its way."""
+"""Reads and records the progress of a move, so that other commands do not interfere with it."""
 
 from __future__ import annotations
 
@@ -17,26 +17,29 @@ MOVE: Final = "honeydue:move"
 
 
 def of(stack: Stack) -> Move | None:
-    """None without an old cluster. A wrong setting has its error in every preview."""
+    """Return the `honeydue:move` setting, or None if it is unset or invalid.
+
+    Every preview already reports an invalid setting.
+    """
     with suppress(ValidationError):
         return Move.model_validate(stack.settings.get(MOVE))
     return None
 
 
 def unfinished(stack: Stack) -> str:
-    """The command that brings the workers to the users. Empty when they are there."""
+    """Return the command that resumes an unfinished move, or "" if there is none."""
     move = of(stack)
     return standby.command(move.users) if move and move.users != move.worker else ""
 
 
 def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replies: str) -> None:
-    """Into the settings, and into the new cluster unless that is lost."""
+    """Record the move's progress in the stack file and, if it is reachable, in the new cluster."""
     stack.settings.set(MOVE, {**stack.settings.written()[MOVE], "users": users, "worker": worker})
     if cluster:
-        about = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": standby.PROGRESS}}
+        manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": standby.PROGRESS}}
         data = {"users": users, "worker": worker, "replies": replies}
-        where = f"{path('ConfigMap', standby.PROGRESS)}?fieldManager=move&force=true"
-        cluster.request(APPLY, where, {**about, "data": data})
+        api_path = f"{path('ConfigMap', standby.PROGRESS)}?fieldManager=move&force=true"
+        cluster.request(APPLY, api_path, {**manifest, "data": data})
 
 
 def scaling(stack: Stack, cluster: Kubernetes) -> standby.Scaling:

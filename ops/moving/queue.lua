@@ -1,5 +1,5 @@
--- Asynq's tasks (github.com/hibiken/asynq, internal/base), as the commands that write them: Redis
--- does not read the DUMP of a newer version. Each step may be repeated.
+-- Exports and imports Asynq's tasks (github.com/hibiken/asynq, internal/base) as Redis commands,
+-- because Redis cannot restore a DUMP from a newer version. Each step is idempotent.
 local step, commands = ARGV[1], cjson.decode(ARGV[2])
 local function add(...) commands[#commands + 1] = {...} end
 
@@ -18,7 +18,7 @@ elseif step == 'count' then
   return cjson.encode({#redis.call('KEYS', 'asynq:{*}:t:*')})
 end
 
-local queues = {} -- by the keys: a Redis that once restarted empty has no asynq:queues
+local queues = {} -- Derived from key names: asynq:queues is missing after a restart without data.
 for _, key in ipairs(redis.call('KEYS', 'asynq:{*')) do
   local kind, before = redis.call('TYPE', key).ok, #commands
   if kind == 'hash' then

@@ -1,4 +1,4 @@
-"""Copies one cluster's Redis into the other's, by `redis-cli` in their pods."""
+"""Copies Redis data between the clusters by running `redis-cli` in their Redis pods."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple, Self
 
+from honeydue import commands
 from honeydue.errors import OpsError
 from ops.moving.json_cluster import Cluster
 from ops.moving.pods import RunningContainer, pods_of
@@ -15,26 +16,29 @@ from ops.moving.pods import RunningContainer, pods_of
 _SCRIPTS: Final = {name: Path(__file__).with_name(f"{name}.lua") for name in ("keys", "queue")}
 _CLI: Final = 'IFS= read -r word; [ "$word" ] && export REDISCLI_AUTH="$word"; exec redis-cli "$@"'
 _QUEUES: Final = ("list", "zset", "stream")
-"""Other libraries keep tasks in these. They are copied only while no worker runs."""
+"""Key types that other queue libraries use for tasks. Copied only while no worker runs."""
 
 Credentials = tuple[str, str]
 """A user and a password. Both may be empty."""
 
 
 class RedisServer:
-    """Its databases are named by their numbers in the new cluster. There the application has the
-    database 0, so that exchanges its number with the one that the application has here."""
+    """The Redis server of either cluster.
+
+    Methods use the new cluster's database numbers. There the application uses database 0, so 0 is
+    swapped with the number that the application uses on this server.
+    """
 
     def __init__(
         self, container: RunningContainer, credentials: Sequence[Credentials] = (), port: int = 6379
     ) -> None:
-        """Takes the first credentials that work. Raises OpsError."""
+        """Connect with the first credentials that work. Raises OpsError if none do."""
         self._container, self._main, self.ignores_its_url = container, 0, False
         self._port = port
         for self._user, self.password in dict.fromkeys([*credentials, ("", "")]):
-            if (answer := self._ask("PING")) == b"PONG":
+            if (response := self._cli("PING")) == b"PONG":
                 return
-        what = f"Redis takes none of the application's passwords: {_shortened(answer)}"
+        what = f"Redis rejects all of the application's passwords: {_shortened(response)}"
         raise OpsError(what, "compare the application's REDIS_URL and REDIS_PASSWORD with Redis")
 
     @classmethod
@@ -53,26 +57,26 @@ class RedisServer:
         return cls(RunningContainer(cluster, pods[-1], name), credentials, port)
 
     def find_the_main_database(self, of_the_url: Sequence[int], others: Sequence[int]) -> None:
-        """Of those that the application's variables name, it is the one with a queue or keys."""
+        """Select the application's database from the candidates: one with a queue, else keys."""
 
-        def signs(number: int) -> tuple[bool, bool, bool]:
-            return bool(self._ask("-n", str(number), "KEYS", "asynq:*")), number in used, number > 0
+        def rank(number: int) -> tuple[bool, bool, bool]:
+            return bool(self._cli("-n", str(number), "KEYS", "asynq:*")), number in used, number > 0
 
         used = self._used()
-        self._main = max([*(of_the_url or [0]), *others], key=signs)
+        self._main = max([*(of_the_url or [0]), *others], key=rank)
         self.ignores_its_url = self._main not in of_the_url
 
     def number_in_the_new_cluster(self, number: int) -> int:
-        """An exchange, so this also leads back."""
+        """Map a database number to the new cluster's. The mapping is its own inverse."""
         return {self._main: 0, 0: self._main}.get(number, number)
 
     def databases(self) -> list[int]:
-        """Those that have keys."""
+        """Return the numbers of the non-empty databases."""
         return [self.number_in_the_new_cluster(number) for number in self._used()]
 
     def limits(self) -> tuple[int, str]:
-        """The memory that it may use, or else twice what it uses, in MiB; and its policy."""
-        info = dict(re.findall(r"(\w+):(\S+)", self._ask("INFO", "memory").decode()))
+        """Return the memory limit in MiB (twice the usage if unlimited) and the eviction policy."""
+        info = dict(re.findall(r"(\w+):(\S+)", self._cli("INFO", "memory").decode()))
         size = int(info.get("maxmemory", 0)) or 2 * int(info.get("used_memory", 0))
         return -(-size // 2**20), info.get("maxmemory_policy", "noeviction")
 
@@ -80,56 +84,59 @@ class RedisServer:
         return sum(self.run("queue", "count", database)[0] for database in self.databases())
 
     def run(self, script: str, step: str, database: int, given: object = ()) -> Any:
-        """One step of keys.lua or queue.lua. Latin-1 carries any bytes through JSON."""
+        """Run one step of keys.lua or queue.lua. Latin-1 lets JSON carry arbitrary bytes."""
         typed = json.dumps(given, ensure_ascii=False).encode("latin-1")
         number, text = str(self.number_in_the_new_cluster(database)), _SCRIPTS[script].read_text()
-        answer = self._ask("-n", number, "-x", "EVAL", text, "0", step, typed=typed)
-        if not answer.startswith((b"[", b"{")):
+        response = self._cli("-n", number, "-x", "EVAL", text, "0", step, typed=typed)
+        if not response.startswith((b"[", b"{")):
             fix = (
-                "raise honeydue:redis.memory, then: pulumi up" if b"OOM" in answer else "ops status"
+                f"raise honeydue:redis.memory, then: {commands.pulumi('up')}"
+                if b"OOM" in response
+                else commands.ops("status")
             )
-            raise OpsError(f"Redis does not {step} its {script}: {_shortened(answer)}", fix)
-        return json.loads(answer.decode("latin-1"), strict=False)
+            raise OpsError(f"Redis failed to {step} its {script}: {_shortened(response)}", fix)
+        return json.loads(response.decode("latin-1"), strict=False)
 
     def _used(self) -> list[int]:
-        return [int(number) for number in re.findall(rb"db(\d+):", self._ask("INFO", "keyspace"))]
+        return [int(number) for number in re.findall(rb"db(\d+):", self._cli("INFO", "keyspace"))]
 
-    def _ask(self, *words: str, typed: bytes = b"") -> bytes:
+    def _cli(self, *arguments: str, typed: bytes = b"") -> bytes:
         user = ["--user", self._user] if self._user and self.password else []
         typed = f"{self.password}\n".encode() + typed
-        done = self._container.run(
-            "sh", "-c", _CLI, "sh", "-p", str(self._port), *user, *words, typed=typed
+        result = self._container.run(
+            "sh", "-c", _CLI, "sh", "-p", str(self._port), *user, *arguments, typed=typed
         )
-        return (done.stderr if done.returncode else done.stdout).strip()
+        return (result.stderr if result.returncode else result.stdout).strip()
 
 
 class Copied(NamedTuple):
     content: int
-    """A hash of what the source had."""
+    """A hash of the key's content in the source."""
     digest: str
-    """Of the key in the target, when it was written. Empty when the target had its own."""
+    """The key's digest when it was written to the target. Empty if the key already existed."""
 
 
 class RedisCopy:
-    """A key that the target has stays as it is. Asynq's queues are merged.
+    """Copies keys without overwriting the target's own, and merges Asynq queues.
 
-    Keys are copied before users move, and again afterwards. What has changed in the source
-    meanwhile follows, unless the target has changed it, too: a session that has ended stays so.
+    Keys are copied before traffic moves, and again afterwards. The second pass applies changes and
+    deletions from the source, unless the key also changed in the target, so ended sessions stay
+    ended.
     """
 
     def __init__(self, source: RedisServer, target: RedisServer) -> None:
         self._source, self._target = source, target
         self._copied: dict[tuple[int, str], Copied] = {}
         self.left_out: dict[str, str] = {}
-        """Key → type, of those that may hold tasks and were not copied, and those of modules."""
+        """The types of skipped keys that may hold tasks or belong to Redis modules, by key."""
 
     def copy_keys(self, *, with_queues: bool) -> None:
-        gone = {*self._copied}
+        deleted = {*self._copied}
         for database, entries in self._batches():
-            gone -= {(database, entry["key"]) for entry in entries}
+            deleted -= {(database, entry["key"]) for entry in entries}
             self._write(database, [e for e in entries if with_queues or e["kind"] not in _QUEUES])
-        for database in {database for database, _ in gone}:
-            keys = [key for number, key in gone if number == database]
+        for database in {database for database, _ in deleted}:
+            keys = [key for number, key in deleted if number == database]
             self._write(
                 database,
                 [{"key": key, "kind": "none", "ttl": "-1", "commands": []} for key in keys],
@@ -151,7 +158,7 @@ class RedisCopy:
                 self.left_out[entry["key"]] = entry["kind"]
 
     def move_tasks(self) -> None:
-        """No worker may run meanwhile: for a moment, each task is on both sides."""
+        """Move Asynq tasks to the target. Stop all workers first: tasks are briefly duplicated."""
         for database in self._source.databases():
             if tasks := self._source.run("queue", "export", database):
                 self._target.run("queue", "import", database, tasks)
@@ -167,5 +174,5 @@ class RedisCopy:
                     break
 
 
-def _shortened(answer: bytes) -> str:
-    return answer[:200].decode(errors="replace")
+def _shortened(response: bytes) -> str:
+    return response[:200].decode(errors="replace")

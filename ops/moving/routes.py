@@ -1,4 +1,4 @@
-"""The way of a request into a cluster: DNS records, Ingresses, IngressRoutes and middlewares."""
+"""Reads a cluster's request routing: DNS records, Ingresses, IngressRoutes and middlewares."""
 
 from __future__ import annotations
 
@@ -17,36 +17,36 @@ _GROUPS: Final = ("traefik.io", "traefik.containo.us")  # the second is that of 
 _READ: Final = {"kind", "match", "middlewares", "services", "name", "namespace", "port"}
 
 Matcher = tuple[str, str]
-"""A part of a rule of Traefik's, such as ("PathPrefix", "/api")."""
+"""One matcher of a Traefik rule, such as ("PathPrefix", "/api")."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class IngressRule:
     source: str
-    """The object that has it, such as `Ingress admin`."""
+    """The object that defines the rule, such as `Ingress admin`."""
     namespace: str
     host: str = ""
-    """Empty for every host."""
+    """Empty if the rule matches every host."""
     path: str = "/"
     is_exact: bool = False
     service: str = ""
-    """Empty when it leads to something else."""
+    """Empty if the backend is not a single Service."""
     port: int | str | None = None
     middlewares: tuple[str, ...] = ()
-    """As Traefik names them: `<namespace>-<name>@kubernetescrd`."""
+    """Qualified Traefik names: `<namespace>-<name>@kubernetescrd`."""
     entry_points: tuple[str, ...] = ()
     condition: str = ""
-    """What it asks of a request besides its host and path. No row can say that."""
+    """Matchers other than host and path, which the services config cannot express."""
     options: tuple[str, ...] = ()
-    """The names of its other fields, such as `priority` or `sticky`."""
+    """The names of the rule's other fields, such as `priority` or `sticky`."""
 
-    def is_asked(self, *, tls: bool) -> bool:
-        """`tls`: Cloudflare asks port 443, and not 80."""
+    def receives_traffic(self, *, tls: bool) -> bool:
+        """Return whether the rule is on the port that Cloudflare uses: 443 if `tls`, else 80."""
         return not self.entry_points or ("websecure" if tls else "web") in self.entry_points
 
 
 def rules_of(cluster: Cluster) -> list[IngressRule]:
-    """Those of all namespaces."""
+    """Return the Ingress and IngressRoute rules of all namespaces."""
     ingresses, routes = cluster.all("Ingress", ""), _custom(cluster, "ingressroutes")
     return [
         *(rule for ingress in ingresses for rule in _of_an_ingress(ingress)),
@@ -55,10 +55,15 @@ def rules_of(cluster: Cluster) -> list[IngressRule]:
 
 
 def in_force(rules: Sequence[IngressRule], host: str, *, tls: bool) -> list[IngressRule]:
-    """One rule for each path of this host."""
+    """Return the effective rule for each path of this host."""
 
     def rank(rule: IngressRule) -> tuple[bool, bool, bool, int]:
-        return bool(rule.host), rule.is_asked(tls=tls), not rule.is_exact, len(rule.middlewares)
+        return (
+            bool(rule.host),
+            rule.receives_traffic(tls=tls),
+            not rule.is_exact,
+            len(rule.middlewares),
+        )
 
     own = [rule for rule in rules if rule.host in (host, "") and not rule.condition]
     by_path = {rule.path: replace(rule, host=host) for rule in sorted(own, key=rank)}
@@ -119,8 +124,10 @@ def _of_an_ingress_route(route: Object) -> Iterator[IngressRule]:
 
 
 def _alternatives(rule: str) -> list[list[Matcher]]:
-    """Splits a rule into alternatives, each a list of matchers that all hold. Apart from the
-    spelling of its operators and quotes, a rule is an expression of Python."""
+    """Split a Traefik rule into alternatives, each a list of matchers that must all match.
+
+    The rule is parsed as a Python expression, after its operators and quotes are converted.
+    """
     operators = {"&&": " and ", "||": " or ", "!": " not "}
     python = re.sub(r"`([^`]*)`|&&|\|\||!", lambda it: operators.get(it[0], repr(it[1])), rule)
 
@@ -144,7 +151,7 @@ def _alternatives(rule: str) -> list[list[Matcher]]:
 
 
 class MiddlewareObjects:
-    """Those of all namespaces, by Traefik's names."""
+    """The Middleware objects of all namespaces, indexed by qualified Traefik name."""
 
     def __init__(self, cluster: Cluster) -> None:
         objects = _custom(cluster, "middlewares")
@@ -153,7 +160,10 @@ class MiddlewareObjects:
     def chain(
         self, names: Sequence[str], outer: Sequence[str] = ()
     ) -> Iterator[tuple[str, Object]]:
-        """Name and object of each, with `chain`s taken apart. None: it is no custom resource."""
+        """Yield each middleware's name and object, flattening chains.
+
+        The object is None if the middleware is not a custom resource.
+        """
         for name in (name for name in names if name not in outer):
             item: Object = self._objects.get(name)
             if links := dig(item, "spec", "chain", "middlewares"):
@@ -171,18 +181,20 @@ def _qualified(reference: Object, namespace: str) -> str:
 
 
 def _custom(cluster: Cluster, plural: str) -> list[Object]:
-    answers = [
+    responses = [
         cluster.request("GET", f"/apis/{g}/v1alpha1/{plural}", also_ok=(404,)) for g in _GROUPS
     ]
-    return [item for answer in answers if answer.ok for item in answer.json["items"]]
+    return [item for response in responses if response.ok for item in response.json["items"]]
 
 
 # DNS
 
 
 def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) -> list[str]:
-    """Every host of the zone that leads to the old cluster, also by a CNAME or a wildcard: to one
-    of its nodes, or to where `host` leads or has led."""
+    """Return the zone's hosts that point to the old cluster, following CNAMEs and wildcards.
+
+    A host counts if it resolves to a node, or to the address that `host` had before the move.
+    """
     nodes = [node["status"].get("addresses") or () for node in cluster.all("Node")]
     ours = {record.name for record in records if is_ours(record)}
     theirs = [record for record in records if not is_ours(record)]
@@ -199,7 +211,7 @@ def hosts_of(cluster: Cluster, host: str, records: Sequence[Record], zone: str) 
 
 
 def _resolve(name: str, records: Sequence[Record], hops: int = 8) -> set[str]:
-    """The addresses, and the names outside of the zone, to which a name leads."""
+    """Resolve a name to IP addresses, and to host names outside the zone."""
     wildcard = f"*.{name.partition('.')[2]}"
     own = [record for record in records if record.name == name]
     return {

@@ -1,4 +1,4 @@
-"""`ops init --from`: writes the settings, and says what they leave out."""
+"""`ops init --from`: imports the old cluster's settings, and reports what was not imported."""
 
 from __future__ import annotations
 
@@ -27,33 +27,33 @@ from ops.terminal import aligned, choose
 
 
 def take_over(stack: Stack, kubeconfig: str) -> None:
-    """Does nothing when an earlier `init` has done it."""
+    """Import the old cluster into the stack file, unless an earlier `init` already did."""
     config = stack.settings.decrypted()
     if MOVE in config:
         return
-    cluster, known = old_cluster(kubeconfig), stack.settings
-    zone = known.zone
+    cluster, settings = old_cluster(kubeconfig), stack.settings
+    zone = settings.zone
     served = {
         rule.host for rule in routes.rules_of(cluster) if f".{rule.host}".endswith(f".{zone}")
     }
     if not served:
         what = f"no Ingress or IngressRoute of the old cluster has a host in {zone}"
         raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
-    host = choose("Which host leads to your main service?", served, f"api.{zone}")
-    print(f"\nReading {kubeconfig}. Its users notice nothing of this.", flush=True)
-    old = OldApplication(cluster, [host], tls=known.origin_has_tls)
-    records = known.cloudflare().records()
-    sources = ImageSources(old, stack.folder, known.app_path)
-    if next(iter(old.rows)) not in sources.rows:
-        what = f"no pod shows the digest of {old.primary.image}, so no registry may have that image"
+    host = choose("Which host routes to your main service?", served, f"api.{zone}")
+    print(f"\nReading the cluster in {kubeconfig}. This does not affect its traffic.", flush=True)
+    old = OldApplication(cluster, [host], tls=settings.origin_has_tls)
+    records = settings.cloudflare().records()
+    sources = ImageSources(old, stack.folder, settings.app_path)
+    if next(iter(old.importable)) not in sources.by_service:
+        what = f"no pod reports a digest for {old.primary.image}, so it may not be in a registry"
         raise OpsError(
-            what, "push it to a registry, let the old cluster pull it, and run this again"
+            what, "push it to a registry, let the old cluster pull it, and rerun the command"
         )
     imported = TakeOver(
         old, sources, routes.hosts_of(cluster, host, records, zone), config, stack.name
     )
-    plain: dict[str, Any] = _names(old, config, known.hetzner()) | {
-        SERVICES: imported.table,
+    plain: dict[str, Any] = _names(old, config, settings.hetzner()) | {
+        SERVICES: imported.services,
         ENVIRONMENT: imported.environment,
     }
     secret = {f"{SECRETS}.{name}": text for name, text in imported.secrets.items()}
@@ -68,7 +68,7 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
     address, *owner, _ = old.primary.image.split("/") if "/" in old.primary.image else ("", "")
     credentials, builds = (
         sources.credentials(),
-        any("build" in row for row in imported.table.values()),
+        any("build" in service for service in imported.services.values()),
     )
     if owner and (credentials or builds):
         user = credentials[0] if credentials else owner[0]
@@ -95,7 +95,7 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
             print(f"  {path}  {'set' if path in secret else shown}", flush=True)
     if not kubeconfig.startswith(("~", "/")):  # `move` may run in another folder.
         kubeconfig = os.path.relpath(kubeconfig, stack.folder)
-    # Last, because it says that all others are there.
+    # Written last, because it marks the import as complete.
     stack.settings.set(
         MOVE,
         {"users": "old", "worker": "old", "kubeconfig": kubeconfig, "workers": imported.workers},
@@ -103,13 +103,19 @@ def take_over(stack: Stack, kubeconfig: str) -> None:
 
 
 def report(settings: Settings, kubeconfig: str) -> str:
-    """What the settings leave out, and what `pulumi up` will start."""
+    """Return a report of what `pulumi up` will start, and of what was not imported."""
     old = OldApplication(
         old_cluster(kubeconfig), settings.hosts, tls=settings.dns.ssl != "flexible"
     )
-    table = settings.services
-    workers = [row.name for row in standby.workers(settings.move, table)] if settings.move else []
-    others = [name for name, row in table.items() if name not in workers and row.replicas]
+    services = settings.services
+    workers = (
+        [service.name for service in standby.workers(settings.move, services)]
+        if settings.move
+        else []
+    )
+    others = [
+        name for name, service in services.items() if name not in workers and service.replicas
+    ]
     lines = [
         ("In both clusters", ", ".join(others)),
         ("In one at a time", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
@@ -118,7 +124,7 @@ def report(settings: Settings, kubeconfig: str) -> str:
                 "Before the first pod",
                 f"{pre_deploy_job.service_name}: {shlex.join(pre_deploy_job.command)}",
             )
-            for pre_deploy_job in pre_deploy_jobs(table)
+            for pre_deploy_job in pre_deploy_jobs(services)
         ),
     ]
     running = "\n    ".join(["What will run:", *aligned(lines)])
@@ -126,7 +132,10 @@ def report(settings: Settings, kubeconfig: str) -> str:
 
 
 def _names(old: OldApplication, config: dict[str, Any], hetzner: Hetzner) -> dict[str, Any]:
-    """Images are named after the cluster. Servers too, and the old ones may have such names."""
+    """Return the settings for the cluster and node names.
+
+    The cluster is named after the existing images. Node names skip those of existing servers.
+    """
     name = old.prefix.rpartition("/")[2] or config["honeydue:cluster"]["name"]
     servers = list(hetzner.servers())
     free = (node for number in count(1) if (node := f"{name}-{number}") not in servers)

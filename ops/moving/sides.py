@@ -1,4 +1,4 @@
-"""The old and the new cluster, as far as a move needs them: their workers and their Redis."""
+"""Controls the workers and Redis of the old and the new cluster during a move."""
 
 from __future__ import annotations
 
@@ -22,24 +22,26 @@ from ops.pulumi.stack import Stack
 
 
 class ClusterSide:
-    """Looks at everything that the move will need. What fails becomes one of its `problems`."""
+    """One cluster in a move. Errors while inspecting it are collected in `problems`."""
 
     name: records.Side
     cluster: Cluster
 
-    def __init__(self, move: Move, table: Services, names: Mapping[str, str]) -> None:
-        """`names`: row → its Deployment or CronJob in this cluster."""
+    def __init__(self, move: Move, declared: Services, names: Mapping[str, str]) -> None:
+        """`names` maps each service to its Deployment or CronJob in this cluster."""
         self.workers = {
-            names[row.name]: row for row in standby.workers(move, table) if row.name in names
+            names[service.name]: service
+            for service in standby.workers(move, declared)
+            if service.name in names
         }
         self.namespace = NAMESPACE
         self.identity = ""
-        """Stays empty when the cluster does not answer."""
+        """The UID of the kube-system namespace, or "" if the cluster is unreachable."""
         self.redis: RedisServer | None = None
         self.problems: list[str] = []
 
     @contextmanager
-    def _looking(self) -> Iterator[None]:
+    def _collecting_problems(self) -> Iterator[None]:
         try:
             yield
         except OpsError as error:
@@ -47,106 +49,120 @@ class ClusterSide:
 
     def _identify(self) -> None:
         self.identity = self.cluster.find("Namespace", "kube-system")["metadata"]["uid"]
-        for name, row in [*self.workers.items()]:
-            if not self.cluster.find(_kind(row), name, self.namespace):
+        for name, service in [*self.workers.items()]:
+            if not self.cluster.find(_kind(service), name, self.namespace):
                 del self.workers[name]
-                self.problems.append(f"the {self.name} cluster has no {_kind(row)} {name}")
+                self.problems.append(f"the {self.name} cluster has no {_kind(service)} {name}")
 
     def unready(self, names: Sequence[str]) -> Iterator[str]:
-        """`names`: of Services."""
+        """Yield a message for each of these Services that has unready pods, or none at all."""
         for name in dict.fromkeys(names) if self.identity else ():
-            with self._looking():
+            with self._collecting_problems():
                 pods = pods_of(self.cluster, "Service", self.namespace, name)
                 if (ready := sum(is_true(pod, "Ready") for pod in pods)) < max(len(pods), 1):
                     yield f"the {self.name} cluster: {name} has {ready} of {len(pods)} pods ready"
 
     def working(self) -> set[str]:
-        """The rows whose workers have a pod here, or a schedule."""
+        """Return the worker services that have a pod or an active CronJob in this cluster."""
         return {
-            row.name
-            for name, row in self.workers.items()
+            service.name
+            for name, service in self.workers.items()
             if (
                 not dig(self.cluster.find("CronJob", name, self.namespace), "spec", "suspend")
-                if row.schedule
+                if service.schedule
                 else pods_of(self.cluster, "Deployment", self.namespace, name)
             )
         }
 
     def last_runs(self) -> dict[str, str | None]:
-        """Scheduled row → when it was last started here."""
+        """Return the time at which each scheduled service last started in this cluster."""
         jobs = {
-            row.name: self.cluster.find("CronJob", name, self.namespace)
-            for name, row in self.workers.items()
-            if row.schedule
+            service.name: self.cluster.find("CronJob", name, self.namespace)
+            for name, service in self.workers.items()
+            if service.schedule
         }
-        return {row: dig(job, "status", "lastScheduleTime") for row, job in jobs.items()}
+        return {service: dig(job, "status", "lastScheduleTime") for service, job in jobs.items()}
 
     def skip_runs(self, until: Mapping[str, str | None]) -> None:
-        """Kubernetes makes up for the last run that a suspended CronJob has missed. The other
-        cluster has done that one."""
+        """Advance each CronJob's `lastScheduleTime` past the runs of the other cluster.
+
+        Otherwise Kubernetes would repeat the last missed run when the CronJob is resumed.
+        """
         now, own = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}", self.last_runs()
-        for name, row in self.workers.items():
-            if row.schedule:
-                last = max(until.get(row.name) or now, own[row.name] or "")
-                where = f"{path('CronJob', name, self.namespace)}/status"
-                self.cluster.request("PATCH", where, {"status": {"lastScheduleTime": last}})
+        for name, service in self.workers.items():
+            if service.schedule:
+                last = max(until.get(service.name) or now, own[service.name] or "")
+                api_path = f"{path('CronJob', name, self.namespace)}/status"
+                self.cluster.request("PATCH", api_path, {"status": {"lastScheduleTime": last}})
 
     def set_workers(self, *, running: bool) -> None:
-        """Returns when exactly the right pods exist, and are ready."""
+        """Start or stop the workers, and wait until their pods are ready or deleted."""
 
-        def wrong() -> list[str]:
+        def pending() -> list[str]:
             waiting = []
-            for name, row in self.workers.items():
+            for name, service in self.workers.items():
                 pods = (
                     []
-                    if row.schedule
+                    if service.schedule
                     else pods_of(self.cluster, "Deployment", self.namespace, name)
                 )
                 ready = sum(is_true(pod, "Ready") for pod in pods)
-                if not row.schedule and {ready, len(pods)} != {row.replicas * running}:
+                if not service.schedule and {ready, len(pods)} != {service.replicas * running}:
                     waiting.append(", ".join(map(name_of, pods)) or f"{name} has no pod")
             return waiting
 
-        for name, row in self.workers.items():
+        for name, service in self.workers.items():
             spec = (
-                {"suspend": not running} if row.schedule else {"replicas": row.replicas * running}
+                {"suspend": not running}
+                if service.schedule
+                else {"replicas": service.replicas * running}
             )
-            self.cluster.patch(_kind(row), name, self.namespace, spec=spec)
+            self.cluster.patch(_kind(service), name, self.namespace, spec=spec)
         seconds = max(
-            [300, *(max(row.start_seconds, row.stop_seconds) + 60 for row in self.workers.values())]
+            [
+                300,
+                *(
+                    max(service.start_seconds, service.stop_seconds) + 60
+                    for service in self.workers.values()
+                ),
+            ]
         )
-        if left := wait_until(wrong, seconds):
-            what = f"the {self.name} worker does not {'start' if running else 'stop'}: {left[0]}"
-            raise OpsError(what, "correct that, then run this again")
+        if remaining := wait_until(pending, seconds):
+            what = (
+                f"the {self.name} worker failed to {'start' if running else 'stop'}: {remaining[0]}"
+            )
+            raise OpsError(what, "fix the worker, then rerun the command")
 
 
 class OldSide(ClusterSide):
     name = "old"
 
-    def __init__(self, stack: Stack, move: Move, table: Services, kubeconfig: str = "") -> None:
-        super().__init__(move, table, move.workers)
+    def __init__(self, stack: Stack, move: Move, declared: Services, kubeconfig: str = "") -> None:
+        super().__init__(move, declared, move.workers)
         self.kubeconfig = kubeconfig or str(stack.folder / Path(move.kubeconfig).expanduser())
         self.application: OldApplication | None = None
         tls = stack.settings.origin_has_tls
-        with self._looking():
+        with self._collecting_problems():
             self.cluster = old_cluster(self.kubeconfig)
-            self.application = OldApplication(self.cluster, services.hosts(table.values()), tls=tls)
+            self.application = OldApplication(
+                self.cluster, services.hosts(declared.values()), tls=tls
+            )
             self.namespace = self.application.namespace
             self._identify()
-            self.redis = self.application.redis if services.has_redis(table) else None
+            self.redis = self.application.redis if services.has_redis(declared) else None
 
 
 class NewSide(ClusterSide):
     name = "new"
 
-    def __init__(self, stack: Stack, move: Move, table: Services) -> None:
-        super().__init__(move, table, {name: name for name in table})
-        with self._looking():
+    def __init__(self, stack: Stack, move: Move, declared: Services) -> None:
+        super().__init__(move, declared, {name: name for name in declared})
+        with self._collecting_problems():
             self.cluster = Cluster(stack.connect())
             self._identify()
-            if services.has_redis(table):
+            if services.has_redis(declared):
                 self.redis = RedisServer.behind(self.cluster, NAMESPACE, REDIS)
 
 
-def _kind(row: Service) -> str:
-    return "CronJob" if row.schedule else "Deployment"
+def _kind(service: Service) -> str:
+    return "CronJob" if service.schedule else "Deployment"

@@ -1,7 +1,7 @@
-"""Everything in the old namespace, less what the settings declare.
+"""Reports everything in the old namespace that the settings do not reproduce.
 
-An object is named unless something here shows its counterpart. So a kind, a field or an annotation
-that this code has never heard of is named, too. No line has a value in it.
+An object is reported unless it has a known counterpart, so unknown kinds, fields and annotations
+are reported too. The report never includes the values of variables or secrets.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ _BOOKKEEPING: Final = (
     *("kubernetes.io/ingress.class", "meta.helm.sh/", "checksum/", "batch.kubernetes.io/"),
     *(routes.ANNOTATION + name for name in ("middlewares", "entrypoints", "tls")),
 )
-"""Annotations that do nothing, or that are compared in another way."""
+"""Annotations that have no effect, or that are compared separately."""
 _COMPARED: Final = {
     *("containers", "initContainers", "volumes", "volumeMounts", "env", "envFrom", "ports"),
     *("command", "args", "resources", "serviceAccount", "serviceAccountName", "restartPolicy"),
     *("readinessProbe", "livenessProbe", "startupProbe"),
 }
-"""Fields of a pod or a container that have a comparison of their own, or always a counterpart."""
+"""Pod and container fields that are compared separately, or always have a counterpart."""
 _API_DEFAULTS: Final = {
     **{"dnsPolicy": "ClusterFirst", "schedulerName": "default-scheduler"},
     **{"terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"},
@@ -49,44 +49,45 @@ _OF_EVERY_NAMESPACE: Final = {("ConfigMap", "kube-root-ca.crt"), ("ServiceAccoun
 _NO_COUNTERPART: Final = "has no counterpart"
 
 Line = tuple[str, str]
-"""An object of the old cluster, and what is left of it."""
+"""An object of the old cluster, and the part of it that was not imported."""
 
 
 def as_text(lines: list[Line]) -> str:
-    """Empty when nothing is left."""
-    rows = aligned([(sanitize(title), sanitize(rest)) for title, rest in lines])
-    return (
-        "\n    ".join(["The old cluster has this, and the new one does not:", *rows])
-        if rows
-        else ""
-    )
+    """Format the report, or return "" if everything was imported."""
+    body = aligned([(sanitize(title), sanitize(detail)) for title, detail in lines])
+    return "\n    ".join(["Not imported from the old cluster:", *body]) if body else ""
 
 
 class Subtraction:
     """Compares the old namespace with what the settings declare."""
 
     def __init__(self, old: OldApplication, settings: Settings) -> None:
-        self._old, self._settings, self._table = old, settings, settings.services
+        self._old, self._settings, self._services = old, settings, settings.services
         self._middlewares = routes.MiddlewareObjects(old.cluster)
-        self._rows = {
-            workload: row
-            for name, workload in old.rows.items()
-            if (row := self._counterpart(name, workload))
+        self._counterparts = {
+            workload: declared
+            for name, workload in old.importable.items()
+            if (declared := self._counterpart(name, workload))
         }
         self._used = {*_OF_EVERY_NAMESPACE}
-        """Kind and name of the objects whose content the new cluster has in another form."""
+        """The kind and name of each object whose content was imported in another form."""
 
     def lines(self) -> list[Line]:
-        """Objects that use others come first, so that those are known as used."""
+        """Return the report's lines.
+
+        Workloads and routes are compared first, which marks the objects they reference as imported.
+        """
         old, compare = self._old, self._comparisons()
         lines = [
-            (str(workload), rest) for workload in old.workloads for rest in self._workload(workload)
+            (str(workload), detail)
+            for workload in old.workloads
+            for detail in self._workload(workload)
         ]
         lines += [
-            (rule.source, rest)
+            (rule.source, detail)
             for rule in old.rules
             if rule.namespace == old.namespace
-            for rest in self._rule(rule)
+            for detail in self._rule(rule)
         ]
         for kind in sorted(old.objects, key=lambda kind: (kind not in compare, kind)):
             for name, item in old.objects[kind].items():
@@ -95,12 +96,12 @@ class Subtraction:
                     and kind not in workloads.KINDS
                     and (kind, name) not in self._used
                 ):
-                    rests = (
+                    details = (
                         [*compare[kind](item), *_annotations(item)]
                         if kind in compare
                         else [_NO_COUNTERPART]
                     )
-                    lines += [(f"{kind} {name}", rest) for rest in rests]
+                    lines += [(f"{kind} {name}", detail) for detail in details]
         lines += [(path, "could not be read") for path in old.unread]
         return list(dict.fromkeys([*lines, *self._other_namespaces()]))
 
@@ -116,8 +117,8 @@ class Subtraction:
 
     def _counterpart(self, name: str, workload: Workload) -> Service | None:
         if workload.kind != "Job":
-            return self._table.get(name)
-        pre_deploy_jobs = services.pre_deploy_jobs(self._table)
+            return self._services.get(name)
+        pre_deploy_jobs = services.pre_deploy_jobs(self._services)
         last = self._old.translated("".join(workload.command[-1:]))
         own = (
             g
@@ -129,27 +130,29 @@ class Subtraction:
     # Workloads
 
     def _workload(self, workload: Workload) -> Iterator[str]:
-        if workload is self._old.redis_workload and services.has_redis(self._table):
+        if workload is self._old.redis_workload and services.has_redis(self._services):
             self._used |= {("Service", name_of(service)) for service in workload.services}
             yield from self._redis(workload)
-        elif not (row := self._rows.get(workload)):
+        elif not (declared := self._counterparts.get(workload)):
             yield (
-                f"has no row: {reason}" if (reason := self._why_no_row(workload)) else "has no row"
+                f"was skipped: {reason}"
+                if (reason := self._skip_reason(workload))
+                else "was skipped"
             )
         else:
-            pod = self._rendered(row)
+            pod = self._rendered(declared)
             yield from self._containers(workload, pod)
-            yield from self._variables(workload, row, pod)
-            yield from self._files(workload, row, pod)
-            yield from self._fields(workload, row, pod)
-            yield from self._addresses(workload, row)
-            yield from self._rights(workload, row)
+            yield from self._variables(workload, declared, pod)
+            yield from self._files(workload, declared, pod)
+            yield from self._fields(workload, declared, pod)
+            yield from self._addresses(workload, declared)
+            yield from self._permissions(workload, declared)
             yield from (*_annotations(workload.manifest), *_annotations(workload.template))
             self._used |= workload.sources
             self._used |= {("Secret", name) for name in self._pull_secrets(workload)}
 
     def _pull_secrets(self, workload: Workload) -> Iterator[str]:
-        """Those for the one registry whose credentials the settings have."""
+        """Yield the names of the workload's pull secrets for the configured registry."""
         for entry in workload.spec.get("imagePullSecrets") or ():
             data = workloads.data_of(
                 self._old.objects["Secret"].get(entry.get("name")), is_secret=True
@@ -159,25 +162,25 @@ class Subtraction:
             ):
                 yield entry["name"]
 
-    def _why_no_row(self, workload: Workload) -> str:
-        if reason := self._old.why_no_row(workload):
+    def _skip_reason(self, workload: Workload) -> str:
+        if reason := self._old.skip_reason(workload):
             return reason
         if workload.kind == "Job":
             return (
-                "give a row its command as preDeploy"
-                if workload in self._old.rows.values()
-                else "a later Job does the same"
+                "set its command as a service's preDeploy"
+                if workload in self._old.importable.values()
+                else "a later Job runs the same migration"
             )
         if workload.manifest["spec"].get("suspend"):
             return "it is suspended"
         return (
             ""
             if "@" in workload.status.get("imageID", "")
-            else "no pod shows the digest of its image"
+            else "no pod reports the digest of its image"
         )
 
     def _redis(self, workload: Workload) -> Iterator[str]:
-        assert self._old.redis  # it has this workload
+        assert self._old.redis  # The caller found a Redis workload.
         ours = self._settings.redis
         memory, policy = self._old.redis.limits()
         if memory > ours.mebibytes:
@@ -186,15 +189,15 @@ class Subtraction:
             yield f"its policy {policy}: honeydue:redis.evictionPolicy is {ours.eviction_policy}"
         self._used |= workload.sources if workload.variables or workload.files else set()
 
-    def _rendered(self, row: Service) -> Any:
+    def _rendered(self, declared: Service) -> Any:
         names, as_variables = (
-            self._settings.secrets_of(row),
-            self._settings.secret_variables_of(row),
+            self._settings.secrets_of(declared),
+            self._settings.secret_variables_of(declared),
         )
         configuration = PodConfiguration(
             secrets="", texts="", secret_names=names, secret_variables=as_variables
         )
-        return _in_snake_case(pod_spec(row, "", configuration))
+        return _in_snake_case(pod_spec(declared, "", configuration))
 
     def _containers(self, workload: Workload, pod: Any) -> Iterator[str]:
         for field, title in (("containers", "container"), ("initContainers", "init container")):
@@ -203,10 +206,10 @@ class Subtraction:
                 if container is not workload.container and container["name"] not in names:
                     yield f"the {title} {container['name']}"
 
-    def _new_variables(self, row: Service, pod: Any) -> dict[str, str]:
-        secrets = self._secrets(row)
-        values = self._settings.variables_of(row) | {
-            name: secrets[name] for name in self._settings.secret_variables_of(row)
+    def _new_variables(self, declared: Service, pod: Any) -> dict[str, str]:
+        secrets = self._secrets(declared)
+        values = self._settings.variables_of(declared) | {
+            name: secrets[name] for name in self._settings.secret_variables_of(declared)
         }
         for variable in pod["containers"][0].get("env") or ():
             values[variable["name"]] = (
@@ -216,12 +219,12 @@ class Subtraction:
             )
         return values
 
-    def _secrets(self, row: Service) -> dict[str, str]:
+    def _secrets(self, declared: Service) -> dict[str, str]:
         of_redis = {"REDIS_URL": REDIS_URL, "REDIS_PASSWORD": REDIS_PASSWORD}
-        return self._settings.secret_values | (of_redis if services.REDIS in row.calls else {})
+        return self._settings.secret_values | (of_redis if services.REDIS in declared.calls else {})
 
-    def _variables(self, workload: Workload, row: Service, pod: Any) -> Iterator[str]:
-        new = self._new_variables(row, pod)
+    def _variables(self, workload: Workload, declared: Service, pod: Any) -> Iterator[str]:
+        new = self._new_variables(declared, pod)
         for name, value in workload.variables.items():
             if new.get(name) != self._old.translated(value.text, name):
                 yield f"its value of {name}" if name in new else f"the variable {name}"
@@ -242,11 +245,11 @@ class Subtraction:
         ]:
             yield "its command"
 
-    def _files(self, workload: Workload, row: Service, pod: Any) -> Iterator[str]:
-        secrets = self._secrets(row)
+    def _files(self, workload: Workload, declared: Service, pod: Any) -> Iterator[str]:
+        secrets = self._secrets(declared)
         new: dict[str, str] = {}
-        for path, file in row.files.items():
-            names = self._settings.secrets_of(row) if file.secrets else ()
+        for path, file in declared.files.items():
+            names = self._settings.secrets_of(declared) if file.secrets else ()
             new |= {f"{path}/{name}": secrets[name] for name in names}
             new[path] = secrets.get(file.secret or "", file.text or "")
         for path, value in workload.files.items():
@@ -267,7 +270,7 @@ class Subtraction:
             if kinds - {"emptyDir"} or (kinds and path not in mounted):
                 yield f"the mount {path} ({', '.join(sorted(kinds))})"
 
-    def _fields(self, workload: Workload, row: Service, pod: Any) -> Iterator[str]:
+    def _fields(self, workload: Workload, declared: Service, pod: Any) -> Iterator[str]:
         container = pod["containers"][0]
         security = pod["security_context"] | container["security_context"]
         for old, new in ((workload.spec, pod), (workload.container, container)):
@@ -279,7 +282,7 @@ class Subtraction:
             request = old.get("httpGet") or {}
             differs = {
                 **{kind: kind in old and kind not in new for kind in ("exec", "grpc")},
-                "httpGet.port": request and workload.port_number(request["port"]) != row.port,
+                "httpGet.port": request and workload.port_number(request["port"]) != declared.port,
                 "httpGet.scheme": request.get("scheme") == "HTTPS",
                 "httpGet.httpHeaders": request.get("httpHeaders")
                 not in (None, dig(new, "http_get", "http_headers")),
@@ -298,26 +301,30 @@ class Subtraction:
             dig(workload.spec, "securityContext", "runAsUser"),
             dig(workload.status, "user", "linux", "uid"),
         )
-        if (user := next((user for user in users if user is not None), row.user)) != row.user:
-            yield f"the user {user or 'root'}: the row has {row.user}"
+        if (
+            user := next((user for user in users if user is not None), declared.user)
+        ) != declared.user:
+            yield f"the user {user or 'root'}: the service will run as {declared.user}"
         if (zone := workload.manifest["spec"].get("timeZone", "UTC")) not in ("UTC", "Etc/UTC"):
-            yield f"the time zone {zone}: a schedule is in UTC"
+            yield f"the time zone {zone}: schedules use UTC"
 
-    def _addresses(self, workload: Workload, row: Service) -> Iterator[str]:
-        """An address in a value is of no use unless the row may call it."""
+    def _addresses(self, workload: Workload, declared: Service) -> Iterator[str]:
+        """Report the in-cluster addresses that the service will be unable to reach."""
         for name, text in texts_of(workload):
             for service in self._old.services_in(text, name):
                 is_redis = self._old.behind(service) is self._old.redis_workload
-                if (services.REDIS if is_redis else self._old.row_behind(service)) not in row.calls:
-                    yield f"its way to the Service {service}, which {name or 'its command'} names"
+                if (
+                    services.REDIS if is_redis else self._old.service_behind(service)
+                ) not in declared.calls:
+                    yield f"access to the Service {service}, used in {name or 'its command'}"
                 elif not is_redis and self._old.ports_in(text, name, service) != {
-                    self._table[self._old.row_behind(service)].port
+                    self._services[self._old.service_behind(service)].port
                 }:
-                    yield f"the port of the Service {service} that {name or 'its command'} names"
+                    yield f"the port of the Service {service}, used in {name or 'its command'}"
             if re.search(
                 r"\w\.svc\b", self._old.translated(text, name)
             ) and not self._old.services_in(text, name):
-                yield f"what {name or 'its command'} names inside of the old cluster"
+                yield f"the in-cluster address in {name or 'its command'}"
             is_a_variable = name in workload.variables or self._old.translated(text, name) in (
                 REDIS_URL,
                 REDIS_PASSWORD,
@@ -325,7 +332,7 @@ class Subtraction:
             if not is_a_variable and self._old.uses_redis(text, name):
                 yield f"the address and the password of Redis in {name or 'its command'}"
 
-    def _rights(self, workload: Workload, row: Service) -> Iterator[str]:
+    def _permissions(self, workload: Workload, declared: Service) -> Iterator[str]:
         account = workload.spec.get("serviceAccountName", "default")
         self._used.add(("ServiceAccount", account))
         for binding in self._old.objects["RoleBinding"].values():
@@ -334,44 +341,44 @@ class Subtraction:
                     ("RoleBinding", name_of(binding)),
                     ("Role", binding["roleRef"]["name"]),
                 }
-        has = (
+        granted = (
             {("pods", "get"), ("pods", "list"), ("pods", "watch"), ("pods/log", "get")}
-            if row.reads_pods
+            if declared.reads_pods
             else set()
         )
-        lacking = {
+        missing = {
             resource
             for rule in rights_of(self._old, workload)
             for resource in rule.get("resources") or rule.get("nonResourceURLs") or ()
-            if any((resource, verb) not in has for verb in rule["verbs"])
+            if any((resource, verb) not in granted for verb in rule["verbs"])
         }
-        if lacking:
-            yield f"its rights to {', '.join(sorted(lacking))}"
+        if missing:
+            yield f"its RBAC permissions on {', '.join(sorted(missing))}"
 
     # Routes
 
     def _rule(self, rule: IngressRule) -> Iterator[str]:
         title = f"the route {rule.host or 'of every host to '}{rule.path}"
-        row = services.service_for(self._table, rule.host, rule.path)
+        service = services.service_for(self._services, rule.host, rule.path)
         is_in_force = rule in self._old.rules_for(rule.host)
         if rule.condition:
             yield f"{title} with {rule.condition}"
-        elif not row or (is_in_force and row != self._old.row_behind(rule.service)):
+        elif not service or (is_in_force and service != self._old.service_behind(rule.service)):
             yield title
-        elif is_in_force or rule.is_asked(tls=self._old.tls):
-            if self._old.target_port(rule.service, rule.port) != self._table[row].port:
+        elif is_in_force or rule.receives_traffic(tls=self._old.tls):
+            if self._old.target_port(rule.service, rule.port) != self._services[service].port:
                 yield f"{title} to the port {rule.port}"
             if rule.is_exact:
-                yield f"{title} is exact, and here a prefix"
+                yield f"{title} is an exact match, and will become a prefix match"
             yield from (f"the field {name} of {title}" for name in rule.options)
-            yield from self._middlewares_of(rule, row, title)
+            yield from self._middlewares_of(rule, service, title)
 
-    def _middlewares_of(self, rule: IngressRule, row: str, title: str) -> Iterator[str]:
-        chains, secrets = middlewares.chains(self._table), self._settings.secret_values
+    def _middlewares_of(self, rule: IngressRule, service: str, title: str) -> Iterator[str]:
+        chains, secrets = middlewares.chains(self._services), self._settings.secret_values
         matching = [
             r
             for r in chains
-            if (r.host, r.service_name) == (rule.host, row) and rule.path.startswith(r.path)
+            if (r.host, r.service_name) == (rule.host, service) and rule.path.startswith(r.path)
         ]
         new = [
             {
@@ -388,7 +395,7 @@ class Subtraction:
                 options["secret"] = users_of(self._old, item)
             if spec not in new:
                 short = name.removesuffix("@kubernetescrd").removeprefix(f"{self._old.namespace}-")
-                why = ": it would be a secret in clear" * any(
+                why = ": it would store a secret in plaintext" * any(
                     holds_a_secret(*pair) for pair in spec.items()
                 )
                 yield f"the middleware {short} of {title}{why}"
@@ -397,37 +404,45 @@ class Subtraction:
             if item["metadata"]["namespace"] == self._old.namespace:
                 self._used |= {("Middleware", name_of(item)), *(("Secret", name) for name in lists)}
         if kinds := [kind for spec in new for kind in spec]:
-            yield f"{title} without {', '.join(kinds)}: here a path has those of shorter ones"
+            yield (
+                f"{title} without {', '.join(kinds)}: paths will inherit their parents' middlewares"
+            )
 
     def _ingress(self, item: Object) -> Iterator[str]:
-        """Its rules are compared one by one. Cloudflare's certificate replaces its own."""
+        """Report unsupported TLS options.
+
+        Rules are compared separately, and Cloudflare's certificate replaces the Ingress's own.
+        """
         tls = item["spec"].get("tls") or []
         for entry in tls if isinstance(tls, list) else [tls]:
             self._used.add(("Secret", entry.get("secretName", "")))
             yield from (f"the field tls.{name}" for name in entry.keys() & {"options", "store"})
 
     def _chain_object(self, item: Object) -> Iterator[str]:
-        if "chain" not in item["spec"]:  # Its links are compared.
+        if "chain" not in item["spec"]:  # A chain's members are compared individually.
             yield _NO_COUNTERPART
 
-    # The rest
+    # Other objects
 
     def _service(self, service: Object) -> Iterator[str]:
         name, spec = name_of(service), service["spec"]
-        row = self._table.get(self._old.row_behind(name))
-        if not row:
+        declared = self._services.get(self._old.service_behind(name))
+        if not declared:
             yield _NO_COUNTERPART
             return
         if spec.get("sessionAffinity") == "ClientIP":
             yield "the field sessionAffinity"
         if spec["type"] != "ClusterIP":
-            yield f"the type {spec['type']}: only HTTP comes from outside"
+            yield f"the type {spec['type']}: only HTTP can be exposed externally"
         for port in spec.get("ports") or ():
-            if self._old.target_port(name, port["port"]) != row.port or port["protocol"] != "TCP":
-                yield f"the port {port['port']}: a row has one port"
+            if (
+                self._old.target_port(name, port["port"]) != declared.port
+                or port["protocol"] != "TCP"
+            ):
+                yield f"the port {port['port']}: a service has only one port"
 
     def _network_policy(self, policy: Object) -> Iterator[str]:
-        """Calls are compared with the workloads. This looks at ports outside of the cluster."""
+        """Report differences in external egress. In-cluster calls are compared per workload."""
         spec = policy["spec"]
         ports = {
             port.get("port")
@@ -435,24 +450,24 @@ class Subtraction:
             if all("ipBlock" in peer for peer in rule.get("to") or ())
             for port in rule.get("ports") or ()
         }
-        rows = [
-            row
-            for workload, row in self._rows.items()
+        selected = [
+            declared
+            for workload, declared in self._counterparts.items()
             if selects(spec.get("podSelector") or {}, workload.labels)
         ]
         if (
-            rows
+            selected
             and "Egress" in spec["policyTypes"]
             and spec.get("podSelector")
             and not spec.get("egress")
         ):
-            yield "its ban on connections: every row may reach port 443 outside"
-        is_open = {53, 6443}.union(*(self._settings.egress_of(row) for row in rows))
-        if rows and (closed := sorted(map(str, ports - is_open - {None}))):
-            yield f"the port {', '.join(closed)} outside: a row's egress opens one"
+            yield "its deny-all egress rule: every service can reach external port 443"
+        is_open = {53, 6443}.union(*(self._settings.egress_of(declared) for declared in selected))
+        if selected and (closed := sorted(map(str, ports - is_open - {None}))):
+            yield f"egress to port {', '.join(closed)}: add it to the service's egress setting"
 
     def _budget(self, budget: Object) -> Iterator[str]:
-        moved = [*self._rows, *filter(None, [self._old.redis_workload])]
+        moved = [*self._counterparts, *filter(None, [self._old.redis_workload])]
         if not any(
             selects(budget["spec"].get("selector") or {}, workload.labels) for workload in moved
         ):
@@ -468,7 +483,7 @@ class Subtraction:
         if old.cluster.try_request(
             "GET", "/apis/helm.cattle.io/v1/namespaces/kube-system/helmchartconfigs/traefik"
         ).ok:
-            yield "HelmChartConfig traefik", "Traefik has the settings of this program"
+            yield "HelmChartConfig traefik", "this project manages Traefik's settings"
 
 
 def _annotations(item: Object) -> Iterator[str]:
@@ -478,7 +493,7 @@ def _annotations(item: Object) -> Iterator[str]:
 
 
 def _missing(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
-    """The paths of the fields that are set in `old` alone."""
+    """Yield the paths of the fields that are set in `old` but not in `new`."""
     for name, value in old.items():
         if name in _COMPARED or not value or value == _API_DEFAULTS.get(name):
             continue
@@ -491,7 +506,7 @@ def _missing(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _in_snake_case(value: Any) -> Any:
-    """A rendered pod has Python's spelling, and its `patch` that of Kubernetes."""
+    """Convert keys to snake_case. A rendered pod uses snake_case, but its `patch` is camelCase."""
     if isinstance(value, Mapping):
         return {to_snake(key).rstrip("_"): _in_snake_case(item) for key, item in value.items()}
     return [_in_snake_case(item) for item in value] if isinstance(value, list) else value

@@ -1,6 +1,6 @@
-"""The table, variables and secrets with which the new cluster runs what the old one runs.
+"""Derives the services, variables and secrets that reproduce the old cluster's workloads.
 
-This takes what it understands. subtraction.py names the rest.
+Only supported features are imported. subtraction.py reports the rest.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from ops.moving.images import ImageSources
 from ops.moving.json_cluster import Object, dig, name_of
 from ops.moving.pods import selects
 from ops.moving.routes import IngressRule, MiddlewareObjects
-from ops.moving.values import KNOWN_AS_PLAIN, RowValues, SecretNames, holds_a_secret
+from ops.moving.values import KNOWN_AS_PLAIN, SecretNames, ServiceValues, holds_a_secret
 from ops.moving.workloads import Workload, data_of, repository_of
 
 Fields = dict[str, Any]
@@ -46,15 +46,16 @@ _OF_THE_TEMPLATE: Final = (
     "startSeconds",
     "stopSeconds",
 )
-"""What the table knows about honeyDue's images. It counts where the old cluster is silent."""
+"""Fields that keep their value from the shipped stack file, unless the old cluster sets them."""
 _DEFAULTS: Final = {field.alias: field.default for field in Row.model_fields.values()}
 _INHERITED: Final = ("secrets", "calls", "egress", "user", "writable", "cpu", "memory", "disk")
-# The old cluster has another network, and its panel did not read this URL when it ran.
+# Validated even if inherited: the old cluster is on a different network, and its admin panel did
+# not read this URL at runtime.
 _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 
 
 class TakeOver:
-    """Computes `table`, `environment` and `secrets`. It changes nothing."""
+    """Computes `services`, `environment` and `secrets` from the old cluster, read-only."""
 
     def __init__(
         self,
@@ -64,27 +65,38 @@ class TakeOver:
         config: Config,
         stack: str,
     ) -> None:
-        """`hosts`: those that lead to the old cluster."""
+        """`hosts` are the host names that point to the old cluster."""
         self._old, self._sources, self._config = old, sources, config
         self._zone = config["honeydue:dns"]["zone"]
         self._secrets, self._middlewares = SecretNames(), MiddlewareObjects(old.cluster)
         self._workloads = {
-            row: workload
-            for row, workload in old.rows.items()
-            if row in sources.rows and not workload.manifest["spec"].get("suspend")
+            service: workload
+            for service, workload in old.importable.items()
+            if service in sources.by_service and not workload.manifest["spec"].get("suspend")
         }
-        self._primary = next(iter(old.rows))
-        self._values = {row: RowValues(old, row, self._secrets) for row in self._workloads}
-        self._rules = self._rules_by_row([old.host, *sorted({*hosts} - {old.host}, key=len)])
-        self.table = {row: self._row(row, workload) for row, workload in self._workloads.items()}
+        self._primary = next(iter(old.importable))
+        self._values = {
+            service: ServiceValues(old, service, self._secrets) for service in self._workloads
+        }
+        self._rules = self._rules_by_service([old.host, *sorted({*hosts} - {old.host}, key=len)])
+        self.services = {
+            service: self._service_fields(service, workload)
+            for service, workload in self._workloads.items()
+        }
         self.environment = self._share_variables(stack)
         self.workers = {
-            row: self._workloads[row].name for row in self.table if self._is_a_worker(row)
+            service: self._workloads[service].name
+            for service in self.services
+            if self._is_a_worker(service)
         }
-        """Row → its name in the old cluster, of those that run in one cluster at a time."""
-        for row in [row for row in self.table if self._workloads[row].kind == "Job"]:
-            self._migrate_before_a_release(row)
-        self.table = {row: self._without_defaults(fields) for row, fields in self.table.items()}
+        """Maps each service that must run in only one cluster to its old workload's name."""
+        for service in [
+            service for service in self.services if self._workloads[service].kind == "Job"
+        ]:
+            self._migrate_before_a_release(service)
+        self.services = {
+            service: self._without_defaults(fields) for service, fields in self.services.items()
+        }
 
     @property
     def secrets(self) -> dict[str, str]:
@@ -92,19 +104,21 @@ class TakeOver:
 
     @property
     def digests(self) -> dict[str, str]:
-        """For honeydue:images, so that the images that run are not built again."""
+        """Return the value of honeydue:images, so that running images are not rebuilt."""
         known = {}
-        for row, fields in self.table.items():
-            if digest := self._sources.rows[row].digest:
+        for service, fields in self.services.items():
+            if digest := self._sources.by_service[service].digest:
                 build = Build.model_validate(fields["build"])
                 own = {"commit": self._sources.release, "args": self._build_arguments | build.args}
-                known[(build if build.path else build.model_copy(update=own)).key(row)] = digest
+                known[(build if build.path else build.model_copy(update=own)).key(service)] = digest
         return known
 
     @property
     def fingerprints(self) -> str:
-        """For honeydue:inherited. That the old cluster ran without a variable is known only when
-        everything was read that its pods are given."""
+        """Return the value of honeydue:inherited: fingerprints of the imported values.
+
+        A variable is recorded as absent only if all of the primary's configuration could be read.
+        """
         pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
         if self._old.primary.is_fully_read:
             absent = KNOWN_AS_PLAIN - {*self.environment} | {s.name for s in SECRETS} - {
@@ -115,16 +129,16 @@ class TakeOver:
             variables.fingerprint(*pair) for pair in pairs if pair[0] not in _STILL_CHECKED
         )
 
-    # A row
+    # Services
 
-    def _row(self, row: str, workload: Workload) -> Fields:
+    def _service_fields(self, service: str, workload: Workload) -> Fields:
         source, values, spec = (
-            self._sources.rows[row].fields,
-            self._values[row],
+            self._sources.by_service[service].fields,
+            self._values[service],
             workload.manifest["spec"],
         )
         schedule = spec.get("schedule", "")
-        template = dig(self._config, SERVICES, row) or {}
+        template = dig(self._config, SERVICES, service) or {}
         template = (
             template if "build" in source and template.get("build") == source["build"] else {}
         )
@@ -139,11 +153,11 @@ class TakeOver:
             "command": values.arguments,
             "schedule": _SCHEDULES.get(schedule, schedule.replace("?", "*")) or None,
             "replicas": spec.get("replicas", 1),
-            "primary": row == self._primary,
+            "primary": service == self._primary,
             "port": self._old.port_of(workload),
-            "hosts": self._hosts(row),
-            "middlewares": self._middlewares_of(row),
-            "calls": self._calls(row, workload),
+            "hosts": self._hosts(service),
+            "middlewares": self._middlewares_of(service),
+            "calls": self._calls(service, workload),
             "readsPods": any(
                 "pods" in rule.get("resources", ()) for rule in rights_of(self._old, workload)
             ),
@@ -151,7 +165,7 @@ class TakeOver:
             "files": values.files,
             **_container(workload, fields),
         }
-        is_alone = self._is_a_worker(row) or dig(spec, "strategy", "type") == "Recreate"
+        is_alone = self._is_a_worker(service) or dig(spec, "strategy", "type") == "Recreate"
         fields["singleton"] = is_alone and spec.get("replicas") == 1
         patch: Fields = {"command": values.entrypoint, "env": workload.field_variables}
         patch |= {"workingDir": workload.container.get("workingDir")}
@@ -160,17 +174,17 @@ class TakeOver:
         ]
         if probes:
             fields["healthcheck"] = "/" + probes[0].get("path", "").removeprefix("/")
-        elif fields["port"] and not template:  # Nobody knows a path that answers.
+        elif fields["port"] and not template:  # No health check path is known.
             tcp = {"httpGet": None, "tcpSocket": {"port": "http"}}
             patch |= dict.fromkeys(("startupProbe", "readinessProbe"), tcp)
         if patch := {name: value for name, value in patch.items() if value}:
-            fields["patch"] = {"containers": [{"name": row, **patch}]}
+            fields["patch"] = {"containers": [{"name": service, **patch}]}
         return fields
 
     def _without_defaults(self, fields: Fields) -> Fields:
-        """In the order of the book."""
-        base = self.table.get(fields.get("extends", ""), {})
-        usual = _DEFAULTS | {name: base[name] for name in _INHERITED if name in base}
+        """Return the fields that differ from their defaults, in the documented order."""
+        base = self.services.get(fields.get("extends", ""), {})
+        defaults = _DEFAULTS | {name: base[name] for name in _INHERITED if name in base}
         if not fields["port"]:
             fields = {**fields, "healthcheck": "/"}
         for name in ("environment", "files"):
@@ -180,17 +194,22 @@ class TakeOver:
             }
         return {
             name: fields[name]
-            for name in usual
-            if name in fields and json.dumps(fields[name]) != json.dumps(usual[name])
+            for name in defaults
+            if name in fields and json.dumps(fields[name]) != json.dumps(defaults[name])
         }
 
-    def _is_a_worker(self, row: str) -> bool:
-        """True for one that no user's request needs. A Service does not tell: it may be there
-        for metrics. So it counts only for other people's images without the application's data."""
-        workload, values = self._workloads[row], self._values[row]
+    def _is_a_worker(self, service: str) -> bool:
+        """Return whether the service is a background worker, which no user request depends on.
+
+        A Kubernetes Service may exist only for metrics, so it rules out a worker only for
+        third-party images without access to the application's data.
+        """
+        workload, values = self._workloads[service], self._values[service]
         needed = [name for name in self._workloads if self._rules[name]]
-        for name in needed:  # It grows meanwhile.
-            needed += self._named_by(self._workloads[name]) & self._workloads.keys() - {*needed}
+        for name in needed:  # The list grows during the loop.
+            needed += self._referenced_by(self._workloads[name]) & self._workloads.keys() - {
+                *needed
+            }
         is_own = repository_of(workload.image).startswith(
             self._old.prefix or repository_of(self._old.primary.image)
         )
@@ -201,28 +220,33 @@ class TakeOver:
         )
         return (
             workload.kind != "Job"
-            and row not in needed
+            and service not in needed
             and (is_own or has_data or not workload.services)
         )
 
-    def _migrate_before_a_release(self, row: str) -> None:
-        """It becomes the `preDeploy` of the row with its image if that runs the same, and else a
-        row without pods."""
-        job, source = self.table.pop(row), self._sources.rows[row]
+    def _migrate_before_a_release(self, service: str) -> None:
+        """Convert a migration Job into a `preDeploy` command.
+
+        Attach it to the service with the same image if that can run it unchanged. Otherwise add a
+        service with zero replicas.
+        """
+        job, source = self.services.pop(service), self._sources.by_service[service]
         image = job.get("image")
-        same = (name for name in self.table if image and self.table[name].get("image") == image)
+        same = (
+            name for name in self.services if image and self.services[name].get("image") == image
+        )
         name = job.get("extends") or next(same, "")
-        entrypoint, arguments = self._values[row].entrypoint, job["command"]
+        entrypoint, arguments = self._values[service].entrypoint, job["command"]
         if name:
-            own, owner = self._values[name].entrypoint, self.table[name]
+            own, owner = self._values[name].entrypoint, self.services[name]
             is_bare = source.has_no_entrypoint and not own
             command = [*entrypoint, *arguments] if is_bare else arguments * (entrypoint == own)
-            has_its_secrets = owner["secrets"] == ALL or self._values[row].names <= {
+            has_its_secrets = owner["secrets"] == ALL or self._values[service].names <= {
                 *owner["secrets"]
             }
             if command and has_its_secrets and job["files"].items() <= owner["files"].items():
                 has = self._values[name].variables
-                needs = self._values[row].variables
+                needs = self._values[service].variables
                 environment = {n: text for n, text in needs.items() if has.get(n) != text}
                 extra = {"command": command, "environment": environment}
                 owner["egress"] = sorted({*owner["egress"], *job["egress"]})
@@ -231,64 +255,69 @@ class TakeOver:
         if not arguments and len(entrypoint) > 1:
             job["patch"]["containers"][0]["command"], arguments = entrypoint[:1], entrypoint[1:]
         if arguments:
-            self.table[row] = job | {"replicas": 0, "command": [], "preDeploy": arguments}
+            self.services[service] = job | {"replicas": 0, "command": [], "preDeploy": arguments}
 
     # Variables
 
     def _share_variables(self, stack: str) -> dict[str, str]:
-        """The primary's become honeydue:environment. Each row keeps those that differ."""
-        rows = {
-            row: {
+        """Return the primary's variables for honeydue:environment, and set per-service
+        overrides."""
+        by_service = {
+            service: {
                 key: fields[key]
                 for key in ("build", "image", "extends", "port", "hosts", "secrets")
                 if fields.get(key) is not None
             }
-            for row, fields in self.table.items()
+            for service, fields in self.services.items()
         }
-        table = read_services(stack, {**self._config, SERVICES: rows})[0]
+        services = read_services(stack, {**self._config, SERVICES: by_service})[0]
         shared = {
             name: text
             for name, text in self._values[self._primary].plain.items()
             if re.fullmatch(VARIABLE, name) and name not in (*OF_REDIS, "PORT")
         }
-        for row in (row for row in table if table[row].repository == ""):
-            shared = variables.build_arguments(self._values[row].plain) | shared
-        usual = preset.complete({}, table, database=stacks.database(stack), zone=self._zone)
-        complete = {name: str(value) for name, value in (usual | shared).items()}
+        for service in (service for service in services if services[service].repository == ""):
+            shared = variables.build_arguments(self._values[service].plain) | shared
+        defaults = preset.complete({}, services, database=stacks.database(stack), zone=self._zone)
+        complete = {name: str(value) for name, value in (defaults | shared).items()}
         self._build_arguments = variables.build_arguments(complete)
-        for row, fields in self.table.items():
-            given = preset.shared_with(table[row], complete) | {"PORT": str(fields["port"])}
+        for service, fields in self.services.items():
+            given = preset.shared_with(services[service], complete) | {"PORT": str(fields["port"])}
             values = {
-                n: self._old.translated(v.text) for n, v in self._workloads[row].variables.items()
+                n: self._old.translated(v.text)
+                for n, v in self._workloads[service].variables.items()
             }
-            files = [file.text for file in self._workloads[row].files.values()]
+            files = [file.text for file in self._workloads[service].files.values()]
             ports = named_ports(given | values, [*fields["command"], *files])
-            if preset.is_honeydue(table):
-                ports -= preset.egress(table[row], given | values)
+            if preset.is_honeydue(services):
+                ports -= preset.egress(services[service], given | values)
             fields["egress"] = sorted(ports)
-            base = self.table.get(fields.get("extends", ""), {})
-            fields["environment"] = self._values[row].environment(
+            base = self.services.get(fields.get("extends", ""), {})
+            fields["environment"] = self._values[service].environment(
                 given | base.get("environment", {})
             )
             if base.get("files"):
-                fields["environment"] |= self._values[row].references
+                fields["environment"] |= self._values[service].references
         return {
             name: text
             for name, text in sorted(shared.items())
-            if text != usual.get(name) or name == preset.CONNECTIONS
+            if text != defaults.get(name) or name == preset.CONNECTIONS
         }
 
     # Calls
 
-    def _calls(self, row: str, workload: Workload) -> list[str]:
-        """The rows whose address it has. An address may also be compiled in, so it keeps its way
-        to the primary and to rows without hosts, unless the old cluster forbade it."""
-        named = self._named_by(workload)
+    def _calls(self, service: str, workload: Workload) -> list[str]:
+        """Return the services that this one calls, based on the addresses in its configuration.
+
+        An address may also be compiled in, so include the primary and all internal services, unless
+        a NetworkPolicy blocked them in the old cluster.
+        """
+        named = self._referenced_by(workload)
         calls = [
             name
             for name, other in self._workloads.items()
             if name in named or not self._is_a_worker(name)
-            if other.services and self._old.port_of(other) and (name != row or name in named)
+            if other.services and self._old.port_of(other) and (name != service or name in named)
             if name in named
             or (
                 (other is self._old.primary or not self._rules[name])
@@ -297,19 +326,19 @@ class TakeOver:
         ]
         return [*calls, *([REDIS] if self._uses_redis(workload) else ())]
 
-    def _named_by(self, workload: Workload) -> set[str]:
-        services = (
+    def _referenced_by(self, workload: Workload) -> set[str]:
+        referenced = (
             s for name, text in texts_of(workload) for s in self._old.services_in(text, name)
         )
-        return {self._old.row_behind(service) for service in services}
+        return {self._old.service_behind(service) for service in referenced}
 
     def _uses_redis(self, workload: Workload) -> bool:
-        def names_it(user: Workload) -> bool:
+        def references_redis(user: Workload) -> bool:
             return any(self._old.uses_redis(text, name) for name, text in texts_of(user))
 
-        is_compiled_in = self._old.redis and not names_it(self._old.primary)
+        is_compiled_in = self._old.redis and not references_redis(self._old.primary)
         is_own = workload is self._old.primary or self._old.stage_of(workload)
-        return names_it(workload) or bool(is_compiled_in and is_own)
+        return references_redis(workload) or bool(is_compiled_in and is_own)
 
     def _may_reach(self, caller: Workload, server: Workload) -> bool:
         policies = [
@@ -331,40 +360,40 @@ class TakeOver:
 
     # Hosts and middlewares
 
-    def _rules_by_row(self, hosts: Sequence[str]) -> dict[str, list[IngressRule]]:
-        rules: dict[str, list[IngressRule]] = {row: [] for row in self._workloads}
+    def _rules_by_service(self, hosts: Sequence[str]) -> dict[str, list[IngressRule]]:
+        rules: dict[str, list[IngressRule]] = {service: [] for service in self._workloads}
         for host in (host for host in hosts if not stacks.host_problem(host, self._zone)):
             for rule in self._old.rules_for(host):
-                row = (
-                    self._old.row_behind(rule.service)
+                service = (
+                    self._old.service_behind(rule.service)
                     if rule.namespace == self._old.namespace
                     else ""
                 )
                 port = self._old.target_port(rule.service, rule.port)
                 if (
-                    row in rules
-                    and port == self._old.port_of(self._workloads[row])
+                    service in rules
+                    and port == self._old.port_of(self._workloads[service])
                     and re.fullmatch(_PATH, rule.path)
                 ):
-                    rules[row].append(rule)
+                    rules[service].append(rule)
         return rules
 
-    def _hosts(self, row: str) -> list[str]:
-        """A path needs no entry when the next shorter one leads to the same row."""
-        everybody = [(rule, name) for name, rules in self._rules.items() for rule in rules]
+    def _hosts(self, service: str) -> list[str]:
+        """Return the service's `hosts`, omitting paths whose parent routes to the same service."""
+        all_rules = [(rule, name) for name, rules in self._rules.items() for rule in rules]
         entries = []
-        for rule in self._rules[row]:
-            above = [(len(r.path), name) for r, name in everybody if _is_above(r, rule)]
-            if max(above, default=(0, ""))[1] != row:
+        for rule in self._rules[service]:
+            above = [(len(r.path), name) for r, name in all_rules if _is_above(r, rule)]
+            if max(above, default=(0, ""))[1] != service:
                 entries.append(self._label(rule.host) + rule.path.rstrip("/"))
         return list(dict.fromkeys(entries))
 
     def _label(self, host: str) -> str:
         return host.removesuffix(self._zone).removesuffix(".") or "@"
 
-    def _middlewares_of(self, row: str) -> list[Fields]:
-        """Each gets the widest place in which every route has it: the row, a host, or a path."""
-        chains = {rule: [*self._chain(rule)] for rule in self._rules[row]}
+    def _middlewares_of(self, service: str) -> list[Fields]:
+        """Return the service's middlewares, each at its widest scope: service, host or path."""
+        chains = {rule: [*self._chain(rule)] for rule in self._rules[service]}
         has_one_host = len({rule.host for rule in chains}) == 1
         entries: list[Fields] = []
         for rule in sorted(chains, key=lambda rule: -len(chains[rule])):
@@ -373,9 +402,9 @@ class TakeOver:
                     (r for r in chains if spec in chains[r] and (r is rule or _is_above(r, rule))),
                     key=lambda r: len(r.path),
                 )
-                place = {} if has_one_host else {"host": self._label(top.host)}
-                place |= {} if top.path == "/" else {"path": top.path}
-                entry = spec if all(spec in chain for chain in chains.values()) else spec | place
+                scope = {} if has_one_host else {"host": self._label(top.host)}
+                scope |= {} if top.path == "/" else {"path": top.path}
+                entry = spec if all(spec in chain for chain in chains.values()) else spec | scope
                 entries += [] if entry in entries else [entry]
         return entries
 
@@ -397,14 +426,14 @@ def _is_above(upper: IngressRule, lower: IngressRule) -> bool:
 
 
 def texts_of(workload: Workload) -> Iterator[tuple[str, str]]:
-    """Everything that may hold an address, each with the name of its variable or file."""
+    """Yield the name and text of each variable, file and argument that may contain an address."""
     yield from ((name, value.text) for name, value in workload.variables.items())
     yield from ((value.key, value.text) for value in workload.files.values())
     yield from (("", word) for word in workload.command)
 
 
 def users_of(old: OldApplication, middleware: Object) -> str:
-    """The lines of htpasswd that a middleware's Secret comes to. Empty when it is missing."""
+    """Return the htpasswd lines from a middleware's Secret, or "" if the Secret is missing."""
     name = dig(next(iter(middleware["spec"].values())), "secret")
     secret = name and old.cluster.find("Secret", name, middleware["metadata"]["namespace"])
     data = {key: value.text for key, value in data_of(secret, is_secret=True).items()}
@@ -416,7 +445,7 @@ def users_of(old: OldApplication, middleware: Object) -> str:
 
 
 def rights_of(old: OldApplication, workload: Workload) -> list[Object]:
-    """The rules of all roles that its ServiceAccount has."""
+    """Return the RBAC rules of all roles bound to the workload's ServiceAccount."""
     account = (workload.spec.get("serviceAccountName", "default"), old.namespace)
     rules: list[Object] = []
     for binding in (
@@ -435,8 +464,8 @@ def rights_of(old: OldApplication, workload: Workload) -> list[Object]:
     return rules
 
 
-def _container(workload: Workload, usual: Mapping[str, Any]) -> Fields:
-    """User, writable folders, sizes and times. `usual`: what the row has without them."""
+def _container(workload: Workload, defaults: Mapping[str, Any]) -> Fields:
+    """Return a service's user, writable paths, resources and timeouts, given its `defaults`."""
     container, fields = workload.container, {}
     security = (workload.spec.get("securityContext") or {}) | (
         container.get("securityContext") or {}
@@ -454,7 +483,7 @@ def _container(workload: Workload, usual: Mapping[str, Any]) -> Fields:
     limits = [dig(volume, "emptyDir", "sizeLimit") for volume in workload.mounts.values()]
     limits += [dig(container, "resources", "limits", "ephemeral-storage")]
     fields["disk"] = _size(
-        max(*filter(None, limits), usual.get("disk", _DEFAULTS["disk"]), "0", key=_bytes)
+        max(*filter(None, limits), defaults.get("disk", _DEFAULTS["disk"]), "0", key=_bytes)
     )
     probe = container.get("startupProbe") or container.get("livenessProbe") or {}
     start = probe.get("initialDelaySeconds", 0) + probe.get("failureThreshold", 0) * probe.get(
@@ -462,7 +491,7 @@ def _container(workload: Workload, usual: Mapping[str, Any]) -> Fields:
     )
     stop = workload.spec["terminationGracePeriodSeconds"]
     for name, seconds in (("startSeconds", start), ("stopSeconds", stop)):
-        fields[name] = max(seconds, usual.get(name, _DEFAULTS[name]))
+        fields[name] = max(seconds, defaults.get(name, _DEFAULTS[name]))
     return fields
 
 
@@ -473,5 +502,5 @@ def _bytes(quantity: str) -> float:
 
 
 def _size(quantity: str) -> str:
-    """The API server writes 1.2Gi in thousandths of a byte."""
+    """Normalize a size to Mi if necessary. The API server reports 1.2Gi in millibytes."""
     return quantity if quantity[-1] in "iMG" else f"{math.ceil(_bytes(quantity) / 2**20)}Mi"

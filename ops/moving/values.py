@@ -1,4 +1,4 @@
-"""Sorts what the old pods are given into plain settings and secrets. In doubt, it is a secret."""
+"""Classifies the old pods' configuration as plain or secret. Ambiguous values become secrets."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ops.moving.workloads import Value, Workload, expand
 
 KNOWN_AS_PLAIN: Final = {variable.name for variable in ENVIRONMENT}
 OF_THE_NEW_REDIS: Final = {REDIS_PASSWORD: "REDIS_PASSWORD", REDIS_URL: "REDIS_URL"}
-"""A value → the secret that the program makes for it."""
+"""Maps a Redis placeholder to the secret that the Pulumi program generates for it."""
 _SECRET_NAME: Final = (
     r"(?i:pass|pwd|pw\b|pin\b|secret|token|key|credential|auth(?!or\b)|dsn|salt|pepper|hook"
     r"|private|licen[sc]e|login$|verify$|signature)"
@@ -25,18 +25,18 @@ _HARMLESS_WORD: Final = (
     r"[A-Za-z][a-z]{0,19}(?:[A-Z][a-z]{2,15}|URL|ID)*|[A-Z]{1,16}|[A-Za-z]{1,5}\d{1,3}"
     r"|\d{1,8}(?:[a-z]{0,2}|[KMG]i?B?)|[a-z]\d[a-z]"
 )
-"""A word of a language or a small number. A generated secret is neither."""
+"""Matches a natural-language word or a small number, but not a generated secret."""
 _CREDENTIALS: Final = (
     r":[^/\s]+@|://[^/\s]+@|^\w+:[A-Za-z]\w*$|(?:^|\s)-[aup] [A-Za-z]|\"\w+\" \""
     r"|\s-p[A-Za-z]|\$\w+\$|(?i:bearer|basic) \S"
     rf"|{_SECRET_NAME}(?![\w.-]*(?i:file|path))[\w.-]*[\"']?\s*[:=> ]\s*[\"']?(?!-\w|-- )[^\s\"']"
 )
-"""The forms in which a password stands that somebody has made of words."""
+"""Matches the syntax around a credential, to catch passwords made of ordinary words."""
 _REFERENCE: Final = r"\$\(\w+\)|\$\{?[A-Z_]\w*\}?|%\{\w+\}"
 
 
 def is_harmless(text: str) -> bool:
-    """True for a text that may stand in the repository in clear."""
+    """Return whether the text is safe to commit in plaintext."""
     text = re.sub(rf"[\w.-]*[:= ][\"']?(?:{_REFERENCE})@?|{_REFERENCE}", " ", text)
     words = re.findall(r"[^\W_]+", text)
     return all(re.fullmatch(_HARMLESS_WORD, word) for word in words) and not re.search(
@@ -45,7 +45,7 @@ def is_harmless(text: str) -> bool:
 
 
 def is_plain(name: str, value: Value, workload: Workload) -> bool:
-    """The same for a variable."""
+    """Return whether the variable is safe to commit in plaintext."""
     if name in KNOWN_AS_PLAIN or name.startswith(PUBLIC):
         return True
     is_a_path = re.search("(PATH|FILE|DIR)$", name) and value.text.startswith("/")
@@ -59,7 +59,8 @@ def is_plain(name: str, value: Value, workload: Workload) -> bool:
 
 
 def holds_a_secret(kind: str, options: Mapping[str, Any]) -> bool:
-    """For a middleware, whose options stand in clear."""
+    """Return whether a middleware's options, which are stored in plaintext, may contain a
+    secret."""
     headers = options.get("customRequestHeaders") or {}
     texts = [f"{name}: {value}" for name, value in headers.items() if value]
     texts += [json.dumps(options[name]) for name in options if kind == "plugin" or name == "redis"]
@@ -74,21 +75,24 @@ def can_be_a_setting(text: str) -> bool:
 
 
 class SecretNames:
-    """The content of honeydue:secrets, as it grows."""
+    """Collects the entries of honeydue:secrets, and gives each a unique name."""
 
     def __init__(self) -> None:
         self.values: dict[str, str] = {}
 
-    def add(self, name: str, text: str, row: str = "", *, is_shared: bool = True) -> str:
-        """Returns the name under which it is kept. The rows with `secrets: all` get every secret,
-        so one that is not shared begins with the name of its row."""
+    def add(self, name: str, text: str, service: str = "", *, is_shared: bool = True) -> str:
+        """Store a secret, and return its name.
+
+        Services with `secrets: all` receive every secret, so an unshared secret is prefixed with
+        its service's name.
+        """
         if text in OF_THE_NEW_REDIS:
             return OF_THE_NEW_REDIS[text]
         name = _as_a_name(name)
         own = (
             name
-            if name.startswith(_as_a_name(row.upper()))
-            else _as_a_name(f"{row.upper()}_{name}")
+            if name.startswith(_as_a_name(service.upper()))
+            else _as_a_name(f"{service.upper()}_{name}")
         )
         names = [own, f"{own}_{len(self.values)}"]
         if is_shared or self.values.get(name) == text:
@@ -102,23 +106,28 @@ def _as_a_name(text: str) -> str:
     return re.sub(r"^(?=\d)|\W", "_", text, flags=re.ASCII)
 
 
-class RowValues:
-    """The variables, files and arguments of one row."""
+class ServiceValues:
+    """The variables, files and arguments of one imported service."""
 
-    def __init__(self, old: OldApplication, row: str, secrets: SecretNames) -> None:
-        self._old, self._row, self._workload, self._secrets = old, row, old.rows[row], secrets
+    def __init__(self, old: OldApplication, service: str, secrets: SecretNames) -> None:
+        self._old, self._service, self._workload, self._secrets = (
+            old,
+            service,
+            old.importable[service],
+            secrets,
+        )
         workload = self._workload
         given = [*workload.variables.values(), *workload.files.values()]
         of_the_primary = [*old.primary.variables.values(), *old.primary.files.values()]
         wanted = {value.text for value in of_the_primary if value.is_secret}
         shared = wanted & {value.text for value in given}
         self.has_all = workload is old.primary or 2 * len(shared) > len(wanted)
-        """It gets all secrets, because it has most of the primary's."""
+        """Whether the service gets `secrets: all`, because it has most of the primary's secrets."""
         self.names: set[str] = set()
-        """Of its secrets."""
+        """The names of the service's secrets."""
         self.plain: dict[str, str] = {}
         self.references: dict[str, str] = {}
-        """Variables whose values name a secret, as `$(NAME)`."""
+        """Variables whose values reference a secret as `$(NAME)`."""
         self.files: dict[str, dict[str, str]] = {}
         self._read_variables()
         self._read_files()
@@ -127,20 +136,20 @@ class RowValues:
 
     @property
     def variables(self) -> dict[str, str]:
-        """All of them, as a row's `environment` would have them."""
+        """Return all variables in the format of a service's `environment` setting."""
         escaped = {name: re.sub(r"\$(?=[$(])", "$$", text) for name, text in self.plain.items()}
         return dict(sorted((escaped | self.references).items()))
 
     def environment(self, shared: Mapping[str, str]) -> dict[str, str]:
-        """The row's own variables. `shared`: those that it gets from honeydue:environment."""
+        """Return the service's own variables, without those `shared` by honeydue:environment."""
         in_files = {file.get("secret") for file in self.files.values()}
         has_a_folder = any("secrets" in file for file in self.files.values())
         given = {n: f"$({n})" for n in self.references if not has_a_folder and n not in in_files}
         given |= shared
         return {name: text for name, text in self.variables.items() if given.get(name) != text}
 
-    def _keep(self, name: str, text: str) -> str:
-        name = self._secrets.add(name, text, self._row, is_shared=self.has_all)
+    def _store_secret(self, name: str, text: str) -> str:
+        name = self._secrets.add(name, text, self._service, is_shared=self.has_all)
         if text not in OF_THE_NEW_REDIS:
             self.names.add(name)
         return name
@@ -157,20 +166,20 @@ class RowValues:
             ):
                 self.plain[name] = text
             else:
-                self.references[name] = f"$({self._keep(name, text)})"
+                self.references[name] = f"$({self._store_secret(name, text)})"
 
     def _read_files(self) -> None:
         for path, value in sorted(self._workload.files.items()):
             text = self._old.translated(value.text, value.key)
-            if text not in OF_THE_NEW_REDIS:  # Nothing fills a password into a file.
+            if text not in OF_THE_NEW_REDIS:  # `$(REDIS_PASSWORD)` is not expanded in files.
                 text = self._old.translated(value.text)
             if not can_be_a_setting(text):
                 continue
             if value.is_secret or not is_harmless(text) or text in OF_THE_NEW_REDIS:
                 is_a_name = re.fullmatch(validators.VARIABLE, value.key)
                 name = value.key if is_a_name else posixpath.splitext(value.key)[0].upper()
-                self.files[path] = {"secret": self._keep(name, text)}
-                if name in KNOWN_AS_PLAIN:  # The program reads these itself.
+                self.files[path] = {"secret": self._store_secret(name, text)}
+                if name in KNOWN_AS_PLAIN:  # The Pulumi program needs these values too.
                     self.plain.setdefault(name, text.strip())
             else:
                 self.files[path] = {"text": text}
@@ -191,12 +200,12 @@ class RowValues:
             follows_a_flag = re.fullmatch(r"--?[\w.-]+", before) and not word.startswith("-")
             flag = start or (f"{before} " if follows_a_flag else "")
             rest = text.removeprefix(start)
-            if not is_harmless(flag + rest):  # Kubernetes fills nothing into a secret.
+            if not is_harmless(flag + rest):  # Kubernetes does not expand `$(NAME)` in a Secret.
                 values = {
                     n: self._old.translated(v.text) for n, v in self._workload.variables.items()
                 }
-                name = self._keep(
-                    f"{self._row}_{flag.strip('-= ') or field}".upper(), expand(rest, values)
+                name = self._store_secret(
+                    f"{self._service}_{flag.strip('-= ') or field}".upper(), expand(rest, values)
                 )
                 self.references[name], text = f"$({name})", f"{start}$({name})"
             yield text

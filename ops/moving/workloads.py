@@ -1,4 +1,4 @@
-"""A Deployment, CronJob or Job of the old cluster, with everything that its container is given."""
+"""Reads a workload of the old cluster, including its variables and mounted files."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ Objects = Mapping[str, Mapping[str, Object]]
 
 
 class Value(NamedTuple):
-    """Of a variable, or of a file."""
+    """The value of an environment variable, or the content of a mounted file."""
 
     text: str
     is_secret: bool
-    """It comes from a Secret."""
+    """Whether the value comes from a Secret."""
     key: str = ""
-    """In its Secret or ConfigMap."""
+    """The value's key in its Secret or ConfigMap."""
 
 
 class Workload:
@@ -46,16 +46,16 @@ class Workload:
             if (selector := service["spec"].get("selector")) and self.kind not in ("Job", "CronJob")
             if selector.items() <= self.labels.items()
         ]
-        self.container = max(self.spec["containers"], key=self._signs_of_the_main_container)
+        self.container = max(self.spec["containers"], key=self._main_container_rank)
         self.image = str(self.container["image"])
         self.sources: set[tuple[str, str]] = set()
-        """Kind and name of the Secrets and ConfigMaps that have been read for it."""
+        """The kind and name of each Secret and ConfigMap read for this workload."""
 
     def __str__(self) -> str:
         return f"{self.kind} {self.name}"
 
-    def _signs_of_the_main_container(self, container: Object) -> tuple[bool, ...]:
-        """A sidecar may come first."""
+    def _main_container_rank(self, container: Object) -> tuple[bool, ...]:
+        """Rank a container by how likely it is the main one. The first may be a sidecar."""
         default = "kubectl.kubernetes.io/default-container"
         targets = [port["targetPort"] for s in self.services for port in s["spec"].get("ports", ())]
         ports = [value for port in container.get("ports") or () for value in port.values()]
@@ -80,7 +80,7 @@ class Workload:
 
     @property
     def has_a_volume(self) -> bool:
-        """True when it keeps data that outlives its pod."""
+        """Return whether the workload has a volume that outlives its pod."""
         volumes = self.spec.get("volumes") or ()
         return any(
             volume.keys() & {"persistentVolumeClaim", "hostPath", "nfs"} for volume in volumes
@@ -88,7 +88,7 @@ class Workload:
 
     @cached_property
     def pod(self) -> Object:
-        """Its healthiest and newest pod. None when it has none."""
+        """Return the workload's newest pod, preferring ready ones, or None if it has no pods."""
         pods = [pod for pod in self._objects["Pod"].values() if self._owns(pod)]
         return max(pods, key=healthiest_last, default=None)
 
@@ -100,7 +100,7 @@ class Workload:
 
     @property
     def status(self) -> Object:
-        """Of its main container. Empty when that has never run."""
+        """Return the main container's status, or an empty dict if it has never run."""
         statuses = dig(self.pod, "status", "containerStatuses") or ()
         return next((s for s in statuses if s["name"] == self.container["name"]), {})
 
@@ -111,7 +111,7 @@ class Workload:
         return RunningContainer(self._cluster, self.pod, self.container["name"])
 
     def port_number(self, port: int | str | None) -> int | None:
-        """A port of the container, by its name or its number."""
+        """Resolve a container port's name or number to its number."""
         named = {p.get("name"): p["containerPort"] for p in self.container.get("ports") or ()}
         return named.get(port) if isinstance(port, str) else port
 
@@ -119,7 +119,10 @@ class Workload:
 
     @cached_property
     def _declared(self) -> dict[str, Value]:
-        """A pod that runs knows the values best: a Secret may have changed since it started."""
+        """Return the declared variables, with the values from a running pod if there is one.
+
+        A Secret may have changed since the pod started.
+        """
         declared: dict[str, Value] = {}
         for source in self.container.get("envFrom") or ():
             for key, value in self._data(source).items():
@@ -143,7 +146,7 @@ class Workload:
 
     @property
     def field_variables(self) -> list[Object]:
-        """Those that Kubernetes takes from the pod itself, such as its address."""
+        """Return the variables that come from the Downward API, such as the pod's IP address."""
         variables = self.container.get("env") or ()
         return [
             v for v in variables if {"fieldRef", "resourceFieldRef"} & {*v.get("valueFrom", ())}
@@ -153,7 +156,7 @@ class Workload:
 
     @cached_property
     def mounts(self) -> dict[str, Object]:
-        """Path → its volume, with the `subPath` of the mount."""
+        """Map each mount path to its volume, including the mount's `subPath`."""
         volumes = {volume["name"]: volume for volume in self.spec.get("volumes") or ()}
         return {
             posixpath.normpath(mount["mountPath"]): volumes.get(mount["name"], {})
@@ -163,7 +166,7 @@ class Workload:
 
     @cached_property
     def files(self) -> dict[str, Value]:
-        """Path → content, of those that come from a Secret or a ConfigMap."""
+        """Map the path of each file mounted from a Secret or a ConfigMap to its content."""
         return {
             posixpath.normpath(f"{path}/{posixpath.relpath(name, inside)}"): value
             for path, volume in self.mounts.items()
@@ -174,7 +177,7 @@ class Workload:
 
     @property
     def is_fully_read(self) -> bool:
-        """False when something else may give it settings: another container, or a driver."""
+        """Return False if another container or a volume driver may supply more configuration."""
         is_alone = len(self.spec["containers"]) == 1 and not self.spec.get("initContainers")
         return all(
             volume.keys() - {"subPath"} <= _READABLE and (is_alone or "emptyDir" not in volume)
@@ -190,7 +193,7 @@ class Workload:
                     yield item["path"], data[item["key"]]
 
     def _data(self, source: Object) -> dict[str, Value]:
-        """The content of the Secret or ConfigMap that a variable or a volume names."""
+        """Return the data of the Secret or ConfigMap that a variable or a volume references."""
         for field, reference in source.items():
             if field.startswith(("secret", "configMap")):
                 kind = "Secret" if field.startswith("secret") else "ConfigMap"
@@ -201,7 +204,10 @@ class Workload:
 
 
 def data_of(item: Object, *, is_secret: bool) -> dict[str, Value]:
-    """Bytes that are no text become surrogates, which no setting can hold."""
+    """Decode the data of a Secret or a ConfigMap.
+
+    Bytes that are not UTF-8 become surrogates, which settings validation rejects.
+    """
     encoded = dig(item, "data" if is_secret else "binaryData") or {}
     texts = {key: b64decode(encoded[key]).decode(errors="surrogateescape") for key in encoded}
     texts |= {} if is_secret else dig(item, "data") or {}
@@ -209,12 +215,12 @@ def data_of(item: Object, *, is_secret: bool) -> dict[str, Value]:
 
 
 def repository_of(image: str) -> str:
-    """The name of an image without its tag and its digest."""
+    """Return the image name without its tag and digest."""
     return re.sub(r"(:[^/:@]+)?(@.*)?$", "", image)
 
 
 def expand(text: str, values: Mapping[str, str]) -> str:
-    """Fills in `$(NAME)`, as Kubernetes does."""
+    """Expand `$(NAME)` references, as Kubernetes does."""
     return re.sub(r"\$(\$)|\$\(([^()]+)\)", lambda it: it[1] or values.get(it[2], it[0]), text)
 
 

@@ -1,1 +1,1 @@
-"""What `ops init` asks, checks and writes into a new settings file."""
+"""The prompts and checks with which `ops init` fills in a new stack file."""

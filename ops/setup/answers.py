@@ -1,4 +1,4 @@
-"""Finds the value of one setting, or asks for it. A token is checked at its vendor."""
+"""Detects or prompts for individual settings. Tokens are verified against their APIs."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from ops.vendors import firewall, tokens
 
 
 def rule(kind: Any) -> Check:
-    """The program's own check of a setting."""
+    """Return an input check that validates a value against a setting's Pydantic type."""
 
     def check(value: str) -> str:
         try:
@@ -43,7 +43,7 @@ def rule(kind: Any) -> Check:
 
 
 def hetzner_token() -> str:
-    """Asks for it, and checks at Hetzner that it may write."""
+    """Prompt for a Hetzner API token, and verify that it has write access."""
 
     def check(token: str) -> str:
         rule(HcloudToken)(token)
@@ -51,9 +51,9 @@ def hetzner_token() -> str:
             Hetzner(token).require_write_access()
         except RefusedError as error:
             if error.code == "unauthorized":
-                raise ValueError("is no token that Hetzner knows") from None
+                raise ValueError("is not a valid Hetzner token") from None
             if error.code == "token_readonly":
-                raise ValueError("may only read: create one with Read & Write") from None
+                raise ValueError("is read-only: create a token with Read & Write") from None
             raise
         return token
 
@@ -65,19 +65,19 @@ def hetzner_token() -> str:
 
 
 def cloudflare_token() -> str:
-    """Asks for it, and checks each of its permissions at Cloudflare."""
+    """Prompt for a Cloudflare API token, and verify its permissions."""
 
     def check(token: str) -> str:
         rule(CloudflareToken)(token)
         try:
             zones = Cloudflare(token).zones()
         except RefusedError:
-            raise ValueError("is no token that Cloudflare knows") from None
+            raise ValueError("is not a valid Cloudflare token") from None
         if not zones:
-            raise ValueError("opens no zone: it needs Zone Read, and your zone")
+            raise ValueError("has no access to any zone: grant it Zone Read on your zone")
         cloudflare = Cloudflare(token, next(iter(zones.values())))
-        if lacking := cloudflare.missing_permissions():
-            raise ValueError(f"lacks the permission {', '.join(lacking)}")
+        if missing := cloudflare.missing_permissions():
+            raise ValueError(f"is missing the permission {', '.join(missing)}")
         return token
 
     question = (
@@ -88,10 +88,10 @@ def cloudflare_token() -> str:
 
 
 def zone_id(stack: Stack) -> str:
-    """Asks for the domain if there is a choice, and writes that and its TLS mode."""
-    known = stack.settings
-    zones = Cloudflare(known.cloudflare_token).zones()
-    domain = choose("Which domain is yours?", zones, known.zone)
+    """Select the Cloudflare zone, save its domain and TLS mode, and return its ID."""
+    settings = stack.settings
+    zones = Cloudflare(settings.cloudflare_token).zones()
+    domain = choose("Which domain should this stack use?", zones, settings.zone)
     stack.settings.set("honeydue:dns.zone", domain)
     print(f"  honeydue:dns.zone  {domain}")
     keep_encryption(stack, zones[domain])
@@ -99,31 +99,35 @@ def zone_id(stack: Stack) -> str:
 
 
 def registry_token(stack: Stack, right: Literal["read", "write"]) -> str:
-    """Asks for a token, and checks its rights if the registry answers."""
-    place = stack.settings.get("docker:registryAuth[0]")
-    namespace = stack.settings.registry_namespace or place["username"]
-    row = next((row.name for row in services.built(stack.settings.services)), "")
-    image = f"{namespace}/{stack.settings.cluster_name}-{row}".rstrip("-")
+    """Prompt for a registry token, and verify its permissions if the registry is reachable."""
+    auth = stack.settings.get("docker:registryAuth[0]")
+    namespace = stack.settings.registry_namespace or auth["username"]
+    service = next((service.name for service in services.built(stack.settings.services)), "")
+    image = f"{namespace}/{stack.settings.cluster_name}-{service}".rstrip("-")
     verb = "push" if right == "write" else "pull"
-    doubted = set()
+    warned = set()
 
     def check(token: str) -> str:
         validators.secret(token)
-        credentials = registry.Credentials(place["address"], place["username"], token)
-        has_the_right = registry.may(credentials, image, right)
-        if has_the_right is None:
-            print(f"  {place['address']} does not answer, so this token is not checked.")
-        elif not has_the_right:
-            raise ValueError(f"may not {verb} {image}, or {place['address']} does not know it")
-        elif right == "read" and token not in doubted and registry.may(credentials, image, "write"):
-            doubted.add(token)
-            raise ValueError("may also write. If the registry has no other kind, give it again")
+        credentials = registry.Credentials(auth["address"], auth["username"], token)
+        is_allowed = registry.may(credentials, image, right)
+        if is_allowed is None:
+            print(f"  {auth['address']} is unreachable, so the token was not verified.")
+        elif not is_allowed:
+            raise ValueError(
+                f"is not allowed to {verb} {image}, or is not valid at {auth['address']}"
+            )
+        elif right == "read" and token not in warned and registry.may(credentials, image, "write"):
+            warned.add(token)
+            raise ValueError(
+                "also has write access. If the registry has no read-only tokens, enter it again"
+            )
         return token
 
     who = "builds" if right == "write" else "the nodes"
     question = (
-        f"A token of {place['username']} at {place['address']} that may {verb}, for {who}\n"
-        f"Gitea and GitHub call that {right}:package"
+        f"A token for {auth['username']} at {auth['address']}, used by {who} to {verb} images\n"
+        f"Gitea and GitHub call this scope {right}:package"
     )
     return ask(question, check, hidden=True)
 
@@ -134,32 +138,32 @@ def plain(variable: Variable) -> str:
 
 
 def secret(variable: Variable) -> str:
-    """Generates it, reads it from a file, or asks for it, as its `source` says."""
+    """Generate a secret, read it from a file, or prompt for it, depending on its `source`."""
     if variable.source.endswith("|"):
         return secrets.token_urlsafe(48)
     question = f"{variable.name}: {variable.meaning}"
     if variable.source:
-        return ask(f"{question}; the name of the file", _content(variable.check))
+        return ask(f"{question}; enter the path of the file", _content(variable.check))
     return ask(question, variable.check, hidden=True)
 
 
 def _content(check: Check) -> Check:
-    """The answer is a file's name, and its content counts."""
+    """Return a check that takes a file path, and applies `check` to the file's content."""
 
     def read_and_check(name: str) -> str:
         try:
             return check(Path(name).expanduser().read_text().strip())
         except (OSError, UnicodeDecodeError):
-            raise ValueError("is no file that can be read") from None
+            raise ValueError("is not a readable text file") from None
 
     return read_and_check
 
 
-# Values that can be found. Only if that fails, it asks
+# Detected values, with a prompt as the fallback
 
 
 def own_address() -> str:
-    """This machine's public IPv4 address. The API servers are reached by IPv4."""
+    """Return this machine's public IPv4 address as a CIDR. The API servers use only IPv4."""
 
     def check(address: str) -> str:
         return str(validators.operator_network(address if "/" in address else f"{address}/32"))
@@ -167,11 +171,15 @@ def own_address() -> str:
     try:
         return check(firewall.own_address())
     except (UnreachableError, ValueError):
-        return ask("Your public IPv4 address, as https://ifconfig.me/ip shows it", check)
+        return ask("Your public IPv4 address, as shown by https://ifconfig.me/ip", check)
 
 
 def ssh_key(stack: Stack) -> str:
-    """Yours, unless the Hetzner project has it already: it takes no key twice. Then a new one."""
+    """Return the operator's public SSH key.
+
+    Generate a new key if the Hetzner project already has that one, since Hetzner rejects
+    duplicates.
+    """
     keys = stack.settings.hetzner().ssh_keys()
     cluster = stack.settings.cluster_name
     own = f"{cluster}-operator"
@@ -187,34 +195,37 @@ def ssh_key(stack: Stack) -> str:
         new = Path.home() / ".ssh" / cluster
         options = ("-q", "-t", "ed25519", "-N", "", "-C", cluster, "-f", str(new))
         processes.run("ssh-keygen", *options, stdin="").check_returncode()
-        print(f"  Hetzner has your other ssh key already, so this is a new one: {new}")
+        print(f"  Your SSH key is already in the Hetzner project, so a new one was created: {new}")
         return check(f"{new}.pub")
-    question = "The file of your public ssh key; `ssh-keygen -t ed25519` makes one"
+    question = "The path of your public SSH key; `ssh-keygen -t ed25519` creates one"
     return ask(question, check, "~/.ssh/id_ed25519.pub")
 
 
 def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
-    """Relative to `folder`: usually it is beside this repository."""
+    """Return the path of the application's checkout, relative to `folder`.
+
+    Search the sibling directories first, and prompt if none has the required build targets.
+    """
 
     def check(path: str) -> str:
         for build in builds:
             file = folder / path / build.context / build.dockerfile
             if not (folder / path / ".git").exists() or not file.is_file():
-                raise ValueError(f"is no git checkout with a {build.dockerfile}")
+                raise ValueError(f"is not a git checkout with a {build.dockerfile}")
             stages = re.findall(r"(?i)\sAS\s+(\S+)", file.read_text())
             if build.target and build.target not in stages:
                 raise ValueError(f"has no target {build.target} in its {build.dockerfile}")
         return path
 
-    # Without a target, any repository would fit.
+    # Without a build target, any repository would match.
     for file in sorted(folder.parent.glob("*/Dockerfile")) if any(b.target for b in builds) else ():
         with suppress(ValueError):
             return check(os.path.relpath(file.parent, folder))
-    return ask("The application's checkout, such as ../honeyDueAPI-go", check)
+    return ask("The path of the application's git checkout, such as ../api", check)
 
 
 def keep_encryption(stack: Stack, zone_id: str) -> None:
-    """The zone keeps its mode when other servers are behind it."""
+    """Adopt the zone's current TLS mode if it also proxies other servers, or is unmanaged."""
     cloudflare = Cloudflare(stack.settings.cloudflare_token, zone_id)
     others = [record for record in cloudflare.records() if record.proxied and not is_ours(record)]
     if others or stack.settings.get("honeydue:dns.manageZone") is False:

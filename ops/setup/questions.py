@@ -1,4 +1,4 @@
-"""The settings that a new stack needs, each with the way to its value."""
+"""Lists the settings that a new stack needs, and how to obtain each value."""
 
 from __future__ import annotations
 
@@ -27,21 +27,21 @@ BACKUP_PASSWORD: Final = "honeydue:database.backups.password"
 _AUTH: Final = "docker:registryAuth"
 BUCKET: Final = {
     "endpoint": "The S3 endpoint for the backups, such as s3.us-west-004.backblazeb2.com",
-    "region": "Its region, such as us-west-004",
-    "bucket": "The name of an empty bucket there",
-    "accessKey": "The id of a key for that bucket",
-    "secretKey": "That key",
+    "region": "The S3 region, such as us-west-004",
+    "bucket": "The name of an empty S3 bucket",
+    "accessKey": "The access key ID for that bucket",
+    "secretKey": "The secret access key for that bucket",
 }
 
 
 class Question(NamedTuple):
-    path: str  # of its setting
-    answer: Callable[[], str | int]  # finds the value, or asks for it
+    path: str  # the setting's config path
+    answer: Callable[[], str | int]  # detects the value, or prompts for it
     secret: bool = False
 
 
 def fill(stack: Stack, questions: Iterable[Question]) -> None:
-    """Answers the questions whose settings are missing."""
+    """Obtain and save a value for each of these settings that is still unset."""
     config = stack.settings.decrypted()
     for question in questions:
         if MISSING in str(value(config, question.path.removesuffix("[0]")) or MISSING):
@@ -51,10 +51,13 @@ def fill(stack: Stack, questions: Iterable[Question]) -> None:
 
 
 def ask_about_the_product(stack: Stack) -> None:
-    """The shipped settings name honeyDue and its registry. No token may go there unasked."""
+    """Prompt for the product's name and registry on the first run.
+
+    The shipped settings point to honeyDue's registry, which must not receive a token by default.
+    """
     if "honeydue:hcloudToken" in stack.settings.written():
         return
-    question = "The name of your product, after which servers and images are named"
+    question = "The name of your product, used to name its servers and images"
     name = ask(question, answers.rule(ClusterName), stack.settings.cluster_name)
     if name != stack.settings.cluster_name:
         stack.settings.set("honeydue:cluster.name", name)
@@ -69,7 +72,7 @@ def ask_about_the_product(stack: Stack) -> None:
 
 
 def _ask_about_the_preset(stack: Stack) -> None:
-    question = "Is it honeyDue's code, which gets the preset's defaults and checks? yes or no"
+    question = "Does it run honeyDue's code, and need the honeyDue preset? yes or no"
     if ask(question, validators.one_of("yes", "no"), "no") == "no":
         stack.settings.set(PRESET, None)
 
@@ -86,13 +89,15 @@ def _ask_for_the_registry(stack: Stack) -> None:
         if answer != "none" or services.built(stack.settings.services):
             validators.registry(address)
             if not namespace:
-                raise ValueError("lacks the account after the host")
+                raise ValueError("must include the account after the host")
             answers.rule(Namespace)(namespace)
         return answer
 
     auth = stack.settings.get(f"{_AUTH}[0]") or {}
     written = f"{auth.get('address')}/{stack.settings.registry_namespace}" if auth else ""
-    question = "Your registry and the account there, such as ghcr.io/acme; or none, without a build"
+    question = (
+        "Your container registry and account, such as ghcr.io/acme, or none if you build no images"
+    )
     answer = ask(question, check, written)
     if answer == "none":
         stack.settings.set(_AUTH, None)
@@ -104,15 +109,17 @@ def _ask_for_the_registry(stack: Stack) -> None:
 
 
 def about_the_database(stack: Stack) -> Iterator[Question]:
-    table = stack.settings.services
+    declared = stack.settings.services
     has_backups = is_configured(stack.settings.written(), BACKUPS)
-    if not is_honeydue(table) and (has_backups or any(row.database for row in table.values())):
-        yield _about_a_field("database.host", "PostgreSQL's host, such as pg1.provider.net")
-        port = partial(ask, "Its port", validators.number(1, 65535), "5432")
+    if not is_honeydue(declared) and (
+        has_backups or any(service.database for service in declared.values())
+    ):
+        yield _about_a_field("database.host", "The PostgreSQL host, such as pg1.provider.net")
+        port = partial(ask, "The PostgreSQL port", validators.number(1, 65535), "5432")
         yield Question("honeydue:database.port", lambda: int(port()))
-        yield _about_a_field("database.name", f"The name of the database of {stack.name}")
-        yield _about_a_field("database.user", "The application's user there")
-        yield _about_a_field("database.password", "That user's password")
+        yield _about_a_field("database.name", f"The database name for the stack {stack.name}")
+        yield _about_a_field("database.user", "The application's database user")
+        yield _about_a_field("database.password", "The database user's password")
     if has_backups:
         for part, question in BUCKET.items():
             yield _about_a_field(f"database.backups.{part}", question)
@@ -157,32 +164,36 @@ def about_the_rest(stack: Stack) -> Iterator[Question]:
 
 
 def _about_the_code(stack: Stack) -> Iterator[Question]:
-    def head(row: services.Service | None = None) -> str:
-        return Checkout(stack.folder, stack.settings.written(), row).short("HEAD")
+    def head(service: services.Service | None = None) -> str:
+        return Checkout(stack.folder, stack.settings.written(), service).short("HEAD")
 
-    table = stack.settings.services
-    if own := [row.build for row in table.values() if row.build and not row.repository]:
+    declared = stack.settings.services
+    if own := [
+        service.build for service in declared.values() if service.build and not service.repository
+    ]:
         yield Question("honeydue:app.path", lambda: answers.checkout(stack.folder, own))
         yield Question(RELEASE, head)
-    for row in services.built(table):
-        if row.repository:
-            yield Question(f"{SERVICES}.{row.name}.build.commit", partial(head, row))
+    for service in services.built(declared):
+        if service.repository:
+            yield Question(f"{SERVICES}.{service.name}.build.commit", partial(head, service))
 
 
 def _secrets(stack: Stack) -> Iterable[Variable]:
-    """Return honeyDue's own secrets, and those that a row names."""
+    """Return the secrets that the honeyDue preset requires or that a service references."""
     wanted = {variable.name: variable for variable in _needed(SECRETS, stack)}
-    for row in stack.settings.services.values():
-        for name in sorted(row.named_secrets - {*OF_REDIS}):
-            is_file = any(file.secret == name for file in row.files.values())
+    for service in stack.settings.services.values():
+        for name in sorted(service.named_secrets - {*OF_REDIS}):
+            is_file = any(file.secret == name for file in service.files.values())
             source = "< FILE" if is_file else ""
-            variable = Variable(name, filled_in, meaning=f"a secret of {row.name}", source=source)
+            variable = Variable(
+                name, filled_in, meaning=f"a secret used by {service.name}", source=source
+            )
             wanted.setdefault(name, variable)
     return wanted.values()
 
 
 def _needed(variables: Iterable[Variable], stack: Stack) -> Iterator[Variable]:
-    """Yield those that honeyDue needs, apart from those without which the old cluster ran."""
+    """Yield the variables that the honeyDue preset requires, unless the old cluster had none."""
     inherited = stack.settings.inherited
     for variable in variables if is_honeydue(stack.settings.services) else ():
         ran_without = fingerprint(variable.name, None) in inherited

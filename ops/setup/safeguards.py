@@ -1,4 +1,4 @@
-"""Asks whether the stack gets backups and alerts, and sends a test alert."""
+"""Prompts whether to enable backups and alerts, and sends a test alert."""
 
 from __future__ import annotations
 
@@ -28,7 +28,10 @@ _CHECKS: Final = {
 
 
 def decide(stack: Stack, path: str) -> None:
-    """Unless the setting exists, write `false`, or an empty section for the later questions."""
+    """Prompt whether to enable a feature, unless its setting exists.
+
+    Saves `false`, or an empty section that later prompts fill in.
+    """
     if stack.settings.get(path) is None:
         answer = ask(f"{_QUESTIONS[path]} yes or no", one_of("yes", "no"))
         stack.settings.set(path, {} if answer == "yes" else False)

@@ -1,4 +1,4 @@
-"""The settings of a second stack, which `init --stack staging` makes from production's."""
+"""Derives a second stack's settings from production's, for `ops init --stack staging`."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _GIVEN_TO_PODS: Final = (
 
 
 def copy_settings(stack: Stack) -> Mapping[str, str]:
-    """Writes its settings. Returns the secrets that it shares with production, by their paths."""
+    """Create the stack file, and return the secrets shared with production, by config path."""
     production = Stack(stacks.PRODUCTION, stack.folder)
     if not stack.settings.file.exists():
         copied = _settings(stack.name, production.settings.written())
@@ -38,13 +38,13 @@ def copy_settings(stack: Stack) -> Mapping[str, str]:
         stack.settings.file.write_text(
             f"{stacks.SCHEMA_COMMENT}\n# Settings: docs/reference/settings.md\n{text}"
         )
-        print(f"{stack.name} gets one node, one pod per service, and no alerts or backups.")
+        print(f"{stack.name} will have one node, one pod per service, and no alerts or backups.")
     try:
         config = production.settings.decrypted()
-    except OpsError:  # it has another passphrase
+    except OpsError:  # Production uses a different passphrase.
         return {}
     is_honeydue = preset.is_honeydue(production.settings.services)
-    # An unknown secret, such as DATABASE_URL, may lead to production's data.
+    # An unknown secret, such as DATABASE_URL, may give access to production data.
     known = {secret.name for secret in preset.SECRETS if is_honeydue}
     if unknown := sorted((config.get(SECRETS) or {}).keys() - known):
         print(f"Not copied from {SECRETS} of production: {', '.join(unknown)}")
@@ -68,10 +68,13 @@ def _given_to_pods(section: Any, prefix: str) -> Iterator[tuple[str, Any, Any]]:
 
 
 def _review(stack: str, copied: dict[str, Any], is_honeydue: bool) -> None:
-    """Show each copied value, and ask for others. No name says whether a value leads to data."""
+    """List the copied values, and prompt for replacements of those that point to production.
+
+    The operator must decide, because that cannot be inferred from a variable's name.
+    """
     entries = {str(n): entry for n, entry in enumerate(_given_to_pods(copied, ""), start=1)}
     if entries:
-        print(f"{stack} would share these with production:")
+        print(f"{stack} will share these values with production:")
         lines = [(f"  {n}", path, repr(holder[key])) for n, (path, holder, key) in entries.items()]
         print("\n".join(aligned(lines)))
     known = preset.ENVIRONMENT if is_honeydue else ()
@@ -79,29 +82,31 @@ def _review(stack: str, copied: dict[str, Any], is_honeydue: bool) -> None:
     if all(path in harmless for path, _, _ in entries.values()):
         return
     number = f"({'|'.join(entries)})"
-    check = matching(f"none|{number}([ ,]+{number})*", "numbers of the list, or none")
-    answer = ask("Which of them lead to production's data or users? Their numbers, or none", check)
+    check = matching(f"none|{number}([ ,]+{number})*", "numbers from the list, or none")
+    answer = ask(
+        "Which of them point to production's data or users? Enter their numbers, or none", check
+    )
     for path, holder, key in (entries[n] for n in re.findall(r"\d+", answer)):
-        holder[key] = ask(f"{path} of {stack}", filled_in)
+        holder[key] = ask(f"The value of {path} for {stack}", filled_in)
 
 
 def _settings(stack: str, production: Config) -> dict[str, Any]:
-    """Return its settings, with one node. All names follow from the stack's name."""
-    table, _ = read_services(stacks.PRODUCTION, production)
+    """Return single-node settings based on production's, with names derived from `stack`."""
+    declared, _ = read_services(stacks.PRODUCTION, production)
     copied = _without_secrets({name: production[name] for name in _COPIED if production.get(name)})
-    _drop_what_only_production_has(copied, table)
-    _shorten_hosts(copied, table, value(production, "honeydue:dns.suffix") or "")
+    _drop_what_only_production_has(copied, declared)
+    _shorten_hosts(copied, declared, value(production, "honeydue:dns.suffix") or "")
     zone = copied["honeydue:dns"]["zone"]
     hosts = {
         host: stacks.host(_short(host, zone), zone, stacks.suffix(stack))
-        for host in services.hosts(table.values())
+        for host in services.hosts(declared.values())
     }
     for setting in copied.keys() & {SERVICES, ENVIRONMENT}:
         copied[setting] = _with_own_hosts(copied[setting], hosts)
     product = value(production, "honeydue:cluster.name") or stacks.APPLICATION
     cluster = f"{product}-{stacks.suffix(stack)}"
     return {
-        "honeydue:protect": "false",  # so that one command ends it
+        "honeydue:protect": "false",  # so that `pulumi destroy` works
         "honeydue:cluster": {"name": cluster, "nodes": [{"name": f"{cluster}-1"}]},
         "honeydue:alerts": False,
         "honeydue:database": {"backups": False},
@@ -109,41 +114,43 @@ def _settings(stack: str, production: Config) -> dict[str, Any]:
     }
 
 
-def _drop_what_only_production_has(copied: dict[str, Any], table: Services) -> None:
+def _drop_what_only_production_has(copied: dict[str, Any], declared: Services) -> None:
     for setting, names in (
         ("honeydue:operator", ("sshPublicKey",)),
-        (ENVIRONMENT, preset.OF_ONE_STACK if preset.is_honeydue(table) else ()),
-        ("honeydue:dns", ("suffix", "clientLimit")),  # a zone has one limit
+        (ENVIRONMENT, preset.OF_ONE_STACK if preset.is_honeydue(declared) else ()),
+        ("honeydue:dns", ("suffix", "clientLimit")),  # A zone has only one rate limit.
     ):
         for name in names:
             copied.get(setting, {}).pop(name, None)
     if copied.get(RELEASE) == INHERITED:  # only production has those images
         del copied[RELEASE]
-    for row in copied.get(SERVICES, {}).values():
-        if row.get("replicas"):
-            del row["replicas"]
+    for service in copied.get(SERVICES, {}).values():
+        if service.get("replicas"):
+            del service["replicas"]
 
 
-def _shorten_hosts(copied: dict[str, Any], table: Services, suffix: str) -> None:
-    """A short name gets the stack's own suffix. `suffix` is that of production."""
+def _shorten_hosts(copied: dict[str, Any], declared: Services, suffix: str) -> None:
+    """Make host names relative, so that they get this stack's suffix. `suffix` is production's."""
     dns = copied["honeydue:dns"]
     zone = dns["zone"]
-    for name, row in copied.get(SERVICES, {}).items():
-        if row.get("hosts"):
-            row["hosts"] = [_short(entry, zone) for entry in table[name].hosts]
+    for name, service in copied.get(SERVICES, {}).items():
+        if service.get("hosts"):
+            service["hosts"] = [_short(entry, zone) for entry in declared[name].hosts]
     if protected := dns.get("adminHosts"):
         dns["adminHosts"] = [_short(stacks.host(entry, zone, suffix), zone) for entry in protected]
 
 
 def _short(entry: str, zone: str) -> str:
-    """`app.myhoneydue.com/ingest` → `app/ingest`"""
+    """Strip the zone from a host entry: `app.example.com/ingest` becomes `app/ingest`."""
     host, slash, path = entry.partition("/")
     return (host.removesuffix(zone).removesuffix(".") or "@") + slash + path
 
 
 def _with_own_hosts(section: Any, hosts: Mapping[str, str]) -> Any:
-    """A variable or a build argument that names a host of production would send users there. An
-    e-mail address stays."""
+    """Replace production's host names with this stack's, except in email addresses.
+
+    Otherwise a variable or a build argument could send staging users to production.
+    """
     if isinstance(section, list):
         return [_with_own_hosts(item, hosts) for item in section]
     if isinstance(section, dict):

@@ -67,7 +67,7 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
             old, images.ImageSources(old, folder / "infra", ""), [HOST], config, "prod"
         )
         own = {
-            "services": imported.table,
+            "services": imported.services,
             "environment": imported.environment,
             "secrets": imported.secrets,
         }
@@ -110,7 +110,9 @@ def test_two_secrets_of_one_name_both_arrive_and_none_is_in_clear(result: Result
     assert "canary-identity" in result.imported.secrets["IDENTITY_DATABASE_URL"]
     assert "canary-database" in result.imported.secrets["DATABASE_URL"]
     lines = Subtraction(result.old, result.settings).lines()
-    assert "canary" not in json.dumps([result.imported.table, result.imported.environment, lines])
+    assert "canary" not in json.dumps(
+        [result.imported.services, result.imported.environment, lines]
+    )
 
 
 def test_everything_without_a_counterpart_is_named(result: Result) -> None:
@@ -120,9 +122,9 @@ def test_everything_without_a_counterpart_is_named(result: Result) -> None:
         if "namespace" not in rest and "HelmChart" not in title
     }
     assert lines == {
-        "CronJob invoices: the time zone Europe/Berlin: a schedule is in UTC",
+        "CronJob invoices: the time zone Europe/Berlin: schedules use UTC",
         "Deployment identity: the file /etc/kratos/logo.png",
-        "Deployment identity: the user root: the row has 1000",
+        "Deployment identity: the user root: the service will run as 1000",
         "Deployment shop: the annotation prometheus.io/scrape",
         "Deployment shop: the annotation reloader.stakater.com/auto",
         "Deployment shop: the container envoy",
@@ -130,29 +132,29 @@ def test_everything_without_a_counterpart_is_named(result: Result) -> None:
         "Deployment shop: the field lifecycle.postStart",
         "Deployment shop: the init container assets",
         *(
-            f"{title}: its way to the Service postgres, which DATABASE_URL names"
+            f"{title}: access to the Service postgres, used in DATABASE_URL"
             for title in ("Deployment shop", "Deployment celery", "Job shop-migrate-41")
         ),
         "HorizontalPodAutoscaler shop: has no counterpart",
         "IngressRoute shop: the middleware compress@file of the route myhoneydue.com/",
         "IngressRoute shop: the middleware token of the route myhoneydue.com/"
-        ": it would be a secret in clear",
+        ": it would store a secret in plaintext",
         "IngressRoute shop: the route myhoneydue.com/ with Method",
         "IngressRoute shop: the route shop.other.org/",
-        "Job delete-test-orders: has no row: it ran once, and is no migration",
-        "Job undo-last: has no row: it ran once, and is no migration",
-        "Deployment shop: the port of the Service login that ADMIN_URL names",
-        "Deployment shop: what SEARCH names inside of the old cluster",
+        "Job delete-test-orders: was skipped: it is a one-off Job, not a migration",
+        "Job undo-last: was skipped: it is a one-off Job, not a migration",
+        "Deployment shop: the port of the Service login, used in ADMIN_URL",
+        "Deployment shop: the in-cluster address in SEARCH",
         "Middleware token: has no counterpart",
         "Schedule nightly: has no counterpart",
-        "Service login: the port 4434: a row has one port",
+        "Service login: the port 4434: a service has only one port",
         "Service postgres: has no counterpart",
-        "StatefulSet postgres: has no row: no row is of this kind",
+        "StatefulSet postgres: was skipped: this kind of workload is not supported",
     }
 
 
 def test_what_the_operator_takes_out_of_the_settings_is_named(result: Result) -> None:
-    table = {row: {**fields} for row, fields in result.imported.table.items() if row != "celery"}
+    table = {row: {**fields} for row, fields in result.imported.services.items() if row != "celery"}
     del table["shop"]["middlewares"]
     secrets = {
         name: text for name, text in result.imported.secrets.items() if name != "SIGNING_KEY"
@@ -160,7 +162,7 @@ def test_what_the_operator_takes_out_of_the_settings_is_named(result: Result) ->
     own = {"services": table, "environment": {"LOG_LEVEL": "debug"}, "secrets": secrets}
     lines = Subtraction(result.old, parse("prod", {**sample.CONFIG, **own})).lines()
     assert {*lines} >= {
-        ("Deployment celery", "has no row"),
+        ("Deployment celery", "was skipped"),
         ("Deployment shop", "the variable SIGNING_KEY"),
         ("Deployment shop", "its value of LOG_LEVEL"),
         ("IngressRoute shop", "the middleware staff of the route myhoneydue.com/staff"),

@@ -152,7 +152,7 @@ def test_hetzners_token_must_be_known_and_may_write(
     answer("too short", HCLOUD, "H" * 64, HCLOUD)
     assert answers.hetzner_token() == HCLOUD
     output = capsys.readouterr().out
-    assert output.count("Not taken") == 3
+    assert output.count("Invalid value") == 3
     assert "Read & Write" in output
     assert hetzner.app.store.snapshot() == before
 
@@ -166,8 +166,8 @@ def test_init_names_each_permission_that_the_cloudflare_token_lacks(
     answer("y" * 40, CLOUDFLARE, CLOUDFLARE)
     assert answers.cloudflare_token() == CLOUDFLARE
     output = capsys.readouterr().out
-    assert "no token that Cloudflare knows" in output
-    assert "lacks the permission DNS Edit, SSL and Certificates Edit" in output
+    assert "not a valid Cloudflare token" in output
+    assert "is missing the permission DNS Edit, SSL and Certificates Edit" in output
     assert cloudflare.app.store.snapshot() == before
 
 
@@ -177,7 +177,7 @@ def test_init_requires_a_read_only_token_for_nodes_and_a_writing_one_for_builds(
     stack = Stack("prod", ROOT)  # The shipped settings name a registry.
     answer("unknown-token", "builds-token", "nodes-token", "nodes-token", "builds-token")
     assert answers.registry_token(stack, "read") == "nodes-token"
-    assert "may also write" in capsys.readouterr().out
+    assert "also has write access" in capsys.readouterr().out
     assert answers.registry_token(stack, "write") == "builds-token"
 
 

@@ -139,7 +139,7 @@ def test_the_wait_for_the_full_hour_covers_the_time_that_users_need_to_follow(
     for minute, seconds in ((54, 30), (55, 30), (0, 30), (51, 300)):
         now = mock.Mock(return_value=mock.Mock(minute=minute))
         monkeypatch.setattr(command, "datetime", mock.Mock(now=now))
-        mover = mock.Mock(_seconds_until_all_follow=mock.Mock(return_value=seconds))
+        mover = mock.Mock(_propagation_seconds=mock.Mock(return_value=seconds))
         command.Mover.wait_for_a_quiet_minute(mover)
     assert waited == [360, 60, 600]
 
@@ -148,7 +148,9 @@ def test_difference_stops_the_move_until_it_is_accepted() -> None:
     old = {"admin/": Reply(401), "app/": Reply(200, ["x-frame-options"]), "api/": Reply(200)}
     new = {"admin/": Reply(200), "app/": Reply(200), "api/": Reply(200, ["x-frame-options"])}
     admin, app = behaviour.compare(old, new.__getitem__, [], seconds=0)
-    assert (admin.what, app.what) == ("answers 200 instead of 401", "lacks x-frame-options")
+    assert (admin.what, app.what) == ("returns 200 instead of 401", "is missing x-frame-options")
+    # Existing stack files store these keys.
+    assert (admin.key, app.key) == ("answers 200 instead of 401", "lacks x-frame-options")
     assert behaviour.compare(old, new.__getitem__, [str(admin)], seconds=0) == [app]
     new["admin/"] = Reply(404)
     (other,) = behaviour.compare(old, new.__getitem__, [str(admin), str(app)], seconds=0)
@@ -241,7 +243,7 @@ def test_move_renames_records_of_any_type_in_both_directions(
         assert find(cloud.app.store.snapshot(), HOSTS[0]).origins == (OLD if to == "old" else NEW,)
         assert records.users_of(HOSTS[0], zone.records(), DNS.zone) == to
     ours = [record for record in zone.records() if record.content == NEW]
-    with pytest.raises(OpsError, match="users stay"):  # the old records were deleted
+    with pytest.raises(OpsError, match="traffic was not switched"):  # the old records were deleted
         records.renames(ours, DNS.zone, HOSTS, "old")
 
 

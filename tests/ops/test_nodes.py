@@ -88,7 +88,7 @@ def lab(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
         monkeypatch.setattr(nodes, "break_cluster_lock", lambda *_, **__: None)
         monkeypatch.setattr(nodes, "note_applied", lambda _, change: fixture.applied.update(change))
         fixture.fake_cluster.own_the_clock(monkeypatch)
-        monkeypatch.setattr(Maintenance, "_send_users", send_users)
+        monkeypatch.setattr(Maintenance, "_route_traffic", send_users)
         yield fixture
 
 
@@ -112,7 +112,7 @@ def test_killed_restart_resumes_and_reboots_no_node_twice(
         raise KeyboardInterrupt
 
     with monkeypatch.context() as once:
-        once.setattr(Maintenance, "_come_back", killed)
+        once.setattr(Maintenance, "_return_to_service", killed)
         with pytest.raises(KeyboardInterrupt):
             restart(lab.stack, yes=True)
     with pytest.raises(OpsError, match="first: ops nodes restart"):

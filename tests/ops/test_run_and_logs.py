@@ -71,13 +71,13 @@ def test_logs_are_sorted_and_masked_and_a_missing_one_is_named(
     assert [text.split(maxsplit=4)[4] for text in out.splitlines()] == [
         *("first [secret]", "second", "third  [2J")
     ]
-    assert "The log of api-2 is missing: failed to create" in err
+    assert "Could not read the log of api-2: failed to create" in err
 
 
 @pytest.mark.parametrize("listed", [None, typed(Pod, {"status": {"phase": "Failed"}})])
 def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> None:
     cluster = mock.Mock(find=lambda *_: listed)
-    with pytest.raises(OpsError, match="look at what the command has done"):
+    with pytest.raises(OpsError, match="check its effects"):
         OneOff(cluster, "api-run-1", "api").copy_output(with_input=False)
     cluster.request.assert_not_called()
 
@@ -104,7 +104,7 @@ def test_a_closed_pipe_ends_no_command(capsys: pytest.CaptureFixture[str]) -> No
     ):
         run.copy_output(with_input=False)
     assert run.exit_code() == 7
-    assert capsys.readouterr().err.count("The command goes on") == 1
+    assert capsys.readouterr().err.count("The command is still running") == 1
 
 
 def test_a_log_that_is_refused_ends_no_command_and_loses_no_exit_code(
@@ -126,7 +126,7 @@ def test_input_that_breaks_off_is_no_success(output: bytes, is_broken: bool) -> 
     with (
         mock.patch("time.sleep"),
         mock.patch("ops.cluster.one_off.started_kubectl", return_value=nullcontext(kubectl)),
-        pytest.raises(OpsError, match="broken off") if is_broken else nullcontext(),
+        pytest.raises(OpsError, match="input was interrupted") if is_broken else nullcontext(),
     ):
         one_off("terminated").copy_output(with_input=True)
 

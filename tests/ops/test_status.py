@@ -187,7 +187,7 @@ def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_s
         others = {"cluster": "honeydue-staging", "stack": "staging"}
         hetzner.ask("POST", "/servers", {"name": "honeydue-staging-1", "labels": others, **BASE})
         screen = health.screen(health.read(production.stack))
-        assert "Hetzner has no server honeydue-1" in screen
+        assert "Hetzner no longer has the server honeydue-1" in screen
         assert "ops rebuild" in screen
         ours = {"cluster": "honeydue-test", "stack": "test"}
         hetzner.ask("POST", "/servers", {"name": "honeydue-1", "labels": ours, **BASE})

@@ -41,7 +41,9 @@ def test_advice_for_lost_servers_works(operator: Operator, user: User, lost: int
     keys = operator.output("kubeconfig-operator")
     for name in NODES[-lost:]:
         operator.rehearsal("lose", "server", name)
-    assert "has no server" in operator.run(*OPS, "nodes", "replace", NODES[-1], "--yes").err
+    assert (
+        "no longer has the server" in operator.run(*OPS, "nodes", "replace", NODES[-1], "--yes").err
+    )
     follow(operator, user, for_seconds=70)
     assert operator.ready_nodes() == NODES
     assert operator.refusal(keys) == "", "the cluster keeps its keys"

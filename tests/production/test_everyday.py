@@ -59,7 +59,7 @@ def test_psql_reads_its_input_and_ends_with_its_own_exit_code(
     answer = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
     assert answer.code == 3, answer.text
     with operator.terminal(*PSQL) as terminal:
-        output = terminal.wait_for("A prompt may be hidden")
+        output = terminal.wait_for("If you don't see a prompt")
         output += terminal.wait_for("1 row", typed="SELECT 'a' || 'b';\n")
         assert output.count("psql (") <= 1
         terminal.wait_for("\n", typed="\\q\n")
@@ -78,14 +78,14 @@ def test_logs_and_status_show_the_requests_without_their_queries(
         user.ask(API, path=f"/{step}-{number}{query}")
     answer = operator.run(*OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-")
     assert answer.code == 0, answer.text
-    assert "newest file" in answer.err, "it says what it has not read"
+    assert "Rotated log files" in answer.err, "it says what it has not read"
     lines = answer.out.splitlines()
     assert [line.rpartition(" ")[2] for line in lines] == [f"{API}/{step}-{n}" for n in range(6)]
     assert len({line.split()[3] for line in lines}) > 1, "from several pods"
     counted = re.search(r"(?m)^api +([\d,]+) +\d+ +\d+ ms$", operator.run(*OPS, "status").out)
     assert counted
     assert int(counted[1].replace(",", "")) >= 6
-    assert "take one of api, " in operator.run(*OPS, "logs", "apy").err
+    assert "choose one of api, " in operator.run(*OPS, "logs", "apy").err
 
 
 @pytest.mark.long

@@ -115,7 +115,7 @@ def use_it(operator: Operator) -> None:
     """An ordinary day: its first user, its log, a password before its API, and a limit."""
     user, host, run = User(operator), "news.honeydue.test", (*OPS, "run", "miniflux", "--")
     with operator.terminal(*run, "/usr/bin/miniflux", "-create-admin") as terminal:
-        terminal.wait_for("type your answer")
+        terminal.wait_for("waiting for input")
         terminal.wait_for("Password", typed="anna\r")
         text = terminal.wait_for("Created new admin user", typed="her-password\r")
         assert terminal.process.wait() == 0

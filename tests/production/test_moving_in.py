@@ -22,12 +22,12 @@ MOVE = (*OPS, "move", "--yes")
 UP = ("pulumi", "up", "--yes", "--skip-preview")
 STEPS = {  # what `move` prints → the seconds that this step takes
     "sessions and caches": 0.6,
-    "users go to": 0.05,
-    "the last ones follow": 2,
-    "the workers stop": 3,
-    "tasks and the newest keys": 1,
-    "workers start": 0.3,
-    "Pulumi's state follows": 12,
+    "switching traffic to": 0.05,
+    "for DNS to propagate": 2,
+    "stopping the workers": 3,
+    "tasks and changed keys": 1,
+    "starting the": 0.3,
+    "updating the Pulumi state": 12,
 }
 
 
@@ -93,9 +93,9 @@ def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
     assert {*table} == {"api", "admin", "web", "worker", "vmagent", "cleanup"}
     assert table["api"]["preDeploy"]["command"] == ["migrate", "up"]
     assert (mover.home / "old/sent").read_text().count("ran migrate up") == 2
-    assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("The old cluster has this")[2])[
-        :3
-    ] == [*("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")]
+    assert re.findall(r"(?m)^    (\w+ \S+) ", output.partition("Not imported from")[2])[:3] == [
+        *("Deployment worker", "PersistentVolumeClaim redis-data", "Schedule volumes")
+    ]
     assert mover.revisions()[0]["commits"]["api"] == "inherited", (
         "`latest` is not built from the checkout"
     )
@@ -105,7 +105,7 @@ def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
 def test_production_is_not_moved_from_itself(mover: Operator) -> None:
     for way in ((), ("--back",)):
         answer = mover.run(*MOVE, *way, str(mover.home / "kubeconfig"))
-        assert "does not open the old cluster" in answer.err
+        assert "cannot access the old cluster" in answer.err
 
 
 def test_another_answer_stops_the_move_until_that_one_is_accepted(mover: Operator) -> None:
@@ -122,8 +122,8 @@ def test_another_answer_stops_the_move_until_that_one_is_accepted(mover: Operato
     assert "the middleware admin-auth of the route" in refused.out
     lines = dict(re.findall(r"(?m)^    (\w{6})  (\S+ +.*)$", refused.err))
     assert [" ".join(line.split()) for line in lines.values()] == [
-        f"{ADMIN}/ answers 200 instead of 401",
-        "www.honeydue.test/ answers 404 instead of 200",
+        f"{ADMIN}/ returns 200 instead of 401",
+        "www.honeydue.test/ returns 404 instead of 200",
     ]
     still = mover.run(*MOVE, "--accept", [*lines][1])
     assert (still.code, ADMIN in still.err, "www" in still.err) == (1, True, False)
@@ -156,10 +156,10 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
                 kill(move, step)
             mover.must(*move)
         # Each of these turns round where the one before it was killed.
-        for step in ("the last ones follow", "tasks and the newest keys"):
+        for step in ("for DNS to propagate", "tasks and changed keys"):
             kill(MOVE, step)
             kill(back, step)
-        kill(MOVE, "workers start")
+        kill(MOVE, "starting the")
         mover.must(*back)
     print(len(answers), "requests,", len(user.reminders), "tasks")
     assert [answer for answer in answers if answer[1] != 200] == []
@@ -209,7 +209,7 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
     assert behaviour() == before
     user.soon(lambda: {*tasks} <= {*sent(mover)})
     assert [sent(mover).count(task) for task in tasks] == [1, 1]
-    assert "the old cluster: no answer" in mover.must(*OPS, "status")
+    assert "the old cluster: unreachable" in mover.must(*OPS, "status")
     mover.must("pulumi", "config", "rm", "honeydue:move")
     assert "there is no old cluster" in mover.run(*MOVE).err
     mover.must("pulumi", "config", "set", "--path", "honeydue:dns.ssl", "strict")
@@ -221,12 +221,12 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
 
 def test_the_way_back_is_open_when_the_new_cluster_is_lost(mover: Operator) -> None:
     assert "--old-is-lost" in mover.run(*MOVE).err
-    assert "Users and workers are at the new cluster" in mover.run(*MOVE, "--old-is-lost").out
+    assert "Traffic and workers are now on the new cluster" in mover.run(*MOVE, "--old-is-lost").out
     assert mover.rehearsal("old").code == 0
     mover.must(*MOVE)
     mover.rehearsal("lose", "servers")
     answer = mover.run(*MOVE, "--back")
-    assert "waiting tasks were not copied" in answer.err, answer.text
+    assert "queued tasks were not copied" in answer.err, answer.text
     user = User(mover)
     task = user.ask(API, "POST", "/api/reminders").text
     user.soon(lambda: task in sent(mover))

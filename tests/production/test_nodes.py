@@ -61,11 +61,11 @@ def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill
         serve.ask(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")
         failed = operator.run(*upgrade, "v1.35")
         assert failed.code == 4, failed.text
-        assert "run the same again" in failed.text
+        assert "rerun the command" in failed.text
         unfinished = operator.run(*OPS, "rebuild", "--yes")
         assert "ops nodes upgrade" in unfinished.err
-        operator.kill_at("it is healthy again", *upgrade)
-        assert "goes on with" in operator.must(*upgrade)
+        operator.kill_at("to become healthy", *upgrade)
+        assert "Resuming the maintenance" in operator.must(*upgrade)
         assert versions(operator) == ["v1.35.8+k3s1"] * 4
         lines(operator, *NODES)
         operator.up()

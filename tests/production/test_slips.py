@@ -40,7 +40,7 @@ SLIPS: Final = {
     # Another backend
     f"{ELSEWHERE}; ops rebuild --yes": "the backend that you are logged in to has no stack",
     f"{SECOND_STATE}; ops rebuild --yes": "Is this the right backend?",
-    f"{SECOND_STATE}; ops repair --yes": "this state has no keys",
+    f"{SECOND_STATE}; ops repair --yes": "state has no cluster keys",
     f"{SECOND_STATE}; ops status": "pulumi login",
     f"{SECOND_STATE}; ops deploy --yes": "has no cluster",
     f"{SECOND_STATE}; pulumi up --yes": "this plan makes new keys",
@@ -62,9 +62,9 @@ SLIPS: Final = {
     # Commands
     "ops deploy 1234567": "has no commit 1234567",
     "with app.path ../nowhere; ops deploy": "is not a git checkout",
-    "with environment.EMAIL_PORT 2525; ops deploy": "there is no terminal to ask on",
+    "with environment.EMAIL_PORT 2525; ops deploy": "without a terminal",
     "ops rollback 1234567": "1234567 is not one of the last 30 successful releases",
-    "ops nodes replace honeydue2": "take one of honeydue-1",
+    "ops nodes replace honeydue2": "choose one of honeydue-1",
     "ops database restore yesterday again": "there is no backup yesterday",
     "mkdir ~/.kube; echo https://old > ~/.kube/honeydue-rehearsal.yaml; make kubeconfig": (
         "opens another cluster, and stays"

@@ -90,6 +90,6 @@ def test_one_run_of_init_leads_to_the_preview(operator: Operator, tmp_path: Path
     )
     text = operator.must(*OPS, "init", typed="\n".join(answers) + "\n", **shell)
     print(text)
-    assert not re.search("Not taken|not checked|treytartt", text)
+    assert not re.search("Invalid value|not verified|treytartt", text)
     assert "config get --stack prod --path honeydue:database.backups.password" in text
     assert "web may use only these outbound ports: 443, 587, 5432" in text

@@ -56,7 +56,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
 def test_to_remove_the_setting_too_early_moves_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
     dns(monkeypatch, ours=[f"standby-{API}"], theirs=[API])
     before = run_again(monkeypatch, move("old", "old"))
-    with pytest.raises(OpsError, match="users are still at the old cluster"):
+    with pytest.raises(OpsError, match="the old cluster still serves the traffic"):
         run_again(monkeypatch, state=before)
 
 
