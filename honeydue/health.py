@@ -1,7 +1,8 @@
 """The health rules, as pure functions. Deploys, `ops status` and the heartbeat all use them.
 
-The heartbeat mounts this module and cronsim into a plain Python image, so it imports nothing else.
-Kubernetes objects are therefore passed as their JSON. docs/decisions.md explains the thresholds.
+The heartbeat mounts this module, commands.py and cronsim into a plain Python image, so no other
+package can be imported. Kubernetes objects are therefore passed as JSON. docs/decisions.md explains
+the thresholds.
 """
 
 from __future__ import annotations
@@ -15,6 +16,8 @@ from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date, datetime, timedelta
 from typing import Any, Final, Literal, NamedTuple
+
+from honeydue import commands
 
 KUBECTL: Final = "kubectl -n honeydue"
 SIGNIFICANCE: Final = 0.0005
@@ -355,7 +358,8 @@ def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Itera
     limit = int(info["maxmemory"])
     used = (int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])) / (limit or math.inf)
     size = f"{2 * limit // 2**20}Mi"
-    grow = f"pulumi config set --path honeydue:redis.memory {size} && pulumi up"
+    configure = commands.pulumi(f"config set --path honeydue:redis.memory {size}")
+    grow = f"{configure} && {commands.pulumi('up')}"
     rejections = info.get("errorstat_OOM")
     # Client buffers count too, so a full Redis hovers just below its limit.
     is_full = info["maxmemory_policy"] == "noeviction" and used >= (0.98 if rejections else 1)
@@ -417,25 +421,23 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
 
 # Nodes
 
-_FULL_DISK: Final = Problem(
-    "{node}'s disk",
-    "nearly full",
-    "deleting unused images no longer frees enough space. At 85 %, its pods are evicted",
-    "ops nodes replace {node}",
-)
+
+def _full_disk(node: str) -> Problem:
+    cause = "deleting unused images no longer frees enough space. At 85 %, its pods are evicted"
+    return Problem(f"{node}'s disk", "nearly full", cause, commands.ops(f"nodes replace {node}"))
+
+
+def _expiring_certificates(node: str) -> Problem:
+    cause = "K3s renews them only when it restarts"
+    fix = commands.ops(f"nodes restart {node}")
+    return Problem(f"{node}'s K3s certificates", "expiring", cause, fix)
+
+
 _NODE_EVENTS: Final = {
-    "FreeDiskSpaceFailed": (timedelta(minutes=12), _FULL_DISK),
-    "CertificateExpirationWarning": (
-        timedelta(minutes=65),
-        Problem(
-            "{node}'s K3s certificates",
-            "expiring",
-            "K3s renews them only when it restarts",
-            "ops nodes restart {node}",
-        ),
-    ),
+    "FreeDiskSpaceFailed": (timedelta(minutes=12), _full_disk),
+    "CertificateExpirationWarning": (timedelta(minutes=65), _expiring_certificates),
 }
-"""The reason of a Node event → two of the intervals at which it is repeated, and its meaning."""
+"""Maps a Node event's reason to how long it counts (two repeat intervals) and to its problem."""
 
 
 def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) -> list[Problem]:
@@ -445,11 +447,8 @@ def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) 
         name = node["metadata"]["name"]
         found = {*_recent_warnings(name, events, now)}
         if has_condition(node, "DiskPressure"):
-            found.add(_FULL_DISK)
-        problems += [
-            one._replace(about=one.about.format(node=name), fix=one.fix.format(node=name))
-            for one in sorted(found)
-        ]
+            found.add(_full_disk(name))
+        problems += sorted(found)
     return problems
 
 
@@ -458,9 +457,9 @@ def _recent_warnings(node: str, events: Iterable[Json], now: datetime) -> Iterat
     times = sorted((one["lastTimestamp"], one["reason"]) for one in own if one.get("lastTimestamp"))
     latest = {reason: datetime.fromisoformat(time) for time, reason in times}
     for reason in latest.keys() & _NODE_EVENTS.keys():
-        lifetime, problem = _NODE_EVENTS[reason]
+        lifetime, problem_on = _NODE_EVENTS[reason]
         if latest[reason] >= max(now - lifetime, latest.get("Starting", latest[reason])):
-            yield problem
+            yield problem_on(node)
 
 
 # Expiry dates
@@ -497,5 +496,6 @@ def k3s_expiry(nodes: Iterable[Json], known: Mapping[str, str]) -> Iterator[Expi
     """Yield the end of life of the oldest K3s that runs."""
     versions = [node["status"].get("nodeInfo", {}).get("kubeletVersion", "") for node in nodes]
     if minors := [int(minor) for minor in re.findall(r"\bv1\.(\d\d)\.", " ".join(versions))]:
-        day, fix = end_of_life(min(minors), known), f"ops nodes upgrade v1.{min(minors) + 1}"
+        day = end_of_life(min(minors), known)
+        fix = commands.ops(f"nodes upgrade v1.{min(minors) + 1}")
         yield Expiry(f"security support for K3s v1.{min(minors)}", str(day), fix)

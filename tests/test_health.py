@@ -8,12 +8,15 @@ import subprocess
 import sys
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
+from importlib.resources import files
+from pathlib import Path
 from statistics import median
 from typing import Any, Final
 
 import pytest
 
 from honeydue import health
+from honeydue.alerts import heartbeat
 from honeydue.health import Counts, Request
 
 START: Final = datetime(2026, 12, 1, 3, tzinfo=UTC)
@@ -22,8 +25,14 @@ Rate = Callable[[float, bool], float]
 """Takes the seconds since the first new pod was ready, and whether the pod is new."""
 
 
-def test_the_rules_need_only_the_standard_library() -> None:
-    subprocess.run([sys.executable, "-I", "-S", health.__file__], check=True)
+def test_the_monitor_needs_only_its_mounted_files_and_the_standard_library(tmp_path: Path) -> None:
+    for source in heartbeat.SOURCES:
+        package, _, inside = source.partition("/")
+        copy = tmp_path / source
+        copy.parent.mkdir(parents=True, exist_ok=True)
+        copy.write_bytes(files(package).joinpath(inside).read_bytes())
+    imports = "import honeydue.alerts.monitor; from cronsim import CronSim"
+    subprocess.run([sys.executable, "-E", "-S", "-c", imports], cwd=tmp_path, check=True)
 
 
 @pytest.mark.parametrize(

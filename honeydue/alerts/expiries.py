@@ -8,36 +8,46 @@ from collections.abc import Iterator, Mapping
 import yaml
 from cryptography import x509
 
+from honeydue import commands
 from honeydue.cloudflare.origin_pull import ORIGIN_PULL_CA, ORIGIN_PULL_CA_URL
 from honeydue.config import versions
 from honeydue.config.changes import Config, value
 from honeydue.health import Expiry
 
 
-def expiries(config: Config, kubeconfigs: Mapping[str, str]) -> Iterator[Expiry]:
-    """Yield each of them. `kubeconfigs`: person → the text of their kubeconfig."""
-    update = f"curl -o honeydue/cloudflare/origin_pull_ca.pem {ORIGIN_PULL_CA_URL} && pulumi up"
+def expiries(
+    config: Config, kubeconfigs: Mapping[str, str], shell: commands.Shell
+) -> Iterator[Expiry]:
+    """Yield the expiry date of each CA and kubeconfig, and of support for the node image.
+
+    `kubeconfigs` maps each person to their kubeconfig. The fixes are built for `shell`.
+    """
+    up = shell.command("pulumi", "up")
+    configure = shell.command("pulumi", "config set --path")
+    update = f"curl -o honeydue/cloudflare/origin_pull_ca.pem {ORIGIN_PULL_CA_URL} && {up}"
     yield Expiry("Cloudflare's origin pull CA", _last_day(ORIGIN_PULL_CA.encode()), update)
     yield Expiry(
         f"security support for {versions.NODE_IMAGE}",
         versions.NODE_IMAGE_SUPPORTED_UNTIL,
-        "git pull && pulumi up && ops nodes upgrade",
+        f"git pull && {up} && {shell.command('ops', 'nodes upgrade')}",
     )
     if authority := value(config, "honeydue:database.ca"):
-        fix = "pulumi config set --path honeydue:database.ca < NEW-CA.pem && pulumi up"
+        fix = f"{configure} honeydue:database.ca < NEW-CA.pem && {up}"
         yield Expiry("the database's CA", _last_day(authority.encode()), fix)
     for person, text in sorted(kubeconfigs.items()):
         kubeconfig = yaml.safe_load(text)
         setting = f"honeydue:kubeconfigs.{person}"
+        target = "kubeconfig" if person == "operator" else f"kubeconfig PERSON={person}"
         yield Expiry(
             f"the kubeconfig of {person}",
             _last_day(b64decode(kubeconfig["users"][0]["user"]["client-certificate-data"])),
-            f"pulumi config set --path {setting} {int(value(config, setting) or 1) + 1} "
-            f"&& pulumi up && make kubeconfig PERSON={person}".removesuffix(" PERSON=operator"),
+            f"{configure} {setting} {int(value(config, setting) or 1) + 1} "
+            f"&& {up} && {shell.command('make', target)}",
         )
         if person == "operator":  # All of the cluster's CAs were created together.
             pem = b64decode(kubeconfig["clusters"][0]["cluster"]["certificate-authority-data"])
-            yield Expiry("the cluster's CA", _last_day(pem), "ops rebuild --new-keys")
+            fix = shell.command("ops", "rebuild --new-keys")
+            yield Expiry("the cluster's CA", _last_day(pem), fix)
 
 
 def _last_day(pem: bytes) -> str:

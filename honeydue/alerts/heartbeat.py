@@ -15,13 +15,14 @@ from pulumi_kubernetes.core import v1 as core
 from pulumi_kubernetes.networking import v1 as networking
 from pulumi_kubernetes.rbac import v1 as rbac
 
+from honeydue import commands
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
 from honeydue.application.network_rules import heartbeat_policy
 from honeydue.application.redis_manifests import REDIS
 from honeydue.application.rollout import SKIP_AWAIT
 from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE, SYSTEM
-from honeydue.config import services, versions
+from honeydue.config import services, stacks, versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings
 from honeydue.kubernetes import manifests
@@ -30,6 +31,7 @@ from honeydue.release import smoke_test
 
 SOURCES: Final = (
     "honeydue/alerts/monitor.py",
+    "honeydue/commands.py",
     "honeydue/health.py",
     "cronsim/__init__.py",
     "cronsim/cronsim.py",
@@ -148,7 +150,7 @@ def _pod(
                     # New URLs restart the pod. They are random, so this hash reveals nothing.
                     "annotations": {"honeydue.com/urls": content_hash(urls)},
                 },
-                "spec": _pod_spec(code_name, config),
+                "spec": _pod_spec(code_name, config, _shell(args.settings)),
             },
         },
         opts=opts.merge(pulumi.ResourceOptions(depends_on=needed)),
@@ -162,6 +164,15 @@ def _key(path: str) -> str:
 def _read(path: str) -> str:
     package, _, inside = path.partition("/")
     return files(package).joinpath(inside).read_text()
+
+
+def _shell(settings: Settings) -> commands.Shell:
+    """Return the shell that the commands in alerts are built for.
+
+    It depends only on the stack, so that the pod's spec is the same whoever deploys.
+    """
+    is_default = settings.stack in (stacks.PRODUCTION, stacks.REHEARSAL)
+    return commands.Shell(stack="" if is_default else settings.stack)
 
 
 def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
@@ -178,20 +189,28 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
             astuple(one) for one in checks if urlsplit(one.url).hostname not in args.parked
         ),
         redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
-        expiries=[*expiries(settings.config, kubeconfigs)],
+        expiries=[*expiries(settings.config, kubeconfigs, _shell(settings))],
         k3s_support=versions.SUPPORTED_UNTIL,
     )
     return json.dumps(asdict(config))
 
 
-def _pod_spec(code_name: str, config: pulumi.Output[str]) -> core.PodSpecArgsDict:
+def _pod_spec(
+    code_name: str, config: pulumi.Output[str], shell: commands.Shell
+) -> core.PodSpecArgsDict:
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
     items: list[core.KeyToPathArgsDict] = [{"key": _key(path), "path": path} for path in SOURCES]
+    env: list[core.EnvVarArgsDict] = [
+        {"name": "PYTHONPATH", "value": "/opt/code"},
+        {"name": "CONFIG", "value": config},
+    ]
+    if shell.stack:
+        env.append({"name": commands.STACK, "value": shell.stack})
     container: core.ContainerArgsDict = {
         "name": HEARTBEAT,
         "image": versions.PYTHON_IMAGE,
         "command": ["python", "-m", monitor.__name__, account],
-        "env": [{"name": "PYTHONPATH", "value": "/opt/code"}, {"name": "CONFIG", "value": config}],
+        "env": env,
         "env_from": [{"secret_ref": {"name": HEARTBEAT}}],
         "resources": manifests.resources(cpu="10m", memory="192Mi"),
         "security_context": manifests.container_security(),

@@ -2,9 +2,9 @@
 
     python -m honeydue.alerts.monitor SERVICE_ACCOUNT_DIRECTORY
 
-It runs in the official Python image, so it imports only the standard library and health.py.
-Its environment has CONFIG (a `Config` as JSON), URGENT_URL and WARNING_URL. Each round logs one
-line of JSON, which `ops status` reads.
+It runs in the official Python image, so it can import only the standard library and the files in
+`heartbeat.SOURCES`. It reads the variables CONFIG (a `Config` as JSON), URGENT_URL and WARNING_URL.
+Each round logs one line of JSON, which `ops status` reads.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from urllib import request
 from urllib.error import HTTPError
 from urllib.parse import urlsplit
 
-from honeydue import health
+from honeydue import commands, health
 from honeydue.health import Json, Problem
 
 INTERVAL_SECONDS: Final = 60
@@ -101,7 +101,8 @@ class Monitor:
             try:
                 problems.extend(check(now))
             except Exception as error:
-                problems.append(Problem(name, "check failed", _reason(error), "ops status", urgent))
+                fix = commands.ops("status")
+                problems.append(Problem(name, "check failed", _reason(error), fix, urgent))
             return problems
 
         with ThreadPoolExecutor(len(checks)) as pool:
@@ -118,7 +119,7 @@ class Monitor:
             is_planned = any(_is_in_maintenance(name, node, plan, now) for plan in plans.values())
             if not is_planned and not (node and health.has_condition(node, "Ready")):
                 cause = "it is not Ready. Until it is out of DNS, some requests time out"
-                yield Problem(name, "down", cause, "ops rebuild", urgent=True)
+                yield Problem(name, "down", cause, commands.ops("rebuild"), urgent=True)
 
     def _services(self, now: datetime) -> Iterator[Problem]:
         deployments = self._list(f"/apis/apps/v1/{_APPLICATION}/deployments")
@@ -127,7 +128,9 @@ class Monitor:
             own = [pod for pod in pods if health.service_of(pod) == name]
             crashing = [pod for pod in own if health.keeps_restarting(pod, now)]
             if name not in deployments:
-                yield Problem(name, "unavailable", "it was deleted", "ops repair", urgent=True)
+                yield Problem(
+                    name, "unavailable", "it was deleted", commands.ops("repair"), urgent=True
+                )
             elif crashing:
                 yield _broken(name, "keeps restarting", health.describe_restarts(crashing[0]))
             elif health.is_unavailable(deployments[name], own):
@@ -176,7 +179,8 @@ class Monitor:
 
 
 def _broken(service: str, symptom: str, cause: str, about: str = "") -> Problem:
-    fix = f"if this began with a deploy: ops rollback; otherwise: ops logs {service}"
+    rollback, logs = commands.ops("rollback"), commands.ops(f"logs {service}")
+    fix = f"if this began with a deploy: {rollback}; otherwise: {logs}"
     return Problem(about or service, symptom, cause, fix, urgent=True)
 
 
@@ -216,7 +220,9 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
     except HTTPError as error:
         response = error
     except (OSError, HTTPException) as error:
-        return Problem(url, "fails", f"no response: {_reason(error)}", "ops status", urgent=True)
+        return Problem(
+            url, "fails", f"no response: {_reason(error)}", commands.ops("status"), urgent=True
+        )
     with response:
         status, host = response.status, urlsplit(response.url).hostname or ""
         body = response.read(100_000).decode(errors="replace") if status in (403, 429) else ""

@@ -18,7 +18,7 @@ from lightkube.resources.core_v1 import Event, Node, Pod
 
 from honeydue.clients import state
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import ROLL_BACK, Finding, Objects, diagnose, short
+from honeydue.clients.diagnosis import Finding, Objects, diagnose, short
 from honeydue.clients.kubernetes import NAME, NAMESPACE, name_in
 from honeydue.clients.log_lines import last_log_lines, masking
 from honeydue.clients.objects import (
@@ -301,7 +301,7 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
     log = last_log_lines(cluster, problem.pods[0], mask) if problem.pods else ()
     lines = [what, f"cause: {problem.symptom}: {problem.cause}"]
     lines += [f"| {line}" for line in log or [mask(problem.message)] if line]
-    if problem.fix != ROLL_BACK:
+    if not problem.blames_release:
         lines.append(f"to go on: {problem.fix}")
     return OpsError("\n  ".join(lines))
 

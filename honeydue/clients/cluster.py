@@ -23,6 +23,7 @@ from lightkube.resources import core_v1
 from lightkube.resources.apps_v1 import DaemonSet, Deployment
 from lightkube.resources.core_v1 import Pod
 
+from honeydue import commands
 from honeydue.clients.kubernetes import (
     ALL_NAMESPACES,
     HANDS_OVER,
@@ -309,7 +310,7 @@ def _matching_or_empty(pattern: str, text: str) -> str:
 
 def _wait(what: str, left: Callable[[], Sequence[str]], timeout: float, report: Report) -> None:
     if problems := wait_until(left, timeout, report):
-        raise NodeError(f"{what}: {', '.join(problems)}", "ops status")
+        raise NodeError(f"{what}: {', '.join(problems)}", commands.ops("status"))
 
 
 def _path(pod: Pod) -> str:

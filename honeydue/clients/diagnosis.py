@@ -17,7 +17,7 @@ from lightkube.resources.apps_v1 import DaemonSet, Deployment, ReplicaSet
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Event, Node, Pod
 
-from honeydue import health
+from honeydue import commands, health
 from honeydue.clients.durations import duration
 from honeydue.clients.kubernetes import CLIENT_NAME, NAMESPACE
 from honeydue.clients.objects import (
@@ -74,6 +74,8 @@ class Finding:
     critical: bool = True
     permanent: bool = False
     unknown: bool = False  # the check itself got no answer
+    blames_release: bool = False  # the release is the likely cause, so `fix` is a rollback
+    unfinished_run: bool = False  # a deploy, a rollback or a Pulumi update did not finish
     pods: tuple[str, ...] = ()
     log: tuple[str, ...] = ()
 
@@ -96,55 +98,65 @@ class Fact(NamedTuple):
 
 
 class Explanation(NamedTuple):
-    """Applies to messages that match `pattern`. `{node}` in `fix` is the pod's node."""
+    """The cause and fix for messages that match `pattern`. Without a fix, a rollback is advised."""
 
     pattern: str
     cause: str
-    fix: str
+    fix: str = ""
     permanent: bool = False
 
 
-BUILD_AGAIN: Final = "pulumi up --replace '**Command::release*'"
-ROLL_BACK: Final = "ops rollback"
 _KUBECTL: Final = f"kubectl -n {NAMESPACE}"
-LOGS: Final = "ops logs {service}"
 
-_PULL: Final = (
-    Explanation("no space left", "the node's disk is full", "ops nodes replace {node}"),
-    Explanation(
-        r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
-        "the registry refuses the nodes' credentials: their token is wrong, or has expired",
-        "pulumi config set --secret --path 'docker:registryAuth[0].password' && pulumi up",
-        permanent=True,
-    ),
-    Explanation(
-        r"refused|timeout|no route|unreachable|EOF|reset|deadline exceeded|\b(429|50[0234])\b|"
-        r"no such host|server misbehaving|x509:|tls: ",
-        "the node does not reach the registry",
-        "start the registry; Kubernetes tries again by itself",
-    ),
-    Explanation(
-        "not found|NotFound|manifest unknown|does not exist|name unknown",
-        "the image is not in the registry",
-        BUILD_AGAIN,
-        permanent=True,
-    ),
-)
-_START: Final = (
-    Explanation(
-        r"(?i)(secret|configmap) \"[^\"]+\" not found|couldn't find key|non-existent",
-        "a Secret or ConfigMap of the pod is missing in the cluster",
-        "ops repair",
-        permanent=True,
-    ),
-    Explanation(
-        r"root|executable file not found|no such file|permission denied|exec format error",
-        "the image cannot be started: its user must be a number, its command must exist",
-        ROLL_BACK,
-        permanent=True,
-    ),
-)
-_SCHEDULE: Final = (
+
+def rebuild_images_command() -> str:
+    return commands.pulumi("up --replace '**Command::release*'")
+
+
+def _pull_rules(node: str) -> Sequence[Explanation]:
+    set_token = commands.pulumi("config set --secret --path 'docker:registryAuth[0].password'")
+    return (
+        Explanation(
+            "no space left", "the node's disk is full", commands.ops(f"nodes replace {node}")
+        ),
+        Explanation(
+            r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
+            "the registry refuses the nodes' credentials: their token is wrong, or has expired",
+            f"{set_token} && {commands.pulumi('up')}",
+            permanent=True,
+        ),
+        Explanation(
+            r"refused|timeout|no route|unreachable|EOF|reset|deadline exceeded|\b(429|50[0234])\b|"
+            r"no such host|server misbehaving|x509:|tls: ",
+            "the node does not reach the registry",
+            "start the registry; Kubernetes tries again by itself",
+        ),
+        Explanation(
+            "not found|NotFound|manifest unknown|does not exist|name unknown",
+            "the image is not in the registry",
+            rebuild_images_command(),
+            permanent=True,
+        ),
+    )
+
+
+def _start_rules() -> Sequence[Explanation]:
+    return (
+        Explanation(
+            r"(?i)(secret|configmap) \"[^\"]+\" not found|couldn't find key|non-existent",
+            "a Secret or ConfigMap of the pod is missing in the cluster",
+            commands.ops("repair"),
+            permanent=True,
+        ),
+        Explanation(
+            r"root|executable file not found|no such file|permission denied|exec format error",
+            "the image cannot be started: its user must be a number, its command must exist",
+            permanent=True,
+        ),
+    )
+
+
+_SCHEDULING_RULES: Final = (
     Explanation(
         "Insufficient (memory|cpu|ephemeral-storage)",
         "the nodes that are Ready have no room for it",
@@ -152,14 +164,19 @@ _SCHEDULE: Final = (
     ),
     Explanation("", "no node takes it: one may be missing or cordoned", "kubectl get nodes"),
 )
-_CREATE: Final = (
-    Explanation(
-        "honeydue-images-",
-        "the cluster runs only the images of honeydue:services, by digest",
-        "release with ops deploy",
-    ),
-    Explanation("violates PodSecurity", "its patch asks for more than a pod may", ROLL_BACK, True),
-)
+
+
+def _create_rules() -> Sequence[Explanation]:
+    return (
+        Explanation(
+            "honeydue-images-",
+            "the cluster runs only the images of honeydue:services, by digest",
+            f"release with {commands.ops('deploy')}",
+        ),
+        Explanation(
+            "violates PodSecurity", "its patch asks for more than a pod may", permanent=True
+        ),
+    )
 
 
 def diagnose(objects: Objects, now: datetime | None = None) -> list[Finding]:
@@ -213,7 +230,7 @@ class _Pod:
     def diagnose(self) -> Finding | None:
         placed = condition(self.pod, "PodScheduled")
         if placed and placed.status == "False":
-            return self._by(_SCHEDULE, "Pending", placed.message or "", "")
+            return self._by(_SCHEDULING_RULES, "Pending", placed.message or "", "")
         status = next((one for one in container_statuses(self.pod) if not one.ready), None)
         if not status:
             return self._restarting()
@@ -229,7 +246,7 @@ class _Pod:
         pod = self.pod.to_dict()
         if not is_ours(self.pod) or not health.keeps_restarting(pod, self.now):
             return None
-        return self._finding("keeps restarting", "", health.describe_restarts(pod), ROLL_BACK)
+        return self._finding("keeps restarting", "", health.describe_restarts(pod))
 
     def _not_running(self, status: ContainerStatus, state: ContainerState) -> Finding | None:
         waiting = state.waiting or ContainerStateWaiting()
@@ -241,12 +258,13 @@ class _Pod:
     def _waiting(self, reason: str, message: str) -> Finding | None:
         if "Image" in reason:
             message = self._event("Failed", "ailed to pull") or message
-            return self._by(_PULL, reason, message, "its image cannot be pulled")
+            rules = _pull_rules(node_of(self.pod))
+            return self._by(rules, reason, message, "its image cannot be pulled")
         if "Error" in reason:
-            return self._by(_START, reason, message, "its container cannot be started")
+            return self._by(_start_rules(), reason, message, "its container cannot be started")
         for failure in ("FailedMount", "FailedCreatePodSandBox"):
             if said := self._event(failure):
-                return self._by(_START, failure, said, "its node cannot start it")
+                return self._by(_start_rules(), failure, said, "its node cannot start it")
         return None  # it is being created
 
     def _running(self, status: ContainerStatus, began: datetime | None) -> Finding | None:
@@ -258,11 +276,12 @@ class _Pod:
                 return None
             cause = "it takes more than a minute"
             message = self._event("Unhealthy", "Startup probe")
-            return self._finding("starting", message, cause, LOGS, critical=False)
+            fix = commands.ops(f"logs {label(self.pod) or name_of(self.pod)}")
+            return self._finding("starting", message, cause, fix, critical=False)
         if age < _SETTLING:
             return None
         message = self._event("Unhealthy", "Readiness probe")
-        return self._finding("not ready", message, "it runs, but fails its health check", ROLL_BACK)
+        return self._finding("not ready", message, "it runs, but fails its health check")
 
     def _crashed(self, status: ContainerStatus) -> Finding:
         ended = state_of(status).terminated or (status.lastState or ContainerState()).terminated
@@ -274,13 +293,13 @@ class _Pod:
         message = f"exit code {code} after {lived}, restarts: {count}"
         if "startup probe" in self._event("Killing"):
             cause = "it did not start in time, and its last lines say what it waited for"
-            return self._finding("startup probe failed", message, cause, ROLL_BACK)
+            return self._finding("startup probe failed", message, cause)
         symptom = "CrashLoopBackOff"
         cause = "it crashes, and its last lines say why"
         if ended and ended.reason == "OOMKilled":
             symptom = "OOMKilled"
             cause = "it needs more than the memory of its row in honeydue:services"
-        return self._finding(symptom, message, cause, ROLL_BACK, permanent=count >= _CRASHES - 1)
+        return self._finding(symptom, message, cause, permanent=count >= _CRASHES - 1)
 
     def _by(
         self, rules: Sequence[Explanation], symptom: str, message: str, otherwise: str
@@ -295,19 +314,20 @@ class _Pod:
         symptom: str,
         message: str,
         cause: str,
-        fix: str,
+        fix: str = "",
         *,
         critical: bool = True,
         permanent: bool = False,
     ) -> Finding:
+        """Create a finding for this pod. Without a `fix`, a rollback is advised."""
         name = name_of(self.pod)
         service = label(self.pod) or name
-        fix = fix.format(node=node_of(self.pod), service=service)
         if not is_ours(self.pod):  # K3s's own: no release of ours changes them
             fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
-        return Finding(
+        finding = Finding(
             service, symptom, short(message), cause, fix, critical, permanent, pods=(name,)
         )
+        return _default_to_rollback(finding)
 
     def _event(self, reason: str, containing: str = "") -> str:
         """The newest message; "" when there is none."""
@@ -319,17 +339,25 @@ class _Pod:
         return ""
 
 
+def _default_to_rollback(finding: Finding) -> Finding:
+    """Advise a rollback if the finding has no more specific fix."""
+    if finding.fix:
+        return finding
+    return replace(finding, fix=commands.ops("rollback"), blames_release=True)
+
+
 def _replicaset(replicaset: ReplicaSet) -> Finding | None:
     failure = condition(replicaset, "ReplicaFailure")
     if not failure or failure.status != "True" or filled(replicaset.spec).replicas == 0:
         return None
     message = failure.message or ""
-    otherwise = Explanation("", "Kubernetes refuses its pods", ROLL_BACK)
-    rule = next(rule for rule in (*_CREATE, otherwise) if re.search(rule.pattern, message))
+    otherwise = Explanation("", "Kubernetes refuses its pods")
+    rule = next(rule for rule in (*_create_rules(), otherwise) if re.search(rule.pattern, message))
     service = label(replicaset) or name_of(replicaset)
-    return Finding(
+    finding = Finding(
         service, "FailedCreate", short(message), rule.cause, rule.fix, permanent=rule.permanent
     )
+    return _default_to_rollback(finding)
 
 
 def is_in_canary(deployment: Deployment) -> bool:
@@ -346,7 +374,7 @@ def _deployment(deployment: Deployment) -> Finding | None:
     name = name_of(deployment)
     if is_in_canary(deployment):
         cause = "one new pod serves unverified. If no deploy is running, it was interrupted"
-        return Finding(name, "paused for a canary", "", cause, ROLL_BACK)
+        return _default_to_rollback(Finding(name, "paused for a canary", "", cause, ""))
     cause = "its rollout stands still, and no new release starts"
     return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")
 

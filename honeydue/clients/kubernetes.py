@@ -24,6 +24,7 @@ from lightkube.core.resource import NamespacedResource, Resource, api_info
 from lightkube.resources.core_v1 import Pod
 from lightkube.types import PatchType
 
+from honeydue import commands
 from honeydue.clients.managers import Failover, cause_of, message_in, tls_context
 from honeydue.clients.waiting import waiting_for
 from honeydue.errors import OpsError, RefusedError, UnreachableError
@@ -188,12 +189,12 @@ class Kubernetes:
                 if not response.is_success:
                     response.read()
                     failure = UnreachableError if response.status_code >= 429 else OpsError
-                    raise failure(_message(_answer(response)), "ops status")
+                    raise failure(_message(_answer(response)), commands.ops("status"))
                 yield from _split_lines(response.iter_bytes())
         except httpx2.TransportError as error:
             if name == self.current_manager:
                 self._failover.prefer_another()
-            raise UnreachableError(f"{name}: {cause_of(error)}", "ops status") from None
+            raise UnreachableError(f"{name}: {cause_of(error)}", commands.ops("status")) from None
 
     def text(self, where: str) -> str:
         """Return a page, or "" instead of an error."""
@@ -208,7 +209,7 @@ class Kubernetes:
         if answer.ok or answer.status in also_ok:
             return answer
         if not answer.status:
-            raise UnreachableError(answer.text, "ops status")
+            raise UnreachableError(answer.text, commands.ops("status"))
         raise _refusal(method, where, answer)
 
     def try_request(
@@ -262,7 +263,7 @@ def _explaining_refusals() -> Iterator[None]:
 
 def _refusal(method: str, where: str, answer: Response) -> RefusedError:
     what = f"the cluster refuses {method} {where}: {_message(answer)}"
-    return RefusedError(what, "ops status", str(answer.status))
+    return RefusedError(what, commands.ops("status"), str(answer.status))
 
 
 def _message(answer: Response) -> str:

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 import httpx2
 
+from honeydue import commands
 from honeydue.clients.waiting import waiting_for
 from honeydue.errors import UnreachableError
 
@@ -38,7 +39,9 @@ class Failover(httpx2.BaseTransport):
                 self.current_manager = name
                 return response
             problems.append(f"{name}: {response.status_code} {message_in(response.text)}".rstrip())
-        raise UnreachableError(f"no API server answers ({'; '.join(problems)})", "ops status")
+        raise UnreachableError(
+            f"no API server answers ({'; '.join(problems)})", commands.ops("status")
+        )
 
     def prefer_another(self) -> None:
         """Ask another manager first from now on."""

@@ -7,6 +7,7 @@ from importlib import metadata
 import pulumi
 from semver import VersionInfo
 
+from honeydue import commands
 from honeydue.config import versions
 
 
@@ -20,5 +21,5 @@ def warn_of_a_newer_cli() -> None:
             return
         pulumi.log.warn(
             f"Your Pulumi CLI is newer than {newest}, so an error may end in a traceback until "
-            "you run: make update setup"
+            f"you run: {commands.make('update setup')}"
         )

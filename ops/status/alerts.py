@@ -8,6 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Final
 
+from honeydue import commands
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.clients.durations import ago
@@ -31,7 +32,9 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
             yield from _heartbeat(snapshot, snapshot.cluster) if path == ALERTS else ()
         elif is_configured(written, path):
             yield Fact(name, "configured, but not deployed")
-            yield Finding(name, "not deployed", "", consequence, "pulumi up", critical=False)
+            yield Finding(
+                name, "not deployed", "", consequence, commands.pulumi("up"), critical=False
+            )
         else:
             yield Fact(name, "not configured" if value(written, path) is None else "off")
 
@@ -49,7 +52,8 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
     yield Fact("alerts", "on, but not delivered" if undelivered else f"on, last active {ago(last)}")
     for severity in sorted(undelivered.keys() & {"urgent", "warning"}):
         cause = f"Healthchecks did not accept the last {severity} ping"
-        fix = f"pulumi config set --secret --path {ALERTS}.{severity}Url && pulumi up"
+        configure = commands.pulumi(f"config set --secret --path {ALERTS}.{severity}Url")
+        fix = f"{configure} && {commands.pulumi('up')}"
         yield Finding("alerts", "not delivered", undelivered[severity], cause, fix, critical=False)
 
 

@@ -10,20 +10,12 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Final, NamedTuple
 
-from honeydue import health
+from honeydue import commands, health
 from honeydue.alerts.expiries import expiries
 from honeydue.clients import traffic
 from honeydue.clients.cloudflare import node_of_record, public_name
 from honeydue.clients.cluster import Cluster
-from honeydue.clients.diagnosis import (
-    BUILD_AGAIN,
-    LOGS,
-    ROLL_BACK,
-    Fact,
-    Finding,
-    diagnose,
-    is_one_off,
-)
+from honeydue.clients.diagnosis import Fact, Finding, diagnose, is_one_off, rebuild_images_command
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
@@ -36,12 +28,12 @@ from honeydue.release.history import History
 from honeydue.release.rollback import recovery
 from ops.cluster import old_cluster
 from ops.status import alerts, schedules, usage
-from ops.status.snapshot import Snapshot
+from ops.status.snapshot import Snapshot, Source
 from ops.vendors import backups, firewall, images
 from ops.vendors.state import pending_types
 
-REBUILD: Final = "ops rebuild"
-REPAIR: Final = "ops repair"
+DNS: Final = "DNS"
+"""The subject of findings about DNS records."""
 _MOST_DRIFTS: Final = 5
 
 
@@ -66,35 +58,36 @@ def unreachable(whom: str, error: OpsError, *, critical: bool = True) -> Finding
 
 
 def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
-    for whom, error in snapshot.silent.items():
-        if whom != "the cluster":
-            yield unreachable(whom, error, critical=whom != "Hetzner")
+    for source, error in snapshot.errors.items():
+        if source is not Source.CLUSTER:
+            yield unreachable(source.value, error, critical=source is not Source.HETZNER)
 
 
 def _servers(snapshot: Snapshot) -> Iterator[Line]:
     losses = snapshot.losses
-    silence = snapshot.silent.get("the cluster")
+    cluster_error = snapshot.errors.get(Source.CLUSTER)
+    rebuild = commands.ops("rebuild")
     if losses and losses.discarded:
-        yield Finding("the cluster", "down", "", str(losses), REBUILD)
+        yield Finding("the cluster", "down", "", str(losses), rebuild)
     elif losses and losses.keys_missing and losses.servers:
         cause = f"{losses}. It is in {snapshot.stack.backend.url()}"
         fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"
         yield Finding("Pulumi's state", "empty", "", cause, fix)
     elif losses and (gone := [*losses.lost, *losses.off]):
-        yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), REBUILD)
-    elif silence:
-        yield _unreachable_cluster(snapshot, silence)
+        yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), rebuild)
+    elif cluster_error:
+        yield _unreachable_cluster(snapshot, cluster_error)
 
 
 def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
     if not snapshot.stack.outputs():
         cause = "no `pulumi up` has completed it. A stack that is not set up needs `ops init` first"
-        return Finding("the cluster", "missing", "", cause, REBUILD)
+        return Finding("the cluster", "missing", "", cause, commands.ops("rebuild"))
     cause = "its servers are running" if snapshot.losses else ""
     fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
     if address := firewall.blocked_address(snapshot.stack):
         cause = f"the firewall does not allow this machine ({address})"
-        fix = firewall.ALLOW_IP
+        fix = commands.ops("allow-ip")
     return Finding("the cluster", "no answer", error.what, cause, fix, unknown=True)
 
 
@@ -123,12 +116,16 @@ def _unfinished_release(history: History) -> Finding:
     title = f"the release of {last.commit or 'new settings'}"
     if last.rollback_to:
         title = f"the rollback to revision {last.rollback_to}"
-    return Finding(title, "unfinished", "", cause, recovery(history), critical=False)
+    fix = recovery(history)
+    return Finding(title, "unfinished", "", cause, fix, critical=False, unfinished_run=True)
 
 
 def _unfinished_run(snapshot: Snapshot) -> Finding | None:
     cause = "it has done only a part of its work"
-    unfinished = Finding("a run of Pulumi", "unfinished", "", cause, "ops repair", critical=False)
+    fix = commands.ops("repair")
+    unfinished = Finding(
+        "a run of Pulumi", "unfinished", "", cause, fix, critical=False, unfinished_run=True
+    )
     if pending_types(snapshot.state):
         return unfinished
     for run in snapshot.updates:
@@ -136,7 +133,8 @@ def _unfinished_run(snapshot: Snapshot) -> Finding | None:
             return unfinished if run.result == "failed" else None
         if run.kind == "refresh" and {*(run.resource_changes or ())} - {"same"}:
             cause = "it has read changes into the state, which no longer says what was declared"
-            return Finding("`pulumi refresh`", "not applied", "", cause, "pulumi up", unknown=True)
+            fix = commands.pulumi("up")
+            return Finding("`pulumi refresh`", "not applied", "", cause, fix, unknown=True)
     return None
 
 
@@ -175,7 +173,7 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
             yield Finding(answer.url, "no answer", answer.error, cause, "open it on your phone")
         elif answer.error:
             by_pod = answer.by_application and answer.status != 404
-            fix = _for_a_broken(answer.service_name, snapshot) if by_pod else REPAIR
+            fix = _for_a_broken(answer.service_name, snapshot) if by_pod else commands.ops("repair")
             yield Finding(answer.url, "fails", "", answer.error, fix)
 
 
@@ -184,8 +182,8 @@ def _for_a_broken(service: str, snapshot: Snapshot) -> str:
     if _needs_recovery(history):
         return recovery(history)
     if service in snapshot.services and _is_the_release_new(history):
-        return ROLL_BACK
-    return LOGS.format(service=service)
+        return commands.ops("rollback")
+    return commands.ops(f"logs {service}")
 
 
 def _is_the_release_new(history: History) -> bool:
@@ -204,9 +202,8 @@ def _maintenance(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         yield Finding("ConfigMap node-maintenance", "invalid", "", error.what, error.fix, False)
     if plan and not at_work(snapshot):
         cause = f"it began {ago(plan.began)}, and has not ended"
-        yield Finding(
-            f"`nodes {plan.command}`", "unfinished", "", cause, f"ops nodes {plan.command}"
-        )
+        fix = commands.ops(f"nodes {plan.command}")
+        yield Finding(f"`nodes {plan.command}`", "unfinished", "", cause, fix)
 
 
 def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
@@ -220,7 +217,7 @@ def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
             yield Finding(node.name, "not healthy", node.problem, cause, "")
         elif node.problem and losses and node.name not in (*losses.lost, *losses.off):
             cause = "its server runs, but K3s does not work there"
-            fix = f"ops nodes replace {node.name}"
+            fix = commands.ops(f"nodes replace {node.name}")
             yield Finding(node.name, "not healthy", node.problem, cause, fix)
         elif node.cordoned:
             fix = f"kubectl uncordon {node.name}"
@@ -257,7 +254,7 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
             log=last_log_lines(cluster, finding.pods[0], mask)
             if finding.critical and finding.pods
             else (),
-            fix=_for_a_broken(finding.about, snapshot) if finding.fix == ROLL_BACK else finding.fix,
+            fix=_for_a_broken(finding.about, snapshot) if finding.blames_release else finding.fix,
             critical=finding.critical and not at_work(snapshot),
         )
 
@@ -316,20 +313,22 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 def _fix_for_drift(snapshot: Snapshot) -> str:
     if snapshot.running_command:
         return "wait; if it was killed, run it again with --break-lock"
-    return recovery(snapshot.history) if _needs_recovery(snapshot.history) else REPAIR
+    return (
+        recovery(snapshot.history) if _needs_recovery(snapshot.history) else commands.ops("repair")
+    )
 
 
 def _drifted(drift: Drift) -> Finding:
-    symptom = _symptom(drift)
-    is_harmless = symptom in ("scaled by hand", "out of sync") and drift.kind == "Deployment"
-    critical = not (is_harmless and drift.live["spec"]["replicas"])
+    is_deployment = drift.kind == "Deployment" and bool(drift.live and drift.manifest)
+    is_edited = drift.is_manual and [*drift.fields] != ["spec.replicas"]
+    is_harmless = is_deployment and not is_edited and drift.live["spec"]["replicas"]
     cause = str(drift)
-    if symptom == "changed by hand" and drift.kind == "Deployment":
+    if is_deployment and is_edited:
         cause += ". If you have undone a bad release, run `rollback` instead"
     elif drift.is_manual:
         cause += ". The fix below reverts this change"
         cause += drift.adoption and f"; to keep it instead, deploy after `{drift.adoption}`"
-    return Finding(drift.name, symptom, "", cause, "", critical)
+    return Finding(drift.name, _symptom(drift), "", cause, "", critical=not is_harmless)
 
 
 def _symptom(drift: Drift) -> str:
@@ -356,7 +355,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         return
     if wrong := planned.items() - names.items():
         cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
-        yield Finding("DNS", "changed", "", cause, REPAIR)
+        yield Finding(DNS, "changed", "", cause, commands.ops("repair"))
 
 
 def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
@@ -378,7 +377,7 @@ def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     for image in gone:
         name = image.rpartition("/")[2].partition("@")[0]
         cause = "the registry has lost this image, so no new node can run it"
-        yield Finding(name, "image is gone", "", cause, BUILD_AGAIN, critical=False)
+        yield Finding(name, "image is gone", "", cause, rebuild_images_command(), critical=False)
 
 
 def _upkeep(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
@@ -390,7 +389,7 @@ def _upkeep(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         for name, text in snapshot.stack.outputs().items()
         if name.startswith("kubeconfig-")
     }
-    dates = [*expiries(snapshot.history.config, kubeconfigs)]
+    dates = [*expiries(snapshot.history.config, kubeconfigs, commands.Shell.current())]
     dates += health.k3s_expiry(nodes, SUPPORTED_UNTIL)
     return map(
         Finding.of, [*health.node_warnings(nodes, events, now), *health.expiring(dates, now)]
@@ -404,7 +403,7 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         old = status.desiredNumberScheduled - (status.updatedNumberScheduled or 0) if status else 0
         if name_of(daemon_set) == "traefik" and old > 0:
             cause = f"{old} nodes get the new ones while Cloudflare sends users to the others"
-            fix = "ops nodes upgrade"
+            fix = commands.ops("nodes upgrade")
             yield Finding("Traefik", "old settings", "", cause, fix, critical=False)
 
 
@@ -421,7 +420,7 @@ STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
 CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]]] = {
     "the maintenance": _maintenance,
     "nodes": _nodes,
-    "DNS": _records,
+    DNS: _records,
     "objects": _drift,
     "the pods of ops run": _one_off_pods,
     "pods": _pods,

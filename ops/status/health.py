@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Literal
@@ -17,6 +18,8 @@ from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import annotation, filled, is_ours, name_of
 from honeydue.clients.waiting import waiting_for
+from honeydue.config import stacks
+from honeydue.config.changes import value
 from honeydue.errors import OpsError
 from ops.pulumi.stack import Stack
 from ops.status import checks, schedules
@@ -31,6 +34,7 @@ _BESIDE_THE_TABLE: Final = ("redis", "traefik")
 class Status:
     """The result of all checks. Critical findings come first."""
 
+    product: str
     stack: str
     findings: Sequence[Finding]
     facts: Sequence[Fact]
@@ -55,7 +59,16 @@ def read(stack: Stack) -> Status:
     findings = _one_fix(findings, snapshot)
     facts = [line for line in lines if isinstance(line, Fact)]
     traffic = [line for line in lines if isinstance(line, Traffic)]
-    return Status(stack.name, findings, [*facts, *_overview(snapshot)], snapshot.answers, traffic)
+    facts += _overview(snapshot)
+    return Status(_product(stack), stack.name, findings, facts, snapshot.answers, traffic)
+
+
+def _product(stack: Stack) -> str:
+    """Return the cluster name from the stack file, which is readable without Pulumi's backend."""
+    with suppress(OpsError):  # The settings check reports an unreadable file.
+        if name := value(stack.settings.written(), "honeydue:cluster.name"):
+            return str(name)
+    return stacks.cluster(stack.name)
 
 
 def _run_checks(snapshot: Snapshot) -> list[Line]:
@@ -87,10 +100,9 @@ def _one_fix(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
     explained = not snapshot.cluster or any(node.problem for node in snapshot.nodes)
     result = []
     for finding in findings:
-        is_a_run = finding.symptom == "unfinished" and not finding.critical
         result.append(
             replace(finding, fix="")
-            if explained and (finding.about in effects or is_a_run)
+            if explained and (finding.about in effects or finding.unfinished_run)
             else finding
         )
         explained |= finding.critical and finding.about in causes
@@ -102,7 +114,7 @@ def _effects_and_causes(snapshot: Snapshot) -> tuple[set[str], set[str]]:
     rows = (name for name, row in snapshot.services.items() if not row.schedule)
     services = {*_services(snapshot), *rows}
     effects = services | {answer.url for answer in snapshot.answers}
-    causes = services | {"DNS"} | {node.name for node in snapshot.nodes}
+    causes = services | {checks.DNS} | {node.name for node in snapshot.nodes}
     return effects, causes | {drift.name for drift in snapshot.drifts}
 
 
@@ -161,7 +173,7 @@ def _has_old_pods(service: Deployment | DaemonSet) -> bool:
 
 def screen(status: Status) -> str:
     color = {"well": "green", "not well": "red", "unknown": "yellow"}[status.verdict]
-    parts = [f"honeyDue {status.stack}: {paint(status.verdict, color)}"]
+    parts = [f"{status.product} {status.stack}: {paint(status.verdict, color)}"]
     parts += map(explain, status.findings)
     parts.append("\n".join(aligned(status.facts)))
     if status.traffic:

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from enum import Enum
 from functools import cached_property
 from typing import Any
 
@@ -29,12 +30,21 @@ from ops.pulumi.backend import Update
 from ops.pulumi.stack import Stack
 
 
+class Source(Enum):
+    """A data source that can fail. The value is its name in the output."""
+
+    STATE = "Pulumi's state"
+    CLUSTER = "the cluster"
+    HETZNER = "Hetzner"
+    DRIFT = "drift detection"
+
+
 @dataclass
 class Snapshot:
-    """A field stays empty if its source failed; `silent` has the error."""
+    """The data that the checks read. If a source fails, its fields stay empty: see `errors`."""
 
     stack: Stack
-    silent: dict[str, OpsError] = field(default_factory=dict)
+    errors: dict[Source, OpsError] = field(default_factory=dict)
     state: Mapping[str, Any] | None = None
     updates: Sequence[Update] = ()
     """Pulumi's last runs, newest first."""
@@ -67,27 +77,27 @@ class Snapshot:
         return self.stack.services_of(self.history)
 
     @contextmanager
-    def asking(self, whom: str) -> Iterator[None]:
+    def reading(self, source: Source) -> Iterator[None]:
         try:
             yield
         except OpsError as error:
-            self.silent[whom] = error
+            self.errors[source] = error
 
 
 def take_snapshot(stack: Stack) -> Snapshot:
     """Asks Pulumi, the cluster, Hetzner and the public URLs at once."""
     snapshot = Snapshot(stack)
     with ThreadPoolExecutor() as pool:
-        with snapshot.asking("Pulumi's state"):
+        with snapshot.reading(Source.STATE):
             history = pool.submit(stack.backend.history, 10)
             snapshot.state = stack.backend.state()
             snapshot.updates = history.result()
         answers = pool.submit(smoke_test.check_urls, snapshot.services)
         if snapshot.state:
             losses = pool.submit(Losses.of, stack)
-            with snapshot.asking("the cluster"):
+            with snapshot.reading(Source.CLUSTER):
                 _read_cluster(snapshot, stack.connect())
-            with snapshot.asking("Hetzner"):
+            with snapshot.reading(Source.HETZNER):
                 snapshot.losses = losses.result()
         snapshot.answers = answers.result()
     return snapshot
@@ -106,7 +116,7 @@ def _read_cluster(snapshot: Snapshot, cluster: Cluster) -> None:
     except ForgedPlanError as error:
         snapshot.forged = error
     snapshot.cluster = cluster
-    with snapshot.asking("the comparison with the cluster"):
+    with snapshot.reading(Source.DRIFT):
         expected = old_cluster.current.expected(snapshot.stack, cluster)
         snapshot.drifts = drift.compare(
             cluster, snapshot.stack.backend.state()["resources"], expected

@@ -14,7 +14,7 @@ from typing import Any, Final
 
 from lightkube.resources.core_v1 import Pod, Service
 
-from honeydue import health
+from honeydue import commands, health
 from honeydue.application.redis_manifests import REDIS
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.clients.diagnosis import Finding
@@ -46,7 +46,7 @@ def check(cluster: Cluster, nodes: Iterable[Node]) -> Iterator[Finding]:
         yield from _node(node, json.loads(summary or "{}"))
     if size := _SIZE.search(cluster.text("/metrics")):
         cause = f"at {ETCD / 1e9:.1f} GB the cluster refuses every change"
-        fix = "ops nodes restart"
+        fix = commands.ops("nodes restart")
         yield from _warning("etcd", float(size[1]), ETCD, cause, fix, early=0.5)
 
 
@@ -55,7 +55,7 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
     if size := node.get("fs", {}).get("capacityBytes"):
         free = node["fs"]["availableBytes"]
         cause = "when it is full, Kubernetes deletes images and evicts pods there"
-        fix = f"ops nodes replace {name}"
+        fix = commands.ops(f"nodes replace {name}")
         yield from _warning(f"{name}'s disk", size - free, DISK * size, cause, fix)
     used, free = _memory(node)
     cause = "when it is full, Kubernetes evicts pods there"
@@ -73,7 +73,9 @@ def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
             yield from map(Finding.of, health.redis_problems(info, info))
         else:
             cause = "it did not respond to INFO"
-            yield Finding("Redis", "not checked", "", cause, "ops logs redis", unknown=True)
+            yield Finding(
+                "Redis", "not checked", "", cause, commands.ops("logs redis"), unknown=True
+            )
 
 
 def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:

@@ -29,7 +29,7 @@ CAPABILITIES: Final = (
 )
 REFUSED: Final = ("unshare", "setns", "mount", "umount2", "pivot_root")
 AUTHORITIES: Final = "/authorities.pem"
-WELL: Final = "honeyDue rehearsal: well"
+WELL: Final = "honeydue rehearsal: well"
 BACK_UP: Final = (
     'eval "$(.venv/bin/python -m rehearsal env)"; '
     'psql -h "$PWD/.rehearsal/database" -U honeydue -c "CREATE TABLE notes ()"; '
