@@ -21,12 +21,12 @@ from honeydue import commands
 
 KUBECTL: Final = "kubectl -n honeydue"
 SIGNIFICANCE: Final = 0.0005
-"""A difference counts if chance would produce it less often than this.
+"""The p-value below which a difference in error rates is significant.
 
 A canary is tested every second, and 0.001 rejected about 1 % of good releases in the simulation.
 """
 ENOUGH_REQUESTS: Final = 20
-"""With fewer requests, the absence of errors proves nothing."""
+"""The minimum number of requests for which an absence of errors is meaningful."""
 QUIET_SECONDS: Final = 10
 """How long a canary waits before it concludes that there is too little traffic."""
 OVERTIME_SECONDS: Final = 30
@@ -68,13 +68,16 @@ def read_access_log(log: str) -> Iterator[Request]:
 
 
 def _is_caused_by_the_client(entry: Mapping[str, Any]) -> bool:
-    """Traefik itself answers 502 when an upload breaks off, and 500 when a chunked one does or the
-    request is malformed. Anybody can send such requests, so they say nothing about a release."""
+    """Return True if the client, not the application, caused this 5xx response.
+
+    Traefik itself responds with 502 to an aborted upload, and with 500 to an aborted chunked upload
+    or a malformed request. Anyone can send these, so they must not count against a release.
+    """
     received = entry.get("RequestContentSize", 0)
     announced = entry.get("request_Content-Length")
     is_upload = bool(received) or entry.get("RequestMethod") in ("POST", "PUT", "PATCH")
     if entry["DownstreamStatus"] == 500:
-        # Traefik's own answer has no type. A Traefik with older settings does not log that.
+        # Traefik's own response has no Content-Type. Older settings do not log that header.
         content_type = entry.get("origin_Content-Type")
         is_untyped = is_upload if content_type is None else not content_type
         return is_untyped and entry.get("OriginContentSize") == len("Internal Server Error")
@@ -83,7 +86,7 @@ def _is_caused_by_the_client(entry: Mapping[str, Any]) -> bool:
 
 
 def served_by(pods: Iterable[Json], requests: Iterable[Request]) -> list[Request]:
-    """Return the requests that these pods served, but not an earlier pod with the same IP."""
+    """Return the requests that these pods served, excluding earlier pods with the same IP."""
     created = {
         pod["status"].get("podIP"): datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
         for pod in pods
@@ -92,7 +95,7 @@ def served_by(pods: Iterable[Json], requests: Iterable[Request]) -> list[Request
 
 
 def failing_paths(requests: Iterable[Request]) -> list[tuple[str, int]]:
-    """Return each path that had errors, with their number. The most frequent comes first."""
+    """Return each path that had errors with its error count, most errors first."""
     return Counter(request.path for request in requests if request.failed).most_common()
 
 
@@ -169,7 +172,7 @@ def judge_canary(
 
 
 def baseline(requests: Collection[Request], now: datetime) -> Counts:
-    """Summarize the minutes before a deploy. If an outage has just begun, only that counts."""
+    """Count the errors before a deploy. If an outage has just begun, use only the last minute."""
     last_minute = Counts.of([one for one in requests if now - one.at < timedelta(minutes=1)])
     whole = Counts.of(requests)
     return last_minute if is_worse(last_minute, whole) else whole
@@ -191,7 +194,7 @@ def errors_have_risen(requests: Collection[Request], before: Counts) -> bool:
 
 
 def describe_traffic(counts: Counts) -> str:
-    """Return what these requests have shown: `0 errors in 214 requests`."""
+    """Summarize the counts for display, such as `0 errors in 214 requests`."""
     if counts.requests >= ENOUGH_REQUESTS:
         return str(counts)
     return "too little traffic to judge" + (f" ({counts})" if counts.errors else "")
@@ -223,15 +226,18 @@ def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
 
 
 def keeps_restarting(pod: Json, now: datetime) -> bool:
-    """Return True after three exits, until a run has clearly outlasted the previous one."""
+    """Return True if the pod has exited at least three times and is not yet stable.
+
+    It counts as stable once its current run has lasted clearly longer than the previous one.
+    """
     for status in _containers(pod):
         last = _last_exit(status)
         if last.get("startedAt") and last.get("finishedAt") and exit_count(pod) >= 3:
             started, finished = map(datetime.fromisoformat, (last["startedAt"], last["finishedAt"]))
             running = status["state"].get("running", {}).get("startedAt")
             since = datetime.fromisoformat(running) if running else finished
-            patience = timedelta(minutes=3 if running else 10) + (finished - started)
-            if now - since < patience and finished - started < timedelta(hours=1):
+            stable_after = timedelta(minutes=3 if running else 10) + (finished - started)
+            if now - since < stable_after and finished - started < timedelta(hours=1):
                 return True
     return False
 
@@ -253,7 +259,10 @@ def _last_exit(status: Json) -> Json:
 
 
 class Problem(NamedTuple):
-    """`urgent`: users are affected now. No text holds a secret or a line of a log."""
+    """A violated health rule. Its text never contains a secret or a log line.
+
+    `urgent` means that users are affected now.
+    """
 
     about: str
     symptom: str
@@ -286,18 +295,18 @@ def last_edited(item: Json) -> datetime:
 
 OPEN: Final = "it responds without the password that its service requires"
 BEHIND_ACCESS: Final = (
-    "Cloudflare Access asks for a login: this address is not in honeydue:operator.apiCidrs"
+    "Cloudflare Access requires a login: this address is not in honeydue:operator.apiCidrs"
 )
 _STATUSES: Final[Mapping[int, str]] = {
-    404: "no Ingress has this name, or the path has changed",
-    502: "Traefik gets no answer from the pod",
-    503: "no pod is ready, or the pod says that it is not",
-    # Cloudflare's own (developers.cloudflare.com/support/troubleshooting)
-    520: "Cloudflare gets an empty answer from the nodes",
+    404: "no Ingress matches this host, or the path has changed",
+    502: "Traefik received no response from the pod",
+    503: "no pod is ready, or the application reports that it is unavailable",
+    # Cloudflare-specific statuses (developers.cloudflare.com/support/troubleshooting)
+    520: "Cloudflare received an empty response from the nodes",
     521: "the nodes refuse Cloudflare's connection",
-    522: "Cloudflare reaches no node",
+    522: "Cloudflare cannot reach any node",
     523: "Cloudflare has no route to the addresses in DNS",
-    525: "Cloudflare and Traefik do not agree on TLS",
+    525: "the TLS handshake between Cloudflare and Traefik failed",
     526: "Cloudflare does not accept the nodes' certificate",
     530: "Cloudflare has no DNS record for this host",
 }
@@ -312,7 +321,7 @@ def url_failure(first: int, last: int, expected: Collection[int], needs_a_passwo
         return ""
     if 200 <= last < 300:
         return OPEN if needs_a_password else ""
-    return f"{last}: {_STATUSES.get(last, 'the application answers with an error')}"
+    return f"{last}: {_STATUSES.get(last, 'the application responded with an error')}"
 
 
 def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body: str) -> str:
@@ -320,9 +329,9 @@ def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body:
     if host.endswith(".cloudflareaccess.com"):
         return BEHIND_ACCESS
     if "cf-mitigated" in headers:
-        return "Cloudflare takes this program for a bot"
+        return "Cloudflare blocked the request as bot traffic"
     if status in (403, 429) and re.search(r"^error code: 10\d\d|cf-error-details", body):
-        return "a security rule of Cloudflare stops this program"
+        return "a Cloudflare security rule blocked the request"
     return ""
 
 
@@ -330,7 +339,7 @@ def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body:
 
 
 def is_unavailable(deployment: Json, pods: Iterable[Json]) -> bool:
-    """Return True if it should have pods, none is ready, and none is being replaced."""
+    """Return True if the Deployment should have pods, but none is ready or being replaced."""
     if not deployment["spec"].get("replicas") or deployment["status"].get("readyReplicas"):
         return False
     own = [pod for pod in pods if service_of(pod) == deployment["metadata"]["name"]]
@@ -338,7 +347,7 @@ def is_unavailable(deployment: Json, pods: Iterable[Json]) -> bool:
 
 
 def _is_starting_or_stopping(pod: Json) -> bool:
-    """Both are limited, by the startup probe and by the grace period."""
+    """Detect a temporary state, which the startup probe or the grace period puts a limit on."""
     running = [status for status in _containers(pod) if "running" in status["state"]]
     if "deletionTimestamp" in pod["metadata"]:
         return bool(running)
@@ -354,7 +363,10 @@ def read_redis_info(text: str) -> dict[str, str]:
 
 
 def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Iterator[Problem]:
-    """Judge an `INFO`. `earlier`: the previous one, or the same if there is none."""
+    """Yield the problems that Redis's `INFO` output shows.
+
+    `earlier` is the previous output, or `info` again if there is none.
+    """
     limit = int(info["maxmemory"])
     used = (int(info["used_memory"]) - int(info["mem_not_counted_for_evict"])) / (limit or math.inf)
     size = f"{2 * limit // 2**20}Mi"
@@ -411,11 +423,11 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
     due = next(CronSim(spec["schedule"], since))
     if spec.get("suspend") or now < due + LATE:
         return None
-    cause = f"it has missed its run of {due:%d %b, %H:%M} UTC"
+    cause = f"it missed the run scheduled for {due:%d %b, %H:%M} UTC"
     if not active:
         return Problem(name, "job has stopped", cause, f"{KUBECTL} describe cronjob {name}")
     stuck = active[0]["metadata"]["name"]
-    cause += f", because {stuck} has not ended"
+    cause += f", because {stuck} has not finished"
     return Problem(name, "job has stopped", cause, f"{KUBECTL} delete job {stuck}")
 
 
@@ -441,7 +453,7 @@ _NODE_EVENTS: Final = {
 
 
 def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) -> list[Problem]:
-    """Return what K3s and the kubelets have reported since they last started."""
+    """Return the node warnings that K3s and the kubelets have reported since they last started."""
     problems = []
     for node in nodes:
         name = node["metadata"]["name"]
@@ -479,13 +491,14 @@ def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Problem]:
         left = date.fromisoformat(one.day) - now.date()
         if left <= NOTICE:
             symptom = "expiring" if left >= timedelta() else "expired"
-            yield Problem(one.about, symptom, f"its last day is {one.day}", one.fix)
+            yield Problem(one.about, symptom, f"its expiry date is {one.day}", one.fix)
 
 
 def end_of_life(minor: int, known: Mapping[str, str]) -> date:
-    """Return the last day of security fixes for Kubernetes 1.`minor`. `known`: `v1.36` → its day.
+    """Return the last day of security fixes for Kubernetes 1.`minor`.
 
-    Beyond the known versions, one reaches its end every four months.
+    `known` maps versions such as `v1.36` to their end-of-life dates. Other versions are
+    extrapolated at four months each.
     """
     days = {int(version.partition(".")[2]): day for version, day in known.items()}
     nearest = min(days, key=lambda other: abs(other - minor))
@@ -493,7 +506,7 @@ def end_of_life(minor: int, known: Mapping[str, str]) -> date:
 
 
 def k3s_expiry(nodes: Iterable[Json], known: Mapping[str, str]) -> Iterator[Expiry]:
-    """Yield the end of life of the oldest K3s that runs."""
+    """Yield the end-of-life date of the oldest K3s version on these nodes."""
     versions = [node["status"].get("nodeInfo", {}).get("kubeletVersion", "") for node in nodes]
     if minors := [int(minor) for minor in re.findall(r"\bv1\.(\d\d)\.", " ".join(versions))]:
         day = end_of_life(min(minors), known)

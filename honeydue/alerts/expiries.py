@@ -1,4 +1,4 @@
-"""The expiry dates that the program knows. The heartbeat and `ops status` warn about them."""
+"""Expiry dates of certificates and OS support, for the heartbeat and `ops status` to warn about."""
 
 from __future__ import annotations
 
@@ -25,31 +25,31 @@ def expiries(
     up = shell.command("pulumi", "up")
     configure = shell.command("pulumi", "config set --path")
     update = f"curl -o honeydue/cloudflare/origin_pull_ca.pem {ORIGIN_PULL_CA_URL} && {up}"
-    yield Expiry("Cloudflare's origin pull CA", _last_day(ORIGIN_PULL_CA.encode()), update)
+    yield Expiry("Cloudflare's origin pull CA", _expiry_date(ORIGIN_PULL_CA.encode()), update)
     yield Expiry(
         f"security support for {versions.NODE_IMAGE}",
         versions.NODE_IMAGE_SUPPORTED_UNTIL,
         f"git pull && {up} && {shell.command('ops', 'nodes upgrade')}",
     )
-    if authority := value(config, "honeydue:database.ca"):
+    if ca := value(config, "honeydue:database.ca"):
         fix = f"{configure} honeydue:database.ca < NEW-CA.pem && {up}"
-        yield Expiry("the database's CA", _last_day(authority.encode()), fix)
+        yield Expiry("the database's CA", _expiry_date(ca.encode()), fix)
     for person, text in sorted(kubeconfigs.items()):
         kubeconfig = yaml.safe_load(text)
         setting = f"honeydue:kubeconfigs.{person}"
         target = "kubeconfig" if person == "operator" else f"kubeconfig PERSON={person}"
         yield Expiry(
             f"the kubeconfig of {person}",
-            _last_day(b64decode(kubeconfig["users"][0]["user"]["client-certificate-data"])),
+            _expiry_date(b64decode(kubeconfig["users"][0]["user"]["client-certificate-data"])),
             f"{configure} {setting} {int(value(config, setting) or 1) + 1} "
             f"&& {up} && {shell.command('make', target)}",
         )
         if person == "operator":  # All of the cluster's CAs were created together.
             pem = b64decode(kubeconfig["clusters"][0]["cluster"]["certificate-authority-data"])
             fix = shell.command("ops", "rebuild --new-keys")
-            yield Expiry("the cluster's CA", _last_day(pem), fix)
+            yield Expiry("the cluster's CA", _expiry_date(pem), fix)
 
 
-def _last_day(pem: bytes) -> str:
-    """A bundle is usable until its last certificate expires."""
+def _expiry_date(pem: bytes) -> str:
+    """Return the latest expiry date in a PEM bundle, because the bundle is usable until then."""
     return str(max(one.not_valid_after_utc for one in x509.load_pem_x509_certificates(pem)).date())

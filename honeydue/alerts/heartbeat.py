@@ -68,15 +68,18 @@ _RULES: Final[Mapping[str, list[rbac.PolicyRuleArgsDict]]] = {
 class HeartbeatArgs:
     settings: Settings
     kubeconfigs: Mapping[str, pulumi.Output[str]]
-    """By person. Only their expiry dates reach the pod."""
+    """Each person's kubeconfig. Only the expiry dates are passed to the pod."""
     parked: Collection[str]
     """The hosts that an old cluster still serves."""
     after: list[pulumi.Resource]
-    """What it monitors. It must not expect a service or a host before that exists."""
+    """The monitored resources. They are created first, so that they are not reported as missing."""
 
 
 class Heartbeat(pulumi.ComponentResource):
-    """Empty unless honeydue:alerts is set. No run waits for its pod, or for Healthchecks."""
+    """The monitoring pod and its permissions, created only if honeydue:alerts is set.
+
+    A Pulumi update never waits for this pod or for Healthchecks.
+    """
 
     def __init__(self, name: str, args: HeartbeatArgs, opts: pulumi.ResourceOptions) -> None:
         super().__init__("honeydue:alerts:Heartbeat", name, None, opts)
@@ -110,11 +113,11 @@ def _permissions(name: str, opts: pulumi.ResourceOptions) -> None:
         opts=opts,
     )
     for namespace, rules in _RULES.items():
-        about = manifests.metadata(HEARTBEAT, namespace, HEARTBEAT)
-        rbac.Role(f"{name}-{namespace}", metadata=about, rules=rules, opts=opts)
+        metadata = manifests.metadata(HEARTBEAT, namespace, HEARTBEAT)
+        rbac.Role(f"{name}-{namespace}", metadata=metadata, rules=rules, opts=opts)
         rbac.RoleBinding(
             f"{name}-{namespace}",
-            metadata=about,
+            metadata=metadata,
             role_ref={"api_group": _RBAC, "kind": "Role", "name": HEARTBEAT},
             subjects=subjects,
             opts=opts,
@@ -124,23 +127,23 @@ def _permissions(name: str, opts: pulumi.ResourceOptions) -> None:
 def _pod(
     name: str, args: HeartbeatArgs, urls: dict[str, str], opts: pulumi.ResourceOptions
 ) -> None:
-    about = manifests.metadata(HEARTBEAT, HEARTBEAT, HEARTBEAT)
+    metadata = manifests.metadata(HEARTBEAT, HEARTBEAT, HEARTBEAT)
     ports = {
         urlsplit(url).port or (80 if url.startswith("http:") else 443) for url in urls.values()
     }
     code = {_key(path): _read(path) for path in SOURCES}
     code_name = f"{name}-code-{content_hash(code)}"
     data = {variable: manifests.encoded(url) for variable, url in urls.items()}
-    needed = [
-        networking.NetworkPolicy(name, metadata=about, spec=heartbeat_policy(ports), opts=opts),
-        core.Secret(name, metadata=about, data=data, opts=opts),
-        core.ConfigMap(code_name, metadata={**about, "name": code_name}, data=code, opts=opts),
+    dependencies = [
+        networking.NetworkPolicy(name, metadata=metadata, spec=heartbeat_policy(ports), opts=opts),
+        core.Secret(name, metadata=metadata, data=data, opts=opts),
+        core.ConfigMap(code_name, metadata={**metadata, "name": code_name}, data=code, opts=opts),
     ]
     kubeconfigs = pulumi.Output.all(**args.kubeconfigs)
     config = pulumi.Output.unsecret(kubeconfigs.apply(lambda known: _config(args, known)))
     apps.Deployment(
         name,
-        metadata={**about, "annotations": SKIP_AWAIT},
+        metadata={**metadata, "annotations": SKIP_AWAIT},
         spec={
             "replicas": 1,
             "selector": {"match_labels": {NAME: HEARTBEAT}},
@@ -153,7 +156,7 @@ def _pod(
                 "spec": _pod_spec(code_name, config, _shell(args.settings)),
             },
         },
-        opts=opts.merge(pulumi.ResourceOptions(depends_on=needed)),
+        opts=opts.merge(pulumi.ResourceOptions(depends_on=dependencies)),
     )
 
 
@@ -171,7 +174,7 @@ def _shell(settings: Settings) -> commands.Shell:
 
     It depends only on the stack, so that the pod's spec is the same whoever deploys.
     """
-    is_default = settings.stack in (stacks.PRODUCTION, stacks.REHEARSAL)
+    is_default = settings.stack in (stacks.PRODUCTION, "rehearsal")
     return commands.Shell(stack="" if is_default else settings.stack)
 
 

@@ -37,14 +37,14 @@ RENOTIFY_AFTER: Final = timedelta(hours=1)
 MAINTENANCE_PER_NODE: Final = timedelta(minutes=40)
 TIMEOUT_SECONDS: Final = 10
 REDIS_USER: Final = "heartbeat"
-_USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks Python's own.
+_USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks the default.
 _APPLICATION: Final = "namespaces/honeydue"
 _SYSTEM: Final = "/api/v1/namespaces/kube-system"
 
 
 @dataclass(frozen=True, kw_only=True)
 class Config:
-    """What the program has declared."""
+    """What to monitor, as configured by the Pulumi program."""
 
     cluster: str
     stack: str
@@ -77,7 +77,7 @@ class Api:
 
 
 class Monitor:
-    """Collects the facts for the health rules. `get`: an API path → the response body."""
+    """Collects the inputs of the health rules. `get` returns the response body for an API path."""
 
     def __init__(self, config: Config, get: Callable[[str], str]) -> None:
         self._config = config
@@ -85,7 +85,7 @@ class Monitor:
         self._redis_info: dict[str, str] = {}
 
     def problems(self, now: datetime) -> list[Problem]:
-        """Run all checks. One that cannot run is a problem itself, and does not stop the others."""
+        """Run all checks. If one raises an error, report that as a problem and continue."""
         checks = (
             ("nodes", self._nodes, True),
             ("services", self._services, True),
@@ -93,7 +93,7 @@ class Monitor:
             ("public URLs", self._urls, True),
             ("requests", self._requests, False),
             ("scheduled jobs", self._jobs, False),
-            ("disks and certificates", self._upkeep, False),
+            ("disks and certificates", self._disks_and_expiries, False),
         )
 
         def run(name: str, check: Callable[..., Iterable[Problem]], urgent: bool) -> list[Problem]:
@@ -118,7 +118,7 @@ class Monitor:
             node = nodes.get(name)
             is_planned = any(_is_in_maintenance(name, node, plan, now) for plan in plans.values())
             if not is_planned and not (node and health.has_condition(node, "Ready")):
-                cause = "it is not Ready. Until it is out of DNS, some requests time out"
+                cause = "it is not Ready. Some requests will time out until it is removed from DNS"
                 yield Problem(name, "down", cause, commands.ops("rebuild"), urgent=True)
 
     def _services(self, now: datetime) -> Iterator[Problem]:
@@ -132,9 +132,11 @@ class Monitor:
                     name, "unavailable", "it was deleted", commands.ops("repair"), urgent=True
                 )
             elif crashing:
-                yield _broken(name, "keeps restarting", health.describe_restarts(crashing[0]))
+                yield _service_problem(
+                    name, "keeps restarting", health.describe_restarts(crashing[0])
+                )
             elif health.is_unavailable(deployments[name], own):
-                yield _broken(name, "unavailable", "none of its pods is ready")
+                yield _service_problem(name, "unavailable", "none of its pods is ready")
 
     def _redis(self, _: datetime) -> Iterator[Problem]:
         if not self._config.redis:
@@ -163,14 +165,16 @@ class Monitor:
             own = health.served_by([pod for pod in pods if health.service_of(pod) == name], logged)
             counts = health.Counts.of(own)
             if health.users_get_errors(counts) and health.errors_continue(own, now):
-                yield _broken(name, "users get errors", f"{counts} in the last five minutes")
+                yield _service_problem(
+                    name, "users get errors", f"{counts} in the last five minutes"
+                )
 
     def _jobs(self, now: datetime) -> Iterable[Problem]:
         jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/jobs").values()
         cron_jobs = self._list(f"/apis/batch/v1/{_APPLICATION}/cronjobs").values()
         return filter(None, (health.job_problem(one, jobs, now) for one in cron_jobs))
 
-    def _upkeep(self, now: datetime) -> Iterator[Problem]:
+    def _disks_and_expiries(self, now: datetime) -> Iterator[Problem]:
         yield from health.expiring(map(health.Expiry._make, self._config.expiries), now)
         nodes = self._list("/api/v1/nodes").values()
         yield from health.expiring(health.k3s_expiry(nodes, self._config.k3s_support), now)
@@ -178,7 +182,7 @@ class Monitor:
         yield from health.node_warnings(nodes, [*events], now)
 
 
-def _broken(service: str, symptom: str, cause: str, about: str = "") -> Problem:
+def _service_problem(service: str, symptom: str, cause: str, about: str = "") -> Problem:
     rollback, logs = commands.ops("rollback"), commands.ops(f"logs {service}")
     fix = f"if this began with a deploy: {rollback}; otherwise: {logs}"
     return Problem(about or service, symptom, cause, fix, urgent=True)
@@ -232,7 +236,7 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
             None if blocked == health.BEHIND_ACCESS else Problem(url, "not checked", blocked, fix)
         )
     failure = health.url_failure(redirects.first or status, status, expected, password)
-    return _broken(service, "fails", failure, about=url) if failure else None
+    return _service_problem(service, "fails", failure, about=url) if failure else None
 
 
 @dataclass
@@ -258,7 +262,10 @@ class Alert:
         return [*self._renotify({problem[:2] for problem in problems}, now), failure]
 
     def _renotify(self, titles: set[tuple[str, str]], now: datetime) -> list[tuple[bool, str]]:
-        """Reset a check that has long been down, or else an old problem would hide a new one."""
+        """Return a success ping if a new problem appears while the check has long been down.
+
+        Healthchecks notifies only on a state change, so the old problem would hide the new one.
+        """
         was_down = self.notified_at
         if was_down and (titles <= self.notified or now - was_down < RENOTIFY_AFTER):
             return []

@@ -1,1 +1,1 @@
-"""Whatever asks something: vendors, the cluster, the registry, tools. It declares no resource."""
+"""Clients for vendor APIs, the cluster, the registry and local tools. They declare no resources."""

@@ -1,9 +1,9 @@
-"""The cluster as its own API servers show it, and how a node leaves it.
+"""Reads the health of nodes from the API servers, and drains and removes nodes.
 
 cluster = Cluster(kubeconfig)
-cluster.nodes()                its nodes, each with its problem
-cluster.drain("honeydue-2")    its pods run elsewhere
-cluster.remove("honeydue-2")   it is no member of etcd any more
+cluster.nodes()                list the nodes, each with its problem if it has one
+cluster.drain("honeydue-2")    move the node's pods to other nodes
+cluster.remove("honeydue-2")   remove the node from the cluster and from etcd
 """
 
 from __future__ import annotations
@@ -48,11 +48,11 @@ from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NodeError, UnreachableError
 
 ETCD: Final = "node-role.kubernetes.io/etcd"
-"""The label of a manager."""
+"""The label that marks a node as a manager."""
 JOIN_SECONDS: Final = 60
-"""A node that has just started may still join etcd."""
+"""How long to wait for a node to join or leave etcd."""
 DRAIN_SECONDS: Final = 3 * GRACE_SECONDS
-"""The time for pods to start elsewhere, and for uploads to end here."""
+"""How long a drain waits for pods to start on other nodes and for uploads to finish."""
 WHERE_TO_LOOK: Final = (
     "read its boot log. At https://console.hetzner.cloud, select the server, reset the root "
     "password under Rescue, and log in at its console (>_). There, run `journalctl -u k3s` and "
@@ -62,7 +62,7 @@ WHERE_TO_LOOK: Final = (
 
 @dataclass(frozen=True)
 class Node:
-    """`problem`: why it is not healthy; "" when it is."""
+    """A node and its health. `problem` explains why it is unhealthy, and is otherwise empty."""
 
     name: str
     manager: bool
@@ -71,45 +71,49 @@ class Node:
     cordoned: bool = False
     k3s: str = ""
     kernel: str = ""
-    boot_id: str = ""  # another one after each start of the machine
+    boot_id: str = ""  # changes on every boot
 
 
 def quorum_problem(nodes: Mapping[str, Node], name: str, *, leaves: bool) -> str:
-    """Says why this manager has to stay, so that etcd keeps its majority. Empty: it may go.
+    """Return why etcd would lose quorum without this node, or "" if it is safe to take down.
 
-    `leaves`: it is removed from etcd for good. Otherwise it only restarts, and counts as a dead
-    member until then.
+    `leaves` means that the node is removed from etcd permanently. Otherwise it only restarts, and
+    counts as a failed member while it is down.
     """
     if name not in nodes or not nodes[name].manager:
         return ""
     others = [node for node in nodes.values() if node.manager and node.name != name]
     if not others:
-        return "it is the only manager, and has all of the cluster's data" if leaves else ""
-    return _majority_problem(others, members=len(others) if leaves else len(others) + 1)
+        return "it is the only manager, and holds all of the cluster's data" if leaves else ""
+    return _quorum_loss(others, members=len(others) if leaves else len(others) + 1)
 
 
-def _majority_problem(others: Sequence[Node], members: int) -> str:
+def _quorum_loss(others: Sequence[Node], members: int) -> str:
     unhealthy = [f"{node.name}: {node.problem}" for node in others if node.problem]
     if 2 * (len(others) - len(unhealthy)) > members:
         return ""
-    return f"etcd would have no majority without it. {'; '.join(unhealthy) or 'It has two members'}"
+    reason = "; ".join(unhealthy) or "etcd has only two members"
+    return f"etcd would lose quorum without it. {reason}"
 
 
 def _problem(node: core_v1.Node, readyz: Response | None) -> str:
-    """`readyz`: what a manager's own API server says. The cluster itself notices only after 40 s
-    that a node is gone, and never that it has no vote any more."""
+    """Return why the node is unhealthy, or "".
+
+    `readyz` is the response of a manager's own API server. It is needed because Kubernetes takes 40
+    s to notice that a node is down, and never notices that it has lost its vote in etcd.
+    """
     if readyz is not None:
         if failed := re.findall(r"^\[-\](\S+)", readyz.text, re.MULTILINE):
             return f"its API server is not ready: {', '.join(failed)}"
         if not readyz.ok:
-            return f"its API server answers {readyz.status}" if readyz.status else readyz.text
+            return f"its API server returned {readyz.status}" if readyz.status else readyz.text
         if not is_true(node, "EtcdIsVoter"):
-            return "it has no vote in etcd yet"
+            return "it is not a voting member of etcd yet"
     return "" if is_true(node, "Ready") else "it is not Ready"
 
 
 def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
-    """`readyz` is None for an agent."""
+    """Convert a Kubernetes Node to a `Node` summary. `readyz` is None for an agent."""
     system = (node.status or NodeStatus()).nodeInfo
     described = Node(
         name=name_of(node),
@@ -129,37 +133,39 @@ def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
 
 
 class Cluster(Kubernetes):
-    """The Kubernetes client, with the health of nodes, their drain and their removal."""
+    """A Kubernetes client that can also check, drain and remove nodes."""
 
     @waiting_for("the nodes")
     def nodes(self) -> dict[str, Node]:
-        """Every node that the cluster knows, and members of etcd without one. Raises
-        UnreachableError."""
+        """Return all nodes, including etcd members without a Node. Raises UnreachableError."""
         listed = self.all(core_v1.Node)
-        # All at once: one that is gone is waited for until the time-out.
+        # Query concurrently, because each unreachable node takes the full timeout.
         with ThreadPoolExecutor(len(listed) or 1) as pool:
             described = map(_describe, listed, pool.map(self._readiness, listed))
             nodes = {node.name: node for node in described}
         for name in self._members().keys() - nodes.keys():
-            why = "it is a member of etcd, and no node"
+            why = "it is an etcd member without a Node object"
             nodes[name] = Node(name, manager=True, ready=False, problem=why)
         return nodes
 
     def join_problems(self, names: Collection[str]) -> list[str]:
-        """The reasons why `up` still has to wait for these nodes."""
+        """Return the reasons why `pulumi up` must still wait for these nodes."""
         try:
             nodes = self.nodes()
         except UnreachableError as error:
             return [error.what]
-        unknown = "the cluster does not know it yet"
+        unknown = "it has not registered with the cluster yet"
         problems = {name: nodes[name].problem if name in nodes else unknown for name in names}
         return [f"{name}: {problem}" for name, problem in problems.items() if problem]
 
     def unready_pods(self, name: str) -> list[str]:
-        """Looks only at the pods that every node has, such as Traefik's. A DaemonSet makes its pod
-        after the node is Ready, so Traefik's counts as unready while it is missing."""
+        """Return a message for each DaemonSet pod on the node that is not ready.
+
+        A DaemonSet creates its pod only after the node is Ready, so a missing Traefik pod also
+        counts as not ready.
+        """
         if not self._traefik_pods(name) and self.find(DaemonSet, "traefik", SYSTEM):
-            return [f"{name} has no pod of Traefik yet"]
+            return [f"{name} has no Traefik pod yet"]
         return [
             f"{name_of(pod)} is not ready"
             for pod in self._pods(name)
@@ -167,8 +173,10 @@ class Cluster(Kubernetes):
         ]
 
     def create_bootstrap_token(self, key: str) -> bool:
-        """Tells the cluster the key with which agents join
-        (kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens)."""
+        """Create the token that agents use to join the cluster. Return True if it now exists.
+
+        See kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens.
+        """
         id_, _, secret = key.partition(".")
         token = {
             "metadata": {"name": f"bootstrap-token-{id_}"},
@@ -180,84 +188,93 @@ class Cluster(Kubernetes):
                 "usage-bootstrap-authentication": "true",
             },
         }
-        answer = self.try_request("POST", "/api/v1/namespaces/kube-system/secrets", token)
-        return answer.status in (201, 409)  # 409: it knows the key already
+        response = self.try_request("POST", "/api/v1/namespaces/kube-system/secrets", token)
+        return response.status in (201, 409)  # 409: the token already exists
 
-    # How a node leaves
+    # Draining and removing nodes
 
     def require_quorum_without(
         self, name: str, report: Report = no_report, *, leaves: bool
     ) -> None:
-        """Waits for the others, which may be starting. Raises NodeError."""
+        """Wait until etcd would keep quorum without this node. Raises NodeError on timeout."""
 
-        def why_not() -> list[str]:
+        def blockers() -> list[str]:
             why = quorum_problem(self.nodes(), name, leaves=leaves)
-            if not why and not self._ask_etcd().status:  # A member may have no Node.
-                why = "etcd does not say who its members are"
+            if not why and not self._etcd_info().status:  # A member may have no Node.
+                why = "etcd's member list could not be read"
             return [why] if why else []
 
-        _wait(f"{name} is needed", why_not, JOIN_SECONDS, report)
+        _wait(f"{name} cannot be taken down", blockers, JOIN_SECONDS, report)
 
     def drain(self, name: str, report: Report = no_report) -> None:
-        """As `kubectl drain`: cordons the node and evicts its pods, one of a service at a time.
-        Then its Traefik terminates, after its last request. Raises NodeError."""
+        """Cordon the node and evict its pods, one per service at a time, like `kubectl drain`.
+
+        Then terminate the node's Traefik pod, which first finishes its requests. Raises NodeError.
+        """
         self.patch(core_v1.Node, name, spec={"unschedulable": True})
         self._hand_over(name, report)
         _wait(f"{name} cannot be drained", lambda: self._evict(name), DRAIN_SECONDS, report)
         self.terminate_traefik(name, report)
 
     def terminate_traefik(self, name: str, report: Report = no_report) -> None:
-        """Deletes the node's pod of Traefik, and waits until it is gone. The DaemonSet then makes a
-        new one. Raises NodeError."""
+        """Delete the node's Traefik pod and wait until it has terminated.
+
+        The DaemonSet then creates a new pod. Raises NodeError.
+        """
         old = {uid_of(pod) for pod in self._traefik_pods(name)}
 
-        def left() -> list[str]:
+        def remaining() -> list[str]:
             pods = [pod for pod in self._traefik_pods(name) if uid_of(pod) in old]
             for pod in pods:
                 if not is_terminating(pod):
                     self.try_request("DELETE", _path(pod))
             return [name_of(pod) for pod in pods]
 
-        _wait(f"Traefik does not terminate on {name}", left, DRAIN_SECONDS, report)
+        _wait(f"Traefik did not terminate on {name}", remaining, DRAIN_SECONDS, report)
 
     def _hand_over(self, name: str, report: Report) -> None:
-        """In a drain, a new pod starts when the old one is gone. In a rollout it starts before.
-        Without another node, the pod stays, and so has its disk again after a reboot."""
+        """Move the pods that pass data to their replacement off the node, with a rolling restart.
+
+        Unlike an eviction, a rollout starts the new pod before it stops the old one. In a
+        single-node cluster the pod is kept, so that it still has its volume after a reboot.
+        """
         if len(self.all(core_v1.Node)) == 1:
             return
 
-        def left() -> list[Pod]:
+        def remaining() -> list[Pod]:
             return [pod for pod in self._pods(name, {HANDS_OVER: "true"}) if not has_ended(pod)]
 
-        for pod in left():
+        for pod in remaining():
             if not is_terminating(pod):
                 now = {"kubectl.kubernetes.io/restartedAt": datetime.now(UTC).isoformat()}
                 spec = {"template": {"metadata": {"annotations": now}}}
                 self.patch(Deployment, label(pod), namespace_of(pod), spec=spec)
         _wait(
-            f"no other node takes over from {name}",
-            lambda: [*map(name_of, left())],
+            f"pods could not be moved from {name} to another node",
+            lambda: [*map(name_of, remaining())],
             DRAIN_SECONDS,
             report,
         )
 
     def _evict(self, name: str) -> list[str]:
-        """The pods that are left. A PodDisruptionBudget may refuse an eviction for now."""
-        left = [
+        """Request evictions and return the remaining pods. A PodDisruptionBudget can delay them."""
+        remaining = [
             pod
             for pod in self._pods(name)
             if not (has_ended(pod) or _is_daemon(pod) or label(pod, HANDS_OVER))
         ]
-        for pod in left:
+        for pod in remaining:
             if not is_terminating(pod):
-                about = {"name": name_of(pod), "namespace": namespace_of(pod)}
-                eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": about}
+                meta = {"name": name_of(pod), "namespace": namespace_of(pod)}
+                eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta}
                 self.try_request("POST", f"{_path(pod)}/eviction", eviction)
-        return [name_of(pod) for pod in left]
+        return [name_of(pod) for pod in remaining]
 
     def remove(self, name: str, report: Report = no_report) -> None:
-        """Deletes the Node. K3s then removes its member from etcd, and keeps the Node until that is
-        done (k3s-io/k3s, pkg/etcd/member_controller.go)."""
+        """Delete the Node and wait until K3s has removed its etcd member.
+
+        K3s keeps the Node until then (k3s-io/k3s, pkg/etcd/member_controller.go).
+        """
         node = path(core_v1.Node, name)
         if self.try_request("GET", node).status == 404 and name in (members := self._members()):
             self.try_request("POST", path(core_v1.Node), _node_of(name, members[name]).to_dict())
@@ -265,16 +282,16 @@ class Cluster(Kubernetes):
         _wait(
             f"{name} is still a member of etcd",
             lambda: (
-                [] if self.try_request("GET", node).status == 404 else ["its Node is still there"]
+                [] if self.try_request("GET", node).status == 404 else ["its Node still exists"]
             ),
             JOIN_SECONDS,
             report,
         )
 
     def _members(self) -> dict[str, Any]:
-        """etcd's, by the names of their nodes. K3s calls them <node>-<8 hex digits>."""
-        answer = self._ask_etcd()
-        members = answer.json["members"] if answer.ok else []
+        """Return etcd's members by node name. K3s names a member <node>-<8 hex digits>."""
+        response = self._etcd_info()
+        members = response.json["members"] if response.ok else []
         named = [
             member
             for member in members
@@ -282,8 +299,8 @@ class Cluster(Kubernetes):
         ]
         return {member["name"].rpartition("-")[0]: member for member in named}
 
-    def _ask_etcd(self) -> Response:
-        """Ask K3s's own page about etcd, which no certificate opens."""
+    def _etcd_info(self) -> Response:
+        """Query K3s's etcd endpoint, which requires a password instead of a client certificate."""
         password = self.config["users"][0]["user"].get("password", "")
         return self.try_request("GET", "/db/info", auth=("server", password))
 
@@ -294,7 +311,7 @@ class Cluster(Kubernetes):
         return self._pods(node, TRAEFIK_PODS)
 
     def _readiness(self, node: core_v1.Node) -> Response | None:
-        """Ask a manager's own API server. Return None for an agent."""
+        """Query /readyz on a manager's own API server. Return None for an agent."""
         if ETCD not in (metadata(node).labels or {}):
             return None
         for address in (node.status or NodeStatus()).addresses or ():
@@ -304,12 +321,14 @@ class Cluster(Kubernetes):
 
 
 def _matching_or_empty(pattern: str, text: str) -> str:
-    """A node may report any text, and these become a part of commands."""
+    """Return `text` if it matches, or "". Text from a node is untrusted and ends up in commands."""
     return text if re.fullmatch(pattern, text) else ""
 
 
-def _wait(what: str, left: Callable[[], Sequence[str]], timeout: float, report: Report) -> None:
-    if problems := wait_until(left, timeout, report):
+def _wait(
+    what: str, remaining: Callable[[], Sequence[str]], timeout: float, report: Report
+) -> None:
+    if problems := wait_until(remaining, timeout, report):
         raise NodeError(f"{what}: {', '.join(problems)}", commands.ops("status"))
 
 
@@ -322,8 +341,8 @@ def _is_daemon(pod: Pod) -> bool:
 
 
 def _node_of(name: str, member: Any) -> core_v1.Node:
-    """Make a Node for a member of etcd that has none. K3s removes a member with its Node."""
-    about = ObjectMeta(
+    """Build a Node for an etcd member that has none, so that deleting it removes the member."""
+    meta = ObjectMeta(
         name=name,
         labels={ETCD: "true"},
         annotations={
@@ -332,4 +351,4 @@ def _node_of(name: str, member: Any) -> core_v1.Node:
         },
         finalizers=["wrangler.cattle.io/managed-etcd-controller"],
     )
-    return core_v1.Node(metadata=about)
+    return core_v1.Node(metadata=meta)

@@ -1,7 +1,7 @@
-"""The problems of pods, each with its likely cause and the line that fixes it.
+"""Diagnoses pod problems, and suggests a likely cause and a fix for each.
 
-The patterns match the messages of kubelet, containerd and the controllers of Kubernetes 1.34. Any
-other message is shown in Kubernetes' own words.
+The patterns match messages from the kubelet, containerd and the controllers of Kubernetes 1.34. Any
+other message is shown as Kubernetes reported it.
 """
 
 from __future__ import annotations
@@ -39,9 +39,9 @@ from honeydue.clients.objects import (
 from honeydue.config.services import RUN
 
 _USUAL_START: Final = 60  # seconds
-_SETTLING: Final = 30  # seconds after a start, in which a pod need not be ready
+_SETTLING: Final = 30  # seconds that a pod may take to become ready
 _LONG_AGO: Final = datetime.min.replace(tzinfo=UTC)
-_CRASHES: Final = 3  # then no further restart helps
+_CRASHES: Final = 3  # after this many crashes, the failure counts as permanent
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,11 +60,12 @@ class Objects:
 
 @dataclass(frozen=True)
 class Finding:
-    """One problem of a service, node or URL.
+    """One problem with a service, node or URL.
 
-    `symptom` and `message`: Kubernetes' own word and sentence. `critical`: users or data are in
-    danger, so somebody should wake up. `permanent`: waiting does not help. `log`: the last lines
-    of the first pod."""
+    `symptom` and `message` correspond to a Kubernetes reason and message. `critical` means that
+    users or data are at risk, and `permanent` that waiting will not help. `log` holds the first
+    pod's last log lines.
+    """
 
     about: str
     symptom: str
@@ -73,7 +74,7 @@ class Finding:
     fix: str
     critical: bool = True
     permanent: bool = False
-    unknown: bool = False  # the check itself got no answer
+    unknown: bool = False  # the check itself could not run
     blames_release: bool = False  # the release is the likely cause, so `fix` is a rollback
     unfinished_run: bool = False  # a deploy, a rollback or a Pulumi update did not finish
     pods: tuple[str, ...] = ()
@@ -91,7 +92,7 @@ class Finding:
 
 
 class Fact(NamedTuple):
-    """A line of the overview: `database   saved 5 h ago`."""
+    """A line in the overview of `ops status`, such as `database   saved 5 h ago`."""
 
     name: str
     text: str
@@ -121,15 +122,15 @@ def _pull_rules(node: str) -> Sequence[Explanation]:
         ),
         Explanation(
             r"\b40[13]\b|nauthorized|no basic auth|failed to authorize|denied|orbidden",
-            "the registry refuses the nodes' credentials: their token is wrong, or has expired",
+            "the registry rejected the nodes' credentials: the token is invalid or has expired",
             f"{set_token} && {commands.pulumi('up')}",
             permanent=True,
         ),
         Explanation(
             r"refused|timeout|no route|unreachable|EOF|reset|deadline exceeded|\b(429|50[0234])\b|"
             r"no such host|server misbehaving|x509:|tls: ",
-            "the node does not reach the registry",
-            "start the registry; Kubernetes tries again by itself",
+            "the node cannot reach the registry",
+            "start the registry; Kubernetes will retry automatically",
         ),
         Explanation(
             "not found|NotFound|manifest unknown|does not exist|name unknown",
@@ -144,13 +145,13 @@ def _start_rules() -> Sequence[Explanation]:
     return (
         Explanation(
             r"(?i)(secret|configmap) \"[^\"]+\" not found|couldn't find key|non-existent",
-            "a Secret or ConfigMap of the pod is missing in the cluster",
+            "a Secret or ConfigMap that the pod needs is missing",
             commands.ops("repair"),
             permanent=True,
         ),
         Explanation(
             r"root|executable file not found|no such file|permission denied|exec format error",
-            "the image cannot be started: its user must be a number, its command must exist",
+            "the image cannot be started: its user must be numeric and its command must exist",
             permanent=True,
         ),
     )
@@ -159,10 +160,12 @@ def _start_rules() -> Sequence[Explanation]:
 _SCHEDULING_RULES: Final = (
     Explanation(
         "Insufficient (memory|cpu|ephemeral-storage)",
-        "the nodes that are Ready have no room for it",
-        "bring back the missing node, or add one: docs/book/02-nodes-and-network.md#more-room",
+        "no Ready node has enough free resources for the pod",
+        "restore the missing node, or add one: docs/book/02-nodes-and-network.md#more-room",
     ),
-    Explanation("", "no node takes it: one may be missing or cordoned", "kubectl get nodes"),
+    Explanation(
+        "", "the pod cannot be scheduled: a node may be missing or cordoned", "kubectl get nodes"
+    ),
 )
 
 
@@ -170,11 +173,13 @@ def _create_rules() -> Sequence[Explanation]:
     return (
         Explanation(
             "honeydue-images-",
-            "the cluster runs only the images of honeydue:services, by digest",
+            "the cluster admits only images from honeydue:services that are pinned by digest",
             f"release with {commands.ops('deploy')}",
         ),
         Explanation(
-            "violates PodSecurity", "its patch asks for more than a pod may", permanent=True
+            "violates PodSecurity",
+            "the service's patch violates the Pod Security Standards",
+            permanent=True,
         ),
     )
 
@@ -185,7 +190,7 @@ def diagnose(objects: Objects, now: datetime | None = None) -> list[Finding]:
     events = sorted(objects.events, key=lambda event: event.lastTimestamp or _LONG_AGO)
     lost = {name_of(node) for node in objects.nodes if not is_true(node, "Ready")}
     findings = [
-        *(_Pod(pod, events, now).diagnose() for pod in objects.pods if _lives(pod, lost)),
+        *(_Pod(pod, events, now).diagnose() for pod in objects.pods if _should_be_ready(pod, lost)),
         *map(_replicaset, objects.replica_sets),
         *map(_deployment, objects.deployments),
     ]
@@ -201,17 +206,17 @@ def diagnose_pod(pod: Pod, events: Sequence[Event]) -> Finding | None:
 
 
 def is_one_off(pod: Pod) -> bool:
-    """Return True for a pod of `ops run`, which reports its own problems."""
+    """Return True for a pod created by `ops run`. That command reports its pod's problems."""
     return label(pod).endswith(RUN)
 
 
-def _lives(pod: Pod, lost: set[str]) -> bool:
-    """Return True when the pod should be ready. A lost node has a finding of its own."""
+def _should_be_ready(pod: Pod, lost: set[str]) -> bool:
+    """Return True if the pod should be ready. A lost node is reported separately."""
     return not (has_ended(pod) or is_terminating(pod) or is_one_off(pod) or node_of(pod) in lost)
 
 
 def _merged(findings: Iterable[Finding]) -> list[Finding]:
-    """One finding for all pods of a service that have the same problem."""
+    """Merge the findings for pods of the same service that have the same problem."""
     merged: dict[tuple[str, str, str], Finding] = {}
     for finding in findings:
         key = (finding.about, finding.symptom, finding.cause)
@@ -228,21 +233,21 @@ class _Pod:
     now: datetime
 
     def diagnose(self) -> Finding | None:
-        placed = condition(self.pod, "PodScheduled")
-        if placed and placed.status == "False":
-            return self._by(_SCHEDULING_RULES, "Pending", placed.message or "", "")
+        scheduled = condition(self.pod, "PodScheduled")
+        if scheduled and scheduled.status == "False":
+            return self._explain(_SCHEDULING_RULES, "Pending", scheduled.message or "", "")
         status = next((one for one in container_statuses(self.pod) if not one.ready), None)
         if not status:
             return self._restarting()
         state = state_of(status)
         if state.running:
-            # The others wait while an init container works.
+            # The other containers wait while an init container runs.
             is_init = status in (status_of(self.pod).initContainerStatuses or ())
             return None if is_init else self._running(status, state.running.startedAt)
         return self._not_running(status, state)
 
     def _restarting(self) -> Finding | None:
-        """Find a pod that looks healthy between its crashes."""
+        """Report a pod that keeps crashing but looks healthy between crashes."""
         pod = self.pod.to_dict()
         if not is_ours(self.pod) or not health.keeps_restarting(pod, self.now):
             return None
@@ -251,7 +256,7 @@ class _Pod:
     def _not_running(self, status: ContainerStatus, state: ContainerState) -> Finding | None:
         waiting = state.waiting or ContainerStateWaiting()
         if waiting.reason == "CrashLoopBackOff" or state.terminated:
-            is_job = filled(self.pod.spec).restartPolicy == "Never"  # Its Job says how it ended.
+            is_job = filled(self.pod.spec).restartPolicy == "Never"  # Its Job reports the failure.
             return None if is_job else self._crashed(status)
         return self._waiting(waiting.reason or "", waiting.message or "")
 
@@ -259,12 +264,12 @@ class _Pod:
         if "Image" in reason:
             message = self._event("Failed", "ailed to pull") or message
             rules = _pull_rules(node_of(self.pod))
-            return self._by(rules, reason, message, "its image cannot be pulled")
+            return self._explain(rules, reason, message, "its image cannot be pulled")
         if "Error" in reason:
-            return self._by(_start_rules(), reason, message, "its container cannot be started")
+            return self._explain(_start_rules(), reason, message, "its container cannot be started")
         for failure in ("FailedMount", "FailedCreatePodSandBox"):
-            if said := self._event(failure):
-                return self._by(_start_rules(), failure, said, "its node cannot start it")
+            if event := self._event(failure):
+                return self._explain(_start_rules(), failure, event, "its node cannot start it")
         return None  # it is being created
 
     def _running(self, status: ContainerStatus, began: datetime | None) -> Finding | None:
@@ -274,37 +279,37 @@ class _Pod:
                 return self._crashed(status)
             if age < _USUAL_START:
                 return None
-            cause = "it takes more than a minute"
+            cause = "it has been starting for more than a minute"
             message = self._event("Unhealthy", "Startup probe")
             fix = commands.ops(f"logs {label(self.pod) or name_of(self.pod)}")
             return self._finding("starting", message, cause, fix, critical=False)
         if age < _SETTLING:
             return None
         message = self._event("Unhealthy", "Readiness probe")
-        return self._finding("not ready", message, "it runs, but fails its health check")
+        return self._finding("not ready", message, "it is running, but fails its health check")
 
     def _crashed(self, status: ContainerStatus) -> Finding:
         ended = state_of(status).terminated or (status.lastState or ContainerState()).terminated
-        lived = "some time"
+        uptime = "some time"
         if ended and ended.startedAt and ended.finishedAt:
-            lived = duration((ended.finishedAt - ended.startedAt).total_seconds())
+            uptime = duration((ended.finishedAt - ended.startedAt).total_seconds())
         count = status.restartCount
         code = ended.exitCode if ended else "unknown"
-        message = f"exit code {code} after {lived}, restarts: {count}"
+        message = f"exit code {code} after {uptime}, restarts: {count}"
         if "startup probe" in self._event("Killing"):
-            cause = "it did not start in time, and its last lines say what it waited for"
+            cause = "it did not start in time; its log may show what it was waiting for"
             return self._finding("startup probe failed", message, cause)
         symptom = "CrashLoopBackOff"
-        cause = "it crashes, and its last lines say why"
+        cause = "the container crashes; see its last log lines"
         if ended and ended.reason == "OOMKilled":
             symptom = "OOMKilled"
-            cause = "it needs more than the memory of its row in honeydue:services"
+            cause = "it exceeded its memory limit in honeydue:services"
         return self._finding(symptom, message, cause, permanent=count >= _CRASHES - 1)
 
-    def _by(
+    def _explain(
         self, rules: Sequence[Explanation], symptom: str, message: str, otherwise: str
     ) -> Finding:
-        """Applies the first rule that matches."""
+        """Return a finding from the first matching rule, or with the cause `otherwise`."""
         describe = Explanation("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
         rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, message))
         return self._finding(symptom, message, rule.cause, rule.fix, permanent=rule.permanent)
@@ -322,7 +327,7 @@ class _Pod:
         """Create a finding for this pod. Without a `fix`, a rollback is advised."""
         name = name_of(self.pod)
         service = label(self.pod) or name
-        if not is_ours(self.pod):  # K3s's own: no release of ours changes them
+        if not is_ours(self.pod):  # Releases do not change K3s's system pods.
             fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
         finding = Finding(
             service, symptom, short(message), cause, fix, critical, permanent, pods=(name,)
@@ -330,11 +335,11 @@ class _Pod:
         return _default_to_rollback(finding)
 
     def _event(self, reason: str, containing: str = "") -> str:
-        """The newest message; "" when there is none."""
+        """Return the message of the pod's newest matching event, or ""."""
         for event in reversed(self.events):
             message = event.message or ""
-            is_its_own = event.involvedObject.name == name_of(self.pod)
-            if is_its_own and event.reason == reason and containing in message:
+            is_for_pod = event.involvedObject.name == name_of(self.pod)
+            if is_for_pod and event.reason == reason and containing in message:
                 return message
         return ""
 
@@ -351,7 +356,7 @@ def _replicaset(replicaset: ReplicaSet) -> Finding | None:
     if not failure or failure.status != "True" or filled(replicaset.spec).replicas == 0:
         return None
     message = failure.message or ""
-    otherwise = Explanation("", "Kubernetes refuses its pods")
+    otherwise = Explanation("", "Kubernetes rejected its pods")
     rule = next(rule for rule in (*_create_rules(), otherwise) if re.search(rule.pattern, message))
     service = label(replicaset) or name_of(replicaset)
     finding = Finding(
@@ -373,9 +378,9 @@ def _deployment(deployment: Deployment) -> Finding | None:
         return None
     name = name_of(deployment)
     if is_in_canary(deployment):
-        cause = "one new pod serves unverified. If no deploy is running, it was interrupted"
+        cause = "one unverified pod serves traffic. If no deploy is running, one was interrupted"
         return _default_to_rollback(Finding(name, "paused for a canary", "", cause, ""))
-    cause = "its rollout stands still, and no new release starts"
+    cause = "its rollout is paused, so new releases will not be rolled out"
     return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")
 
 
@@ -386,8 +391,10 @@ _REPEATED: Final = re.compile(
 
 
 def short(message: str) -> str:
-    """One line without the repetitions of container runtimes. A long one loses its middle, because
-    its cause is at the end."""
+    """Shorten a message to one line, without the prefixes that container runtimes repeat.
+
+    A long message is truncated in the middle, because the cause is at the end.
+    """
     line = re.sub(r"(sha256:[0-9a-f]{12})[0-9a-f]{52}", r"\1…", _REPEATED.sub("", message))
     line = " ".join(line.split())
     return line if len(line) <= 300 else f"{line[:150]} … {line[-150:]}"

@@ -1,4 +1,4 @@
-"""Durations, as the operator reads them."""
+"""Formats durations for display."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 
 def duration(seconds: float) -> str:
-    """`45 s`, `10 min`, `5 h`, `12 d`."""
+    """Format a duration, such as `45 s`, `10 min`, `5 h` or `12 d`."""
     for size, unit in ((86400, "d"), (3600, "h"), (60, "min")):
         if seconds >= 2 * size:
             return f"{seconds / size:.0f} {unit}"
@@ -14,5 +14,5 @@ def duration(seconds: float) -> str:
 
 
 def ago(then: datetime) -> str:
-    """`5 h ago`."""
+    """Format the time since `then`, such as `5 h ago`."""
     return f"{duration((datetime.now(UTC) - then.astimezone(UTC)).total_seconds())} ago"

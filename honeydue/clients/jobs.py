@@ -1,4 +1,4 @@
-"""Jobs in the cluster: whether one runs, how it ended, and when it may be deleted."""
+"""Inspects, waits for and deletes Kubernetes Jobs."""
 
 from __future__ import annotations
 
@@ -23,30 +23,30 @@ def pods_of(cluster: Kubernetes, job: Job) -> list[Pod]:
 
 
 def delete(cluster: Kubernetes, job: Job) -> None:
-    """Delete it with its pods. A newer Job of the same name stays."""
+    """Delete the Job and its pods, but not a newer Job with the same name."""
     cluster.delete(Job, name_of(job), uid=uid_of(job))
 
 
 def outcome(pods: Sequence[Pod], mask: Callable[[str], str]) -> str:
-    """Say how the pods of a failed Job ended: `failed with exit code 1`."""
+    """Describe how a failed Job's pods exited, such as `failed with exit code 1`."""
     for pod in pods:
         if ended := main_state(pod).terminated:
             reason = ended.message or ended.reason
             why = f" ({mask(reason)})" if reason and reason != "Error" else ""
             return f"failed with exit code {ended.exitCode}{why}"
-    return "did not run to its end"
+    return "did not run to completion"
 
 
 def pre_deploy_jobs(cluster: Kubernetes) -> list[Job]:
-    """Return the Jobs of every `preDeploy`."""
+    """Return the Jobs that run the services' `preDeploy` commands."""
     return [job for job in cluster.all(Job) if label(job).endswith(PRE_DEPLOY)]
 
 
 def wait_for_pre_deploy(cluster: Kubernetes, say: Callable[[str], None]) -> None:
-    """Return when no `preDeploy` runs.
+    """Wait until no `preDeploy` Job is running.
 
-    There is no timeout, because only the operator may end a migration. A Job whose command has not
-    begun, for example because its image is missing, is deleted: it must not begin later.
+    There is no timeout, because only the operator may abort a migration. A Job whose command has
+    not started, for example because its image is missing, is deleted so that it cannot start later.
     """
 
     def running() -> list[str]:
@@ -58,7 +58,8 @@ def wait_for_pre_deploy(cluster: Kubernetes, say: Callable[[str], None]) -> None
                 delete(cluster, job)
             else:
                 name = name_of(job)
-                lines.append(f"{name} runs (to kill it: kubectl -n {NAMESPACE} delete job {name})")
+                kill = f"kubectl -n {NAMESPACE} delete job {name}"
+                lines.append(f"{name} is running (to kill it: {kill})")
         return lines
 
     wait_until(running, math.inf, say)

@@ -1,7 +1,7 @@
-"""Kubernetes' API, for the program and the commands. Whichever manager answers is asked.
+"""The Kubernetes client of the Pulumi program and `ops`. Requests fail over between managers.
 
-Objects have lightkube's types, and objects.py reads them. `request` and `try_request` are for
-what lightkube lacks, and for kinds that are known only when the program runs.
+Objects use lightkube's types, and objects.py has accessors for them. Use `request` and
+`try_request` for calls that lightkube does not support, and for kinds known only at run time.
 """
 
 from __future__ import annotations
@@ -35,25 +35,25 @@ HEARTBEAT: Final = "honeydue-heartbeat"
 """The namespace of the heartbeat, and the name of its objects."""
 ALL_NAMESPACES: Final = "*"
 NAME: Final = "app.kubernetes.io/name"
-"""The label that names the workload of an object."""
+"""The label that identifies the workload an object belongs to."""
 DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 HANDS_OVER: Final = "honeydue.com/hands-over"
-"""The label of a pod that passes its data on to its successor. An eviction would lose them."""
+"""The label of a pod that passes its data to its replacement. An eviction would lose the data."""
 PULL_SECRET: Final = "gitea-credentials"
 TAG_ANNOTATION: Final = "honeydue.com/image-tag"
-"""Of a Deployment or CronJob: the commit that it runs. A change of it restarts nothing."""
+"""The annotation with the commit that a Deployment or CronJob runs. Changing it restarts no pod."""
 FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"
-"""The field manager of all our objects. It begins as those of Pulumi's plugin do."""
+"""The field manager of all Pulumi-managed objects. It has the provider's default prefix."""
 CLIENT_NAME: Final = "honeydue"
 """The field manager of changes that the program and `ops` make outside of Pulumi."""
 TRAEFIK_PODS: Final[LabelSelector] = {NAME: "traefik"}
 APPLY: Final = "APPLY"
-"""In place of a method: a PATCH that is a server-side apply."""
+"""A pseudo HTTP method that sends a PATCH as a server-side apply."""
 JSON_PATCH: Final = "JSON_PATCH"
-"""In place of a method: a PATCH with a list of operations (RFC 6902)."""
-TIMEOUT: Final = 5.0  # seconds; the API server's own check of etcd takes up to 2
+"""A pseudo HTTP method that sends a PATCH with a list of operations (RFC 6902)."""
+TIMEOUT: Final = 5.0  # seconds; the API server's etcd health check takes up to 2
 _ANY_MANAGER: Final = "https://manager.invalid"
-"""Failover puts a manager's address in its place."""
+"""A placeholder URL, which `Failover` replaces with a manager's address."""
 _PATCHES: Final = {
     "PATCH": PatchType.MERGE.value,
     APPLY: PatchType.APPLY.value,
@@ -62,12 +62,12 @@ _PATCHES: Final = {
 
 Kind = TypeVar("Kind", bound=Resource)
 Manifest = dict[str, Any]
-"""An object of any kind as JSON, as Pulumi's state has it."""
+"""A Kubernetes object of any kind as JSON, as stored in Pulumi's state."""
 
 
 @dataclass(frozen=True)
 class Response:
-    """`status` is HTTP's; 0 without an answer, and then `text` says why."""
+    """An HTTP response. If none was received, `status` is 0 and `text` holds the reason."""
 
     status: int
     text: str
@@ -82,21 +82,24 @@ class Response:
 
 
 def path(kind: type[Resource], name: str = "", namespace: str = NAMESPACE) -> str:
-    """Return the path of an object, or without a name that of its list."""
-    about = api_info(kind)
-    root = "/apis" if about.resource.group else "/api"
+    """Return the API path of an object, or of its collection if `name` is empty."""
+    info = api_info(kind)
+    root = "/apis" if info.resource.group else "/api"
     inside = f"/namespaces/{namespace}" if issubclass(kind, NamespacedResource) else ""
-    return f"{root}/{about.resource.api_version}{inside}/{about.plural}/{name}".rstrip("/")
+    return f"{root}/{info.resource.api_version}{inside}/{info.plural}/{name}".rstrip("/")
 
 
 class Kubernetes:
-    """Methods raise UnreachableError when no manager answers, and RefusedError for a refusal."""
+    """A Kubernetes API client that fails over between managers.
+
+    Methods raise UnreachableError if no manager responds, and RefusedError for a rejected request.
+    """
 
     def __init__(self, kubeconfig: str, transport: httpx2.BaseTransport | None = None) -> None:
         self.config = yaml.safe_load(kubeconfig)
         clusters = self.config["clusters"]
         self.servers: dict[str, str] = {c["name"]: c["cluster"]["server"] for c in clusters}
-        """Manager → the URL of its API server."""
+        """The URL of each manager's API server, by node name."""
         if transport is None:
             context = tls_context(clusters[0]["cluster"], self.config["users"][0]["user"])
             # Each followed log holds a connection, and the default allows only a hundred.
@@ -116,7 +119,7 @@ class Kubernetes:
 
     @property
     def current_manager(self) -> str:
-        """The name of the manager that has answered last."""
+        """The name of the manager that responded most recently."""
         return self._failover.current_manager
 
     def all(
@@ -127,15 +130,15 @@ class Kubernetes:
         labels: LabelSelector | None = None,
         fields: FieldSelector | None = None,
     ) -> list[Kind]:
-        """List the objects that these selectors choose."""
+        """List the objects that match the selectors."""
         listing = self._typed.list(
             cast("Any", kind), namespace=namespace, labels=labels, fields=fields
         )
-        with _explaining_refusals():
+        with _translating_api_errors():
             return list(listing)
 
     def find(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind | None:
-        """Return None when there is no such object."""
+        """Return the object, or None if it does not exist."""
         try:
             return self.get(kind, name, namespace)
         except RefusedError as error:
@@ -145,19 +148,19 @@ class Kubernetes:
 
     def get(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind:
         """Return an object that must exist."""
-        with _explaining_refusals():
+        with _translating_api_errors():
             return cast("Kind", self._typed.get(cast("Any", kind), name, namespace=namespace))
 
     def create(self, item: Kind, namespace: str = NAMESPACE) -> Kind:
-        """Return it as the cluster has stored it."""
-        with _explaining_refusals():
+        """Create the object and return it as stored by the API server."""
+        with _translating_api_errors():
             return cast("Kind", self._typed.create(cast("Any", item), namespace=namespace))
 
     def patch(
         self, kind: type[Resource], name: str, namespace: str = NAMESPACE, **fields: Any
     ) -> None:
         """Merge these fields into an object. None removes a field."""
-        with _explaining_refusals():
+        with _translating_api_errors():
             self._typed.patch(
                 cast("Any", kind), name, fields, namespace=namespace, patch_type=PatchType.MERGE
             )
@@ -165,7 +168,7 @@ class Kubernetes:
     def delete(
         self, kind: type[Resource], name: str, namespace: str = NAMESPACE, *, uid: str = ""
     ) -> None:
-        """Delete an object if it exists. With a `uid`, a newer one of the same name stays."""
+        """Delete an object if it exists. If `uid` is given, the object must also have that UID."""
         options: dict[str, Any] = {"propagationPolicy": "Background"}  # with its pods
         if uid:
             options["preconditions"] = {"uid": uid}
@@ -173,71 +176,73 @@ class Kubernetes:
         self.request("DELETE", path(kind, name, namespace), options, also_ok=gone)
 
     def log(self, pod: str, namespace: str = NAMESPACE, **options: object) -> str:
-        """Return "" instead of an error. `options` are Kubernetes' own."""
+        """Return a pod's log, or "" on error. `options` are the log API's query parameters."""
         return self.text(f"{path(Pod, pod, namespace)}/log?{urlencode(options)}")
 
-    def lines(self, where: str, *, silence: float) -> Iterator[bytes]:
-        """Yield the lines of an answer as they arrive.
+    def lines(self, api_path: str, *, silence: float) -> Iterator[bytes]:
+        """Yield the lines of a response as they arrive.
 
-        Raises UnreachableError when it breaks off, or when nothing has come for `silence` seconds.
-        The next request then asks another manager first.
+        Raises UnreachableError if the connection drops or is idle for `silence` seconds. The next
+        request then tries another manager first.
         """
         name = self.current_manager
         timeout = httpx2.Timeout(TIMEOUT, read=silence)
         try:
-            with self._one.stream("GET", self.servers[name] + where, timeout=timeout) as response:
+            with self._one.stream(
+                "GET", self.servers[name] + api_path, timeout=timeout
+            ) as response:
                 if not response.is_success:
                     response.read()
                     failure = UnreachableError if response.status_code >= 429 else OpsError
-                    raise failure(_message(_answer(response)), commands.ops("status"))
+                    raise failure(_message(_to_response(response)), commands.ops("status"))
                 yield from _split_lines(response.iter_bytes())
         except httpx2.TransportError as error:
             if name == self.current_manager:
                 self._failover.prefer_another()
             raise UnreachableError(f"{name}: {cause_of(error)}", commands.ops("status")) from None
 
-    def text(self, where: str) -> str:
-        """Return a page, or "" instead of an error."""
-        answer = self.try_request("GET", where)
-        return answer.text if answer.ok else ""
+    def text(self, api_path: str) -> str:
+        """Return the response body for an API path, or "" on error."""
+        response = self.try_request("GET", api_path)
+        return response.text if response.ok else ""
 
     def request(
-        self, method: str, where: str, body: Any = None, *, also_ok: Collection[int] = ()
+        self, method: str, api_path: str, body: Any = None, *, also_ok: Collection[int] = ()
     ) -> Response:
-        """Send a request that has to succeed, or to get one of the statuses `also_ok`."""
-        answer = self.try_request(method, where, body)
-        if answer.ok or answer.status in also_ok:
-            return answer
-        if not answer.status:
-            raise UnreachableError(answer.text, commands.ops("status"))
-        raise _refusal(method, where, answer)
+        """Send a request. Raise an error unless it succeeds or its status is in `also_ok`."""
+        response = self.try_request(method, api_path, body)
+        if response.ok or response.status in also_ok:
+            return response
+        if not response.status:
+            raise UnreachableError(response.text, commands.ops("status"))
+        raise _refusal(method, api_path, response)
 
     def try_request(
-        self, method: str, where: str, body: Any = None, auth: tuple[str, str] | None = None
+        self, method: str, api_path: str, body: Any = None, auth: tuple[str, str] | None = None
     ) -> Response:
-        """Send a request, and raise nothing."""
+        """Send a request. Return a failure as a `Response` instead of raising an error."""
         try:
             response = self._any.request(
                 "PATCH" if method in _PATCHES else method,
-                _ANY_MANAGER + where,
+                _ANY_MANAGER + api_path,
                 json=body,
                 headers={"Content-Type": _PATCHES.get(method, "application/json")},
                 auth=auth,
             )
         except UnreachableError as error:
             return Response(0, error.what)
-        return _answer(response)
+        return _to_response(response)
 
     @waiting_for("the cluster")
-    def try_server(self, server: str, where: str) -> Response:
-        """Get a page of the API server with this URL, and raise nothing."""
+    def try_server(self, server: str, api_path: str) -> Response:
+        """Send a GET to one API server, without failover. Return a failure as a `Response`."""
         try:
-            return _answer(self._one.get(server + where))
+            return _to_response(self._one.get(server + api_path))
         except httpx2.TransportError as error:
             return Response(0, cause_of(error))
 
 
-def _answer(response: httpx2.Response) -> Response:
+def _to_response(response: httpx2.Response) -> Response:
     return Response(response.status_code, response.text)
 
 
@@ -252,22 +257,22 @@ def _split_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
 
 
 @contextmanager
-def _explaining_refusals() -> Iterator[None]:
+def _translating_api_errors() -> Iterator[None]:
     try:
         yield
     except lightkube.ApiError as error:
         raise _refusal(
-            error.request.method, error.request.url.path, _answer(error.response)
+            error.request.method, error.request.url.path, _to_response(error.response)
         ) from None
 
 
-def _refusal(method: str, where: str, answer: Response) -> RefusedError:
-    what = f"the cluster refuses {method} {where}: {_message(answer)}"
-    return RefusedError(what, commands.ops("status"), str(answer.status))
+def _refusal(method: str, api_path: str, response: Response) -> RefusedError:
+    what = f"the cluster rejected {method} {api_path}: {_message(response)}"
+    return RefusedError(what, commands.ops("status"), str(response.status))
 
 
-def _message(answer: Response) -> str:
-    return message_in(answer.text) or str(answer.status)
+def _message(response: Response) -> str:
+    return message_in(response.text) or str(response.status)
 
 
 def name_in(manifest: Mapping[str, Any]) -> str:

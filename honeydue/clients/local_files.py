@@ -1,4 +1,4 @@
-"""This machine's own files, outside of the repository: logs, and copies of the settings."""
+"""Stores logs and copies of the settings on this machine, outside the repository."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from pathlib import Path
 
 
 def local_folder() -> Path:
-    """Return the folder, which exists afterwards."""
+    """Return the local state directory, creating it if necessary."""
     folder = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "honeydue"
     folder.mkdir(parents=True, exist_ok=True)
     return folder
 
 
 def save_file(name: str, text: str) -> Path:
-    """Write a new file that the operator may need later. Copies of the settings stay for ever."""
+    """Save text to a new timestamped file. Old logs are pruned; copies of the settings are kept."""
     _delete_old_logs()
     prefix = f"{datetime.now():%Y-%m-%dT%H-%M-%S}-"
     descriptor, file = tempfile.mkstemp(f"-{name}", prefix, local_folder())
@@ -27,8 +27,8 @@ def save_file(name: str, text: str) -> Path:
 
 
 def _delete_old_logs() -> None:
-    """Those of the last month stay, and the newest hundred whatever their age."""
+    """Delete logs that are older than 30 days, but always keep the newest 100."""
     for file in sorted(local_folder().glob("*.log"))[:-100]:
-        with suppress(OSError):  # Another command may be as fast.
+        with suppress(OSError):  # Another command may have just deleted it.
             if datetime.now() - datetime.fromtimestamp(file.stat().st_mtime) > timedelta(days=30):
                 file.unlink()

@@ -1,4 +1,4 @@
-"""Reads the lock that a command of `ops` holds, which is a ConfigMap in the cluster."""
+"""Reads the lock that a running `ops` command holds. The lock is a ConfigMap in the cluster."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ NAME: Final = "operation"
 
 @dataclass(frozen=True)
 class Operation:
-    """Anybody who may write to the cluster can write these texts."""
+    """The command that holds the lock. Untrusted: anyone with write access can set the fields."""
 
-    title: str  # the command, as it is typed
+    title: str  # the command line
     user: str
     machine: str
     process: int
     since: datetime
     uid: str  # of its ConfigMap
-    has_stopped: bool = False  # version 2.0 left its lock as a note
+    has_stopped: bool = False  # version 2.0 kept the lock to record an interrupted command
 
     def __str__(self) -> str:
-        return f"{self.title}, by {self.user} on {self.machine}, begun {ago(self.since)}"
+        return f"{self.title}, by {self.user} on {self.machine}, started {ago(self.since)}"
 
     @property
     def is_local(self) -> bool:
@@ -40,12 +40,12 @@ class Operation:
 
     @property
     def killed(self) -> bool:
-        """True when its process has ended. A process on another machine counts as alive."""
+        """True if the command's process has exited. One on another machine counts as running."""
         return self.has_stopped or (self.is_local and not is_alive(str(self.process)))
 
 
 def current(cluster: Cluster) -> Operation | None:
-    """The holder of the lock, or None. Raises OpsError."""
+    """Return the holder of the lock, or None. Raises OpsError."""
     config_map = cluster.find(ConfigMap, NAME)
     return read_lock(config_map) if config_map else None
 
@@ -59,17 +59,17 @@ def read_lock(config_map: ConfigMap) -> Operation:
         process = abs(int(by["process"]))
     except (LookupError, OverflowError, TypeError, ValueError):
         title = "an unknown command"
-        user = "somebody"
-        machine = "some machine"
+        user = "an unknown user"
+        machine = "an unknown machine"
         process = 0
     return Operation(title, user, machine, process, since, uid_of(config_map), "stopped" in data)
 
 
 def _printable(text: str) -> str:
-    """Replaces a text that has more than words: nobody should paste it."""
+    """Return the text, or a placeholder if it would be unsafe to paste into a shell."""
     return text if re.fullmatch(r"[\w .@+-]{1,200}", text) else "(unreadable)"
 
 
 def is_alive(process: str) -> bool:
     state = run("ps", "-o", "stat=", "-p", process).stdout.strip()
-    return bool(state) and not state.startswith("Z")  # Z: ended, and its parent has not noticed
+    return bool(state) and not state.startswith("Z")  # Z: a zombie process

@@ -1,4 +1,4 @@
-"""The connections to the API servers: a transport that asks one manager after the other."""
+"""An HTTP transport that fails over between the managers' API servers, and its TLS setup."""
 
 from __future__ import annotations
 
@@ -17,20 +17,20 @@ from honeydue.errors import UnreachableError
 
 
 class Failover(httpx2.BaseTransport):
-    """Sends each request to the first manager that can answer it. Raises UnreachableError."""
+    """Tries each manager in turn until one can serve the request. Raises UnreachableError."""
 
     def __init__(self, servers: Mapping[str, str], transport: httpx2.BaseTransport) -> None:
         self._servers = servers
         self._transport = transport
         self.current_manager = next(iter(servers))
-        """The manager that has answered last, and is asked first."""
+        """The manager that responded most recently. It is tried first."""
 
     @waiting_for("the cluster")
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
         problems = []
         for name in sorted(self._servers, key=lambda manager: manager != self.current_manager):
             try:
-                response = self._transport.handle_request(_to(self._servers[name], request))
+                response = self._transport.handle_request(_for_server(self._servers[name], request))
                 response.read()
             except httpx2.TransportError as error:
                 problems.append(f"{name}: {cause_of(error)}")
@@ -39,17 +39,16 @@ class Failover(httpx2.BaseTransport):
                 self.current_manager = name
                 return response
             problems.append(f"{name}: {response.status_code} {message_in(response.text)}".rstrip())
-        raise UnreachableError(
-            f"no API server answers ({'; '.join(problems)})", commands.ops("status")
-        )
+        what = f"no API server is reachable ({'; '.join(problems)})"
+        raise UnreachableError(what, commands.ops("status"))
 
     def prefer_another(self) -> None:
-        """Ask another manager first from now on."""
+        """Try a different manager first for future requests."""
         names = [*self._servers]
         self.current_manager = names[names.index(self.current_manager) - 1]
 
 
-def _to(server: str, request: httpx2.Request) -> httpx2.Request:
+def _for_server(server: str, request: httpx2.Request) -> httpx2.Request:
     url = httpx2.URL(server).copy_with(raw_path=request.url.raw_path)
     headers = {name: value for name, value in request.headers.items() if name != "host"}
     return httpx2.Request(
@@ -58,7 +57,11 @@ def _to(server: str, request: httpx2.Request) -> httpx2.Request:
 
 
 def _is_usable(request: httpx2.Request, response: httpx2.Response) -> bool:
-    """A manager without etcd answers 429. To an eviction, 429 is the budget's "not now"."""
+    """Return False if the request should be retried on another manager.
+
+    A manager that cannot reach etcd responds with 429. For an eviction, however, 429 means that a
+    PodDisruptionBudget does not allow it yet.
+    """
     if response.status_code == 429:
         return request.url.path.endswith("/eviction")
     return not response.is_server_error
@@ -67,7 +70,7 @@ def _is_usable(request: httpx2.Request, response: httpx2.Response) -> bool:
 def message_in(body: str) -> str:
     """Return the message of an API server's error, or "" if the body has none.
 
-    It is one line: a webhook may write it, and it must not add a `fix:` line.
+    The result is a single line, so that a webhook's message cannot inject a `fix:` line.
     """
     try:
         return " ".join(str(json.loads(body)["message"]).split())
@@ -76,29 +79,29 @@ def message_in(body: str) -> str:
 
 
 def cause_of(error: httpx2.TransportError) -> str:
-    """Say in a few words why a manager has not answered."""
+    """Return a short description of a connection error."""
     if isinstance(error, httpx2.TimeoutException):
-        return "no answer"
+        return "no response"
     if "CERTIFICATE_VERIFY_FAILED" in str(error):
-        return "its certificate is another cluster's"
+        return "its certificate belongs to another cluster"
     return re.sub(r"^\[Errno \d+\] ", "", str(error))
 
 
 def tls_context(cluster: Mapping[str, str], user: Mapping[str, str]) -> ssl.SSLContext:
-    """Make the TLS context for these entries of a kubeconfig.
+    """Create the TLS context for a kubeconfig's cluster and user entries.
 
-    That of lightkube writes the key into a file, and since Python 3.13 it refuses some of K3s's
-    certificates.
+    lightkube's own context writes the private key to a file, and since Python 3.13 it rejects some
+    of K3s's certificates.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    # The kubeconfig of a cluster that was set up by hand may have these two options.
+    # The kubeconfig of a cluster that was set up manually may have these two options.
     unverified = cluster.get("insecure-skip-tls-verify")
     context.check_hostname = not (unverified or cluster.get("tls-server-name"))
     if unverified:
         context.verify_mode = ssl.CERT_NONE
     else:
-        authority = b64decode(cluster["certificate-authority-data"]).decode()
-        context.load_verify_locations(cadata=authority)
+        ca = b64decode(cluster["certificate-authority-data"]).decode()
+        context.load_verify_locations(cadata=ca)
     # OpenSSL reads a client's key from files only. A pipe holds 16 KiB without a reader.
     readers = []
     for name in ("client-certificate-data", "client-key-data"):

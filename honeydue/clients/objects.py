@@ -1,4 +1,4 @@
-"""Reads Kubernetes' objects, nearly all of whose fields are optional."""
+"""Accessors for Kubernetes objects, in which nearly every field is optional."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class _HasStatus(Protocol):
 
 
 def filled(field: Value | None) -> Value:
-    """Return a field that the API server always fills, although its schema does not say so."""
+    """Return a field that the API server always sets, although the schema marks it optional."""
     assert field is not None
     return field
 
@@ -73,7 +73,7 @@ def uid_of(item: Object) -> str:
 
 
 def label(item: Object, key: str = NAME) -> str:
-    """Return a label's value, or "". The default label names the object's workload."""
+    """Return a label's value, or "". The default label identifies the object's workload."""
     return str((metadata(item).labels or {}).get(key, ""))
 
 
@@ -113,12 +113,12 @@ def has_ended(pod: Pod) -> bool:
 
 
 def node_of(pod: Pod) -> str:
-    """Return the name of its node, or "" while it has none."""
+    """Return the name of the pod's node, or "" if it is not scheduled yet."""
     return filled(pod.spec).nodeName or ""
 
 
 def container_statuses(pod: Pod) -> list[ContainerStatus]:
-    """Return those of all its containers, in the order in which they start."""
+    """Return the statuses of all the pod's containers, in start order."""
     status = status_of(pod)
     return [*(status.initContainerStatuses or ()), *(status.containerStatuses or ())]
 
@@ -128,6 +128,6 @@ def state_of(container: ContainerStatus) -> ContainerState:
 
 
 def main_state(pod: Pod) -> ContainerState:
-    """Return the state of its first container that is no init container."""
+    """Return the state of the pod's first regular (non-init) container."""
     containers = status_of(pod).containerStatuses
     return state_of(containers[0]) if containers else ContainerState()

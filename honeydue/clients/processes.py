@@ -1,4 +1,4 @@
-"""Starts another program, such as `git`. No other file does, so none passes on a secret."""
+"""Runs external tools such as `git`. All subprocesses start here, so that none inherits secrets."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ from honeydue.errors import OpsError
 
 
 def run(
-    program: str,
+    tool: str,
     *arguments: str,
     stdin: str | bytes | None = None,
     folder: Path | None = None,
     variables: Mapping[str, str] | None = None,
     timeout: float | None = None,
 ) -> subprocess.CompletedProcess[Any]:
-    """Run it to its end. Its output is text, unless `stdin` is bytes.
+    """Run a tool to completion and capture its output, as text unless `stdin` is bytes.
 
-    `variables` are for this program only. Raises OpsError when it is not installed, and
-    TimeoutExpired after `timeout` seconds.
+    `variables` are added to the tool's environment. Raises OpsError if the tool is not installed,
+    and TimeoutExpired after `timeout` seconds.
     """
-    require(program)
-    with waiting_for(program):
+    require(tool)
+    with waiting_for(tool):
         return subprocess.run(
-            [program, *arguments],
+            [tool, *arguments],
             input=stdin,
             cwd=folder,
-            env=environment(program, **variables or {}),
+            env=environment(tool, **variables or {}),
             timeout=timeout,
             text=not isinstance(stdin, bytes),
             capture_output=True,
@@ -43,19 +43,19 @@ def run(
 
 @contextmanager
 def started(
-    program: str, *arguments: str, variables: Mapping[str, str], **streams: Any
+    tool: str, *arguments: str, variables: Mapping[str, str], **streams: Any
 ) -> Iterator[subprocess.Popen[bytes]]:
-    """Let it run until the block ends. `streams`: `stdin`, `stdout` and `stderr`."""
-    require(program)
-    command = [program, *arguments]
-    with subprocess.Popen(command, env=environment(program, **variables), **streams) as process:
+    """Run a tool until the `with` block exits. `streams` sets `stdin`, `stdout` and `stderr`."""
+    require(tool)
+    command = [tool, *arguments]
+    with subprocess.Popen(command, env=environment(tool, **variables), **streams) as process:
         try:
             yield process
         finally:
             process.terminate()
 
 
-def require(program: str) -> None:
-    """Raise OpsError, with the line that installs it, unless the program is on the PATH."""
-    if not shutil.which(program):
-        raise OpsError(f"the program `{program}` is not on the PATH", install(program))
+def require(tool: str) -> None:
+    """Raise OpsError with installation instructions if the tool is not on the PATH."""
+    if not shutil.which(tool):
+        raise OpsError(f"`{tool}` is not on the PATH", install(tool))

@@ -1,4 +1,7 @@
-"""A registry's token login, by oras. Its own client has no timeout, and retries for minutes."""
+"""Fetches a registry bearer token with oras's authentication backend.
+
+The full oras client is not used, because it has no timeout and retries for minutes.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +13,7 @@ from oras.auth.utils import parse_auth_header
 
 
 def fetch_token(challenge: str, username: str, password: str, timeout: float) -> str:
-    """Return the token, or "" when the credentials are refused. Raises OSError."""
+    """Return the token, or "" if the credentials are rejected. Raises OSError."""
 
     class Session(requests.Session):
         def send(self, request: requests.PreparedRequest, **options: Any) -> requests.Response:
@@ -20,7 +23,7 @@ def fetch_token(challenge: str, username: str, password: str, timeout: float) ->
             return response
 
     with Session() as session:
-        session.auth = (username, password)  # Else an entry of ~/.netrc would win.
+        session.auth = (username, password)  # Otherwise ~/.netrc would take precedence.
         login = get_auth_backend("token", session)
         login.set_basic_auth(username, password)
         return str(login.request_token(parse_auth_header(challenge)) or "")

@@ -19,13 +19,13 @@ from honeydue.errors import OpsError
 SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
 """Marks a secret in the state."""
 ROOT: Final = "pulumi:pulumi:Stack"
-"""The type of the resource whose outputs are the stack's."""
+"""The type of the root resource, which holds the stack outputs."""
 PASSPHRASE_FILE: Final = "~/.config/honeydue/passphrase"
 
 Entry = dict[str, Any]
 """A resource with its `urn`, `type`, `inputs` and `outputs`. Secrets are in plaintext."""
 _exports: Final[dict[str, Future[list[Entry]]]] = {}
-"""By stack name."""
+"""The running or completed state export of each stack, by stack name."""
 
 
 def start_reading() -> None:

@@ -1,8 +1,8 @@
-"""The programs that are called on the operator's machine, a Mac or Linux: how to install them, and
-what each one sees of the shell's variables.
+"""Installation hints and environment filtering for external tools, on macOS and Linux.
 
-A build tool that somebody has taken over would find Pulumi's passphrase and the key of its bucket
-there. What Pulumi's command plugin starts sees all of them, too: that is the build.
+Each tool receives only the variables it needs, so that a compromised build tool cannot read the
+Pulumi passphrase or the state bucket's key. The build script itself is started by Pulumi's command
+provider, and so still receives all variables.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import os
 import re
 from typing import Final
 
-# On a Mac, and on Linux. The others are named as they are called, in both.
-_LINES: Final = {
+# For macOS and Linux. For any other tool, the package has the same name as the binary.
+_INSTALL_HINTS: Final = {
     "docker": ("brew install --cask docker-desktop", "https://docs.docker.com/engine/install/"),
     "docker buildx": ("brew install docker-buildx", "https://github.com/docker/buildx#installing"),
     "kubectl": ("brew install kubectl", "https://kubernetes.io/docs/tasks/tools/"),
@@ -21,32 +21,34 @@ _LINES: Final = {
 }
 
 
-def install(program: str) -> str:
-    """The fix for a program that is not on the PATH."""
-    mac, linux = _LINES.get(program, (f"brew install {program}", f"apt install {program}"))
+def install(tool: str) -> str:
+    """Return installation instructions for a tool."""
+    mac, linux = _INSTALL_HINTS.get(tool, (f"brew install {tool}", f"apt install {tool}"))
     return f"on a Mac: {mac}; on Linux: {linux}"
 
 
-_EVERY: Final = (
+_COMMON: Final = (
     r"PATH|HOME|USER|LOGNAME|SHELL|TERM|TZ|LANG|LC_\w+|TMPDIR|XDG_\w+|DBUS_SESSION_BUS_ADDRESS|"
     r"SSL_CERT_\w+|(?i:\w+_PROXY)"
 )
-"""The variables that every program gets, besides those that begin with its own name."""
+"""The variables that every tool receives, in addition to those prefixed with its name."""
 _CREDENTIALS: Final = r"REGISTRY_AUTH_FILE|DOCKER_CONFIG|GNUPGHOME|PASSWORD_STORE_DIR"
-"""Variables that lead to a registry's credentials. The last two are for docker's helper `pass`."""
-_ALSO: Final = {
+"""Variables that locate registry credentials. The last two are for Docker's `pass` helper."""
+_PER_TOOL: Final = {
     "docker": rf"{_CREDENTIALS}|BUILDX_\w+|BUILDKIT_\w+|SSH_\w+",
     "git": r"SSH_\w+",
     "kubectl": "KUBE_EDITOR|EDITOR|VISUAL",
-    "pulumi": ".*",  # its backend, its plugins and the program read their own, as in the shell
+    "pulumi": ".*",  # Backends, providers and the Pulumi code each read their own variables.
     "trivy": _CREDENTIALS,
 }
-_NEVER: Final = r"RESTIC_(PASSWORD|REPOSITORY|KEY_HINT)\w*|TRIVY_(USERNAME|PASSWORD|REGISTRY_TOKEN)"
-"""Credentials for something else. These programs would prefer them to those of the settings."""
+_EXCLUDED: Final = (
+    r"RESTIC_(PASSWORD|REPOSITORY|KEY_HINT)\w*|TRIVY_(USERNAME|PASSWORD|REGISTRY_TOKEN)"
+)
+"""Unrelated credentials in the shell, which would override those from the stack's settings."""
 
 
-def environment(program: str, **more: str) -> dict[str, str]:
-    """The environment for `program`: the variables that it needs, and `more`."""
-    own = rf"{program.upper()}_\w+"
-    names = re.compile(rf"{_EVERY}|(?!{_NEVER}){own}|{_ALSO.get(program, '')}")
-    return {name: value for name, value in os.environ.items() if names.fullmatch(name)} | more
+def environment(tool: str, **extra: str) -> dict[str, str]:
+    """Return the environment for `tool`: the variables that it needs, plus `extra`."""
+    own = rf"{tool.upper()}_\w+"
+    names = re.compile(rf"{_COMMON}|(?!{_EXCLUDED}){own}|{_PER_TOOL.get(tool, '')}")
+    return {name: value for name, value in os.environ.items() if names.fullmatch(name)} | extra

@@ -1,4 +1,4 @@
-"""The requests of users, from Traefik's access log on each node."""
+"""Reads user requests from Traefik's access log on each node."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from honeydue.clients.objects import is_true, name_of
 from honeydue.config.services import Services, service_for
 from honeydue.health import Request
 
-MOST: Final = 10_000
-"""So many of the newest requests are read from each node."""
+MAX_REQUESTS: Final = 10_000
+"""The maximum number of recent requests to read from each node."""
 
 
 class AccessLog(NamedTuple):
-    """`is_complete`: False if a running Traefik's log could not be read, or none is running."""
+    """Logged requests. `is_complete` is False if a log was unreadable or no Traefik is ready."""
 
     requests: list[Request]
     is_complete: bool
@@ -28,7 +28,7 @@ class AccessLog(NamedTuple):
 
 def read(cluster: Cluster, seconds: float) -> AccessLog:
     """Return the requests of the last `seconds` from all reachable nodes. Raises OpsError."""
-    query = f"tailLines={MOST}&sinceSeconds={math.ceil(seconds) + 1}"
+    query = f"tailLines={MAX_REQUESTS}&sinceSeconds={math.ceil(seconds) + 1}"
     responses = [
         cluster.try_request("GET", f"{path(Pod, name_of(pod), SYSTEM)}/log?{query}")
         for pod in cluster.all(Pod, SYSTEM, labels=TRAEFIK_PODS)
@@ -43,17 +43,19 @@ def served_by(pods: Iterable[Pod], logged: Iterable[Request]) -> list[Request]:
     return health.served_by([pod.to_dict() for pod in pods], logged)
 
 
-def by_service(logged: Iterable[Request], table: Services) -> dict[str, list[Request]]:
-    """Each row with a host → its requests, also those that Traefik has answered in its place."""
-    rows: dict[str, list[Request]] = {name: [] for name in table if table[name].hosts}
-    backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in rows}
+def by_service(logged: Iterable[Request], services: Services) -> dict[str, list[Request]]:
+    """Group requests by public service, including those that Traefik responded to itself."""
+    grouped: dict[str, list[Request]] = {name: [] for name in services if services[name].hosts}
+    backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in grouped}
     for request in logged:
-        if row := backends.get(request.backend) or service_for(table, request.host, request.path):
-            rows[row].append(request)
-    return rows
+        if name := backends.get(request.backend) or service_for(
+            services, request.host, request.path
+        ):
+            grouped[name].append(request)
+    return grouped
 
 
-def percentile(logged: Sequence[Request], part: float) -> str:
-    """The time within which this part of the requests was answered: `87 ms`."""
+def percentile(logged: Sequence[Request], fraction: float) -> str:
+    """Format a response time percentile, such as `87 ms`. `fraction` is 0.95 for p95."""
     seconds = sorted(request.seconds for request in logged)
-    return f"{seconds[math.ceil(len(seconds) * part) - 1] * 1000:,.0f} ms" if logged else "-"
+    return f"{seconds[math.ceil(len(seconds) * fraction) - 1] * 1000:,.0f} ms" if logged else "-"

@@ -1,7 +1,7 @@
-"""The public URLs, asked as a user asks them: DNS, Cloudflare, Traefik, the pod.
+"""Checks the public URLs over the same path as a user: DNS, Cloudflare, Traefik and the pod.
 
-In a rehearsal nobody's DNS knows the names. HONEYDUE_EDGE="127.0.0.1:8443,<CA file>" says where to
-connect instead and who signed the certificate, as `curl --connect-to --cacert` does.
+A rehearsal's hosts are not in DNS. HONEYDUE_EDGE="127.0.0.1:8443,<CA file>" sets the address to
+connect to and the CA to trust, like `curl --connect-to --cacert`.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ RESPONSE_SECONDS: Final = 10
 
 @dataclass(frozen=True)
 class UrlCheck:
-    """A URL of a row. `expected`: the statuses that its middlewares are meant to cause."""
+    """A service URL to check. `expected` lists the statuses that its middlewares should return."""
 
     service_name: str
     url: str
@@ -39,46 +39,46 @@ class UrlCheck:
 
 @dataclass(frozen=True)
 class UrlResult:
-    """The result of one GET. `error`: why it counts as an error, or ""."""
+    """The result of one GET request. `error` explains a failure, and is empty on success."""
 
     service_name: str
     url: str
-    status: int  # 0 without an answer
+    status: int  # 0 if there was no response
     seconds: float
     error: str = ""
     blocked: str = ""
-    """Why Cloudflare has stopped this request. That says nothing about production."""
-    by_middleware: bool = False  # then its status is meant
-    connected: bool = True  # False when this machine reaches nobody at that host
+    """Why Cloudflare blocked the request. A blocked request does not imply an outage."""
+    by_middleware: bool = False  # True if a middleware returned this status on purpose
+    connected: bool = True  # False if this machine could not connect to the host
 
     @property
     def by_application(self) -> bool:
-        """False for an error on the way. 524 is Cloudflare's word for a pod that hangs."""
+        """True if the request reached the origin. Cloudflare returns 524 when a pod hangs."""
         return self.connected and (self.status < 520 or self.status == 524)
 
 
 @waiting_for("the public URLs")
 def check(checks: Sequence[UrlCheck], *, timeout: float = 0) -> list[UrlResult]:
-    """Ask all at once. One that fails is asked again, for at most `timeout` seconds."""
-    limit = time.monotonic() + timeout
+    """Request all URLs concurrently, and retry failures for up to `timeout` seconds."""
+    deadline = time.monotonic() + timeout
 
-    def ask_until_well(one: UrlCheck) -> UrlResult:
-        while (answer := _ask(one)).error and time.monotonic() < limit:
+    def retry_until_healthy(one: UrlCheck) -> UrlResult:
+        while (result := _request(one)).error and time.monotonic() < deadline:
             time.sleep(_PAUSE)
-        return answer
+        return result
 
     with ThreadPoolExecutor(len(checks) or 1) as pool:
-        return sorted(pool.map(ask_until_well, checks), key=lambda answer: answer.service_name)
+        return sorted(pool.map(retry_until_healthy, checks), key=lambda result: result.service_name)
 
 
 def client() -> httpx.Client:
-    """Follows redirects, and connects by IPv4."""
+    """Return an HTTP client that follows redirects and connects over IPv4."""
     return httpx.Client(
         transport=_Transport(), headers=HEADERS, timeout=RESPONSE_SECONDS, follow_redirects=True
     )
 
 
-def _ask(one: UrlCheck) -> UrlResult:
+def _request(one: UrlCheck) -> UrlResult:
     began = time.monotonic()
     responses: list[httpx.Response] = []
     try:
@@ -92,31 +92,31 @@ def _ask(one: UrlCheck) -> UrlResult:
         return UrlResult(
             one.service_name, one.url, 0, time.monotonic() - began, cause, connected=connected
         )
-    answer = UrlResult(one.service_name, one.url, response.status_code, time.monotonic() - began)
+    result = UrlResult(one.service_name, one.url, response.status_code, time.monotonic() - began)
     first = responses[0].status_code
     if blocked := stopped_by_cloudflare(response):
-        return replace(answer, blocked=blocked)
-    failure = health.url_failure(first, answer.status, one.expected, one.needs_a_password)
+        return replace(result, blocked=blocked)
+    failure = health.url_failure(first, result.status, one.expected, one.needs_a_password)
     if failure or response.is_success:
-        return replace(answer, error=failure)
-    return replace(answer, status=first, by_middleware=True)
+        return replace(result, error=failure)
+    return replace(result, status=first, by_middleware=True)
 
 
 def _cause(error: httpx.HTTPError, *, is_redirected: bool) -> str:
     if isinstance(error, httpx.TooManyRedirects):
-        return "its redirects go in a loop"
+        return "it redirects in a loop"
     if isinstance(error, httpx.ReadTimeout):
-        return f"it hangs: no answer came within {RESPONSE_SECONDS} seconds"
-    cause = str(error) or "no answer"
-    return f"it leads to {error.request.url.host}: {cause}" if is_redirected else cause
+        return f"timed out: no response within {RESPONSE_SECONDS} seconds"
+    cause = str(error) or "no response"
+    return f"it redirects to {error.request.url.host}: {cause}" if is_redirected else cause
 
 
 class _Transport(httpx.HTTPTransport):
-    """Asks by IPv4, because Cloudflare Access knows this machine by that address."""
+    """Connects over IPv4, because Cloudflare Access allows this machine by its IPv4 address."""
 
     def __init__(self) -> None:
-        self._edge, _, authority = os.environ.get("HONEYDUE_EDGE", "").partition(",")
-        trust = ssl.create_default_context(cafile=authority) if authority else trusted_cas()
+        self._edge, _, ca_file = os.environ.get("HONEYDUE_EDGE", "").partition(",")
+        trust = ssl.create_default_context(cafile=ca_file) if ca_file else trusted_cas()
         super().__init__(verify=trust, local_address="0.0.0.0")
 
     def handle_request(self, request: httpx.Request) -> httpx.Response:

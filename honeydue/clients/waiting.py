@@ -1,4 +1,4 @@
-"""Waits for an answer or for a condition, and tells the operator what it waits for."""
+"""Polls for conditions, and shows the operator what a command is waiting for."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from time import monotonic, sleep
 from typing import Final
 
 POLL_SECONDS: Final = 3.0
-REPORT_SECONDS: Final = 10.0  # between two lines when nothing changes
+REPORT_SECONDS: Final = 10.0  # how often an unchanged progress line is repeated
 
 Report = Callable[[str], None]
 """Shows one line of progress to the operator."""
@@ -20,7 +20,7 @@ _display: Final[ContextVar[Display]] = ContextVar("display", default=nullcontext
 
 @contextmanager
 def showing_waits(display: Display) -> Iterator[None]:
-    """Show each `waiting_for` of this thread on that display. By default nothing is shown."""
+    """Send this thread's `waiting_for` messages to `display`. By default they are hidden."""
     token = _display.set(display)
     try:
         yield
@@ -30,29 +30,29 @@ def showing_waits(display: Display) -> Iterator[None]:
 
 @contextmanager
 def hiding_waits() -> Iterator[None]:
-    """Show no `waiting_for` in a block that reports its own progress, or must print nothing."""
+    """Hide `waiting_for` messages in a block that reports its own progress or must not print."""
     with showing_waits(nullcontext):
         yield
 
 
 @contextmanager
 def waiting_for(subject: str) -> Iterator[None]:
-    """Name what a block or a function waits for. Only the outermost wait is shown."""
+    """Show "Waiting for <subject>" while a block or function runs. Nested waits are hidden."""
     display = _display.get()
     with display(f"Waiting for {subject}"), hiding_waits():
         yield
 
 
 def no_report(_line: str) -> None:
-    """For a caller that shows its own progress."""
+    """Discard a progress line, for callers that show their own progress."""
 
 
 def wait_until(
     check: Callable[[], Sequence[str]], timeout: float, report: Report = no_report
 ) -> Sequence[str]:
-    """Calls `check` until it returns no problem, for at most `timeout` seconds.
+    """Call `check` until it returns no problems, for at most `timeout` seconds.
 
-    Returns the problems that are left at the timeout. So an empty result means success.
+    Return the problems that remain at the timeout. An empty result means success.
     """
     started = monotonic()
     reported_at = float("-inf")

@@ -16,4 +16,4 @@ def status(stack: StackOption) -> bool:
     """
     result = read(stack)
     print(screen(result))
-    return result.verdict == "well"
+    return result.verdict == "healthy"

@@ -1,1 +1,1 @@
-"""`ops status`: one snapshot of production, the checks that read it, and the screen."""
+"""Implements `ops status`: takes a snapshot of production, checks it and formats the result."""

@@ -1,4 +1,4 @@
-"""Whether alerts and backups are on, and whether the heartbeat's pings arrive."""
+"""Checks whether alerts and backups are enabled, and whether heartbeat pings are delivered."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _STALE: Final = timedelta(minutes=3)
 
 
 def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
-    """Backups that are on get their line from the bucket's check instead."""
+    """Report the state of alerts and backups. The bucket check reports on enabled backups."""
     written, applied = snapshot.stack.settings.written(), snapshot.history.infrastructure
     yield from map(Finding.of, undecided(written))
     for name, (path, consequence) in SAFEGUARDS.items():
@@ -58,7 +58,10 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
 
 
 def _last_round(snapshot: Snapshot, cluster: Cluster) -> tuple[datetime | None, dict[str, str]]:
-    """Return its time and its failed pings. Before the first round, return the pod's start."""
+    """Return the time and the failed pings of the heartbeat's latest round of checks.
+
+    Before the first round, the time is the pod's creation time.
+    """
     pods = [pod for pod in snapshot.objects.pods if namespace_of(pod) == HEARTBEAT]
     if not (
         pod := max((one for one in pods if not is_terminating(one)), key=created, default=None)

@@ -1,6 +1,6 @@
-"""The checks of `status`. No other command gives advice about production's health.
+"""The checks that `ops status` runs. No other command gives advice about production's health.
 
-To add one, write a function that yields findings, and name it in a table at the end.
+To add a check, write a function that yields findings and list it in STACK_CHECKS or CLUSTER_CHECKS.
 """
 
 from __future__ import annotations
@@ -34,11 +34,11 @@ from ops.vendors.state import pending_types
 
 DNS: Final = "DNS"
 """The subject of findings about DNS records."""
-_MOST_DRIFTS: Final = 5
+_MAX_DRIFTS: Final = 5
 
 
 class Traffic(NamedTuple):
-    """A line of the table of the last five minutes."""
+    """One service's line in the traffic table, which covers the last five minutes."""
 
     service_name: str
     requests: str
@@ -49,12 +49,14 @@ class Traffic(NamedTuple):
 Line = Fact | Finding | Traffic
 
 
-def unreachable(whom: str, error: OpsError, *, critical: bool = True) -> Finding:
-    """The finding of a check whose source has failed."""
-    return Finding(whom, "no answer", "", error.what, error.fix, critical=critical, unknown=True)
+def unreachable(source: str, error: OpsError, *, critical: bool = True) -> Finding:
+    """Return the finding for a check whose data source could not be read."""
+    return Finding(
+        source, "no response", "", error.what, error.fix, critical=critical, unknown=True
+    )
 
 
-# Without the cluster
+# Checks that work without the cluster
 
 
 def _unreachable_sources(snapshot: Snapshot) -> Iterator[Line]:
@@ -70,25 +72,27 @@ def _servers(snapshot: Snapshot) -> Iterator[Line]:
     if losses and losses.discarded:
         yield Finding("the cluster", "down", "", str(losses), rebuild)
     elif losses and losses.keys_missing and losses.servers:
-        cause = f"{losses}. It is in {snapshot.stack.backend.url()}"
+        cause = f"{losses}. The current backend is {snapshot.stack.backend.url()}"
         fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"
         yield Finding("Pulumi's state", "empty", "", cause, fix)
-    elif losses and (gone := [*losses.lost, *losses.off]):
-        yield Finding(", ".join(gone), "lost" if losses.lost else "off", "", str(losses), rebuild)
+    elif losses and (missing := [*losses.lost, *losses.off]):
+        yield Finding(
+            ", ".join(missing), "lost" if losses.lost else "off", "", str(losses), rebuild
+        )
     elif cluster_error:
         yield _unreachable_cluster(snapshot, cluster_error)
 
 
 def _unreachable_cluster(snapshot: Snapshot, error: OpsError) -> Finding:
     if not snapshot.stack.outputs():
-        cause = "no `pulumi up` has completed it. A stack that is not set up needs `ops init` first"
+        cause = "`pulumi up` has not finished creating it. For a new stack, run `ops init` first"
         return Finding("the cluster", "missing", "", cause, commands.ops("rebuild"))
     cause = "its servers are running" if snapshot.losses else ""
     fix = "docs/book/03-firewall-and-cloudflare.md#you-cannot-reach-the-api-server"
     if address := firewall.blocked_address(snapshot.stack):
         cause = f"the firewall does not allow this machine ({address})"
         fix = commands.ops("allow-ip")
-    return Finding("the cluster", "no answer", error.what, cause, fix, unknown=True)
+    return Finding("the cluster", "no response", error.what, cause, fix, unknown=True)
 
 
 def _release(snapshot: Snapshot) -> Iterator[Line]:
@@ -99,7 +103,7 @@ def _release(snapshot: Snapshot) -> Iterator[Line]:
         if deployed.rollback_to:
             yield Fact("", f"a rollback to revision {deployed.rollback_to}; see `ops releases`")
     if snapshot.running_command:
-        yield Fact("under way", str(snapshot.running_command))
+        yield Fact("in progress", str(snapshot.running_command))
     elif _needs_recovery(history):
         yield _unfinished_release(history)
     elif finding := _unfinished_run(snapshot):
@@ -121,10 +125,10 @@ def _unfinished_release(history: History) -> Finding:
 
 
 def _unfinished_run(snapshot: Snapshot) -> Finding | None:
-    cause = "it has done only a part of its work"
+    cause = "only some of its changes were applied"
     fix = commands.ops("repair")
     unfinished = Finding(
-        "a run of Pulumi", "unfinished", "", cause, fix, critical=False, unfinished_run=True
+        "a Pulumi update", "unfinished", "", cause, fix, critical=False, unfinished_run=True
     )
     if pending_types(snapshot.state):
         return unfinished
@@ -132,7 +136,7 @@ def _unfinished_run(snapshot: Snapshot) -> Finding | None:
         if run.kind == "update":
             return unfinished if run.result == "failed" else None
         if run.kind == "refresh" and {*(run.resource_changes or ())} - {"same"}:
-            cause = "it has read changes into the state, which no longer says what was declared"
+            cause = "it recorded drift in the state, which no longer matches the program"
             fix = commands.pulumi("up")
             return Finding("`pulumi refresh`", "not applied", "", cause, fix, unknown=True)
     return None
@@ -165,19 +169,20 @@ def _database(snapshot: Snapshot) -> Iterator[Line]:
 
 
 def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
-    for answer in snapshot.answers:
-        if answer.blocked:
-            yield Finding(answer.url, "not checked", "", answer.blocked, "", critical=False)
-        elif not answer.connected:
+    for result in snapshot.url_results:
+        if result.blocked:
+            yield Finding(result.url, "not checked", "", result.blocked, "", critical=False)
+        elif not result.connected:
             cause = "Cloudflare is down, or this machine has no network"
-            yield Finding(answer.url, "no answer", answer.error, cause, "open it on your phone")
-        elif answer.error:
-            by_pod = answer.by_application and answer.status != 404
-            fix = _for_a_broken(answer.service_name, snapshot) if by_pod else commands.ops("repair")
-            yield Finding(answer.url, "fails", "", answer.error, fix)
+            fix = "open the URL from another network, such as on your phone"
+            yield Finding(result.url, "no response", result.error, cause, fix)
+        elif result.error:
+            by_pod = result.by_application and result.status != 404
+            fix = _service_fix(result.service_name, snapshot) if by_pod else commands.ops("repair")
+            yield Finding(result.url, "fails", "", result.error, fix)
 
 
-def _for_a_broken(service: str, snapshot: Snapshot) -> str:
+def _service_fix(service: str, snapshot: Snapshot) -> str:
     history = snapshot.history
     if _needs_recovery(history):
         return recovery(history)
@@ -187,21 +192,21 @@ def _for_a_broken(service: str, snapshot: Snapshot) -> str:
 
 
 def _is_the_release_new(history: History) -> bool:
-    """True for one that came in the last day, and is neither the first nor a rollback."""
+    """Return True if the release is under a day old, and is neither the first nor a rollback."""
     if len(history.targets) < 2 or history.targets[-1].rollback_to:
         return False
     return datetime.now(UTC) - datetime.fromisoformat(history.targets[-1].time) < timedelta(days=1)
 
 
-# With the cluster
+# Checks that need the cluster
 
 
 def _maintenance(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     plan = snapshot.maintenance
     if error := snapshot.forged:
         yield Finding("ConfigMap node-maintenance", "invalid", "", error.what, error.fix, False)
-    if plan and not at_work(snapshot):
-        cause = f"it began {ago(plan.began)}, and has not ended"
+    if plan and not _is_in_maintenance(snapshot):
+        cause = f"it started {ago(plan.began)} and has not finished"
         fix = commands.ops(f"nodes {plan.command}")
         yield Finding(f"`nodes {plan.command}`", "unfinished", "", cause, fix)
 
@@ -213,19 +218,20 @@ def _nodes(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         if node.name in in_maintenance:
             continue
         if node.problem and not losses:
-            cause = "Hetzner does not say whether its server exists"
-            yield Finding(node.name, "not healthy", node.problem, cause, "")
+            cause = "could not check with Hetzner whether its server exists"
+            yield Finding(node.name, "unhealthy", node.problem, cause, "")
         elif node.problem and losses and node.name not in (*losses.lost, *losses.off):
-            cause = "its server runs, but K3s does not work there"
+            cause = "its server is running, but K3s is not working on it"
             fix = commands.ops(f"nodes replace {node.name}")
-            yield Finding(node.name, "not healthy", node.problem, cause, fix)
+            yield Finding(node.name, "unhealthy", node.problem, cause, fix)
         elif node.cordoned:
             fix = f"kubectl uncordon {node.name}"
-            yield Finding(node.name, "cordoned", "", "no pod starts there", fix, critical=False)
+            cause = "no new pods will be scheduled on it"
+            yield Finding(node.name, "cordoned", "", cause, fix, critical=False)
 
 
-def at_work(snapshot: Snapshot) -> bool:
-    """True while `ops nodes` takes nodes away on purpose: for an hour at most."""
+def _is_in_maintenance(snapshot: Snapshot) -> bool:
+    """Return True if `ops nodes` is performing maintenance and started less than an hour ago."""
     operation = snapshot.running_command
     if not snapshot.maintenance or not operation:
         return False
@@ -236,11 +242,11 @@ def _one_off_pods(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     for pod in filter(is_one_off, snapshot.objects.pods):
         if status_of(pod).phase in ("Pending", "Running"):
             began = created(pod)
-            yield Fact("under way", f"the pod {name_of(pod)}, begun {ago(began)}")
+            yield Fact("in progress", f"the pod {name_of(pod)}, started {ago(began)}")
             if datetime.now(UTC) - began > timedelta(hours=12):
-                cause = "its terminal may be gone, and its node cannot be drained meanwhile"
+                cause = "it may have been abandoned, and it prevents its node from being drained"
                 fix = f"kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
-                yield Finding(name_of(pod), "still runs", "", cause, fix, critical=False)
+                yield Finding(name_of(pod), "still running", "", cause, fix, critical=False)
 
 
 def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
@@ -254,8 +260,8 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
             log=last_log_lines(cluster, finding.pods[0], mask)
             if finding.critical and finding.pods
             else (),
-            fix=_for_a_broken(finding.about, snapshot) if finding.blames_release else finding.fix,
-            critical=finding.critical and not at_work(snapshot),
+            fix=_service_fix(finding.about, snapshot) if finding.blames_release else finding.fix,
+            critical=finding.critical and not _is_in_maintenance(snapshot),
         )
 
 
@@ -270,26 +276,26 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
 
 
 def _requests(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
-    """An application can be broken behind its health check."""
+    """Report traffic and error rates, since requests can fail while health checks pass."""
     logged, is_complete = traffic.read(cluster, 5 * 60)
     if not is_complete and any(service.hosts for service in snapshot.services.values()):
         cause = "Traefik's access log could not be read on every node"
         yield Finding("requests", "not checked", "", cause, "", unknown=True)
-    at_least = "+" if len(logged) >= traffic.MOST else ""
-    for row, own in traffic.by_service(logged, snapshot.services).items():
+    at_least = "+" if len(logged) >= traffic.MAX_REQUESTS else ""
+    for name, own in traffic.by_service(logged, snapshot.services).items():
         errors = sum(request.failed for request in own)
-        yield Traffic(row, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
-    yield from _failing_rows(snapshot, logged)
+        yield Traffic(name, f"{len(own):,}{at_least}", f"{errors:,}", traffic.percentile(own, 0.95))
+    yield from _failing_services(snapshot, logged)
 
 
-def _failing_rows(snapshot: Snapshot, logged: Sequence[health.Request]) -> Iterator[Line]:
-    living = [pod for pod in snapshot.objects.pods if not is_terminating(pod)]
-    for service in (name for name, row in snapshot.services.items() if row.hosts):
-        pods = [pod for pod in living if label(pod) == service]
+def _failing_services(snapshot: Snapshot, logged: Sequence[health.Request]) -> Iterator[Line]:
+    active = [pod for pod in snapshot.objects.pods if not is_terminating(pod)]
+    for service in (name for name, config in snapshot.services.items() if config.hosts):
+        pods = [pod for pod in active if label(pod) == service]
         counts = health.Counts.of(traffic.served_by(pods, logged))
         if health.users_get_errors(counts):
             cause = f"{counts} in the last five minutes"
-            yield Finding(service, "users get errors", "", cause, _for_a_broken(service, snapshot))
+            yield Finding(service, "users get errors", "", cause, _service_fix(service, snapshot))
 
 
 def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
@@ -297,22 +303,24 @@ def _drift(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     if running and running.is_local:
         return
     fix = _fix_for_drift(snapshot)
-    # Nobody here knows whether another machine's command, or a run of Pulumi, still works on it.
-    is_unsure = bool(running or (pending_types(snapshot.state) and not snapshot.operation))
-    # A paused Deployment has a finding of its own.
+    # A command on another machine, or a Pulumi update, may still be changing these objects.
+    may_be_changing = bool(running or (pending_types(snapshot.state) and not snapshot.operation))
+    # A paused Deployment is reported separately.
     drifts = [drift for drift in snapshot.drifts if "spec.paused" not in drift.fields]
-    for drift in drifts[:_MOST_DRIFTS]:
+    for drift in drifts[:_MAX_DRIFTS]:
         finding = _drifted(drift)
-        yield replace(finding, fix=fix, unknown=is_unsure)
+        yield replace(finding, fix=fix, unknown=may_be_changing)
         if finding.critical:
             fix = ""
-    if more := drifts[_MOST_DRIFTS:]:
-        yield Finding(f"{len(more)} more objects", "out of sync", "", "", "", unknown=is_unsure)
+    if more := drifts[_MAX_DRIFTS:]:
+        yield Finding(
+            f"{len(more)} more objects", "out of sync", "", "", "", unknown=may_be_changing
+        )
 
 
 def _fix_for_drift(snapshot: Snapshot) -> str:
     if snapshot.running_command:
-        return "wait; if it was killed, run it again with --break-lock"
+        return "wait for the running command; if it was killed, rerun it with --break-lock"
     return (
         recovery(snapshot.history) if _needs_recovery(snapshot.history) else commands.ops("repair")
     )
@@ -324,7 +332,7 @@ def _drifted(drift: Drift) -> Finding:
     is_harmless = is_deployment and not is_edited and drift.live["spec"]["replicas"]
     cause = str(drift)
     if is_deployment and is_edited:
-        cause += ". If you have undone a bad release, run `rollback` instead"
+        cause += ". If this change was meant to undo a bad release, use `ops rollback` instead"
     elif drift.is_manual:
         cause += ". The fix below reverts this change"
         cause += drift.adoption and f"; to keep it instead, deploy after `{drift.adoption}`"
@@ -335,15 +343,18 @@ def _symptom(drift: Drift) -> str:
     if not drift.live:
         return "deleted"
     if not drift.manifest:
-        return "left over"
-    symptoms = {"spec.replicas": "scaled by hand", "spec.suspend": "job has stopped"}
+        return "orphaned"
+    symptoms = {"spec.replicas": "scaled manually", "spec.suspend": "job has stopped"}
     if drift.is_manual and len(drift.fields) == 1 and drift.fields[0] in symptoms:
         return symptoms[drift.fields[0]]
-    return "changed by hand" if drift.is_manual else "out of sync"
+    return "changed manually" if drift.is_manual else "out of sync"
 
 
 def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    """`nodes` and `move` rename records. An error may have left some with their waiting names."""
+    """Report DNS records that were renamed or deleted.
+
+    `ops nodes` and `ops move` rename records temporarily, and a failure can leave them renamed.
+    """
     planned = _records_of_ready_nodes(snapshot)
     if not planned or snapshot.maintenance or old_cluster.current.unfinished_move(snapshot.stack):
         return
@@ -353,8 +364,8 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     except OpsError as error:
         yield unreachable("Cloudflare's API", error, critical=False)
         return
-    if wrong := planned.items() - names.items():
-        cause = f"{len(wrong)} of {len(planned)} records are renamed or deleted"
+    if changed := planned.items() - names.items():
+        cause = f"{len(changed)} of {len(planned)} records were renamed or deleted"
         yield Finding(DNS, "changed", "", cause, commands.ops("repair"))
 
 
@@ -370,17 +381,17 @@ def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
 
 def _missing_images(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
     try:
-        gone = images.missing(snapshot.stack, cluster)
+        missing = images.missing(snapshot.stack, cluster)
     except OpsError as error:
         yield unreachable("the registry", error, critical=False)
         return
-    for image in gone:
+    for image in missing:
         name = image.rpartition("/")[2].partition("@")[0]
-        cause = "the registry has lost this image, so no new node can run it"
-        yield Finding(name, "image is gone", "", cause, rebuild_images_command(), critical=False)
+        cause = "this image is no longer in the registry, so new nodes cannot pull it"
+        yield Finding(name, "image is missing", "", cause, rebuild_images_command(), critical=False)
 
 
-def _upkeep(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
+def _warnings_and_expiries(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
     now = datetime.now(UTC)
     nodes = [node.to_dict() for node in snapshot.objects.nodes]
     events = [event.to_dict() for event in snapshot.objects.events]
@@ -397,17 +408,20 @@ def _upkeep(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 
 def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
-    """Its DaemonSet replaces no pod by itself (honeydue/kubernetes/traefik_values.py)."""
+    """Report Traefik pods that run outdated settings.
+
+    The DaemonSet does not replace its pods automatically (honeydue/kubernetes/traefik_values.py).
+    """
     for daemon_set in snapshot.objects.daemon_sets:
         status = daemon_set.status
         old = status.desiredNumberScheduled - (status.updatedNumberScheduled or 0) if status else 0
         if name_of(daemon_set) == "traefik" and old > 0:
-            cause = f"{old} nodes get the new ones while Cloudflare sends users to the others"
+            cause = f"{old} nodes still need a Traefik restart, during which other nodes will serve"
             fix = commands.ops("nodes upgrade")
             yield Finding("Traefik", "old settings", "", cause, fix, critical=False)
 
 
-# In the order in which their fixes are tried: a lost server explains a pod that does not start.
+# Ordered by which fix to try first. For example, a lost server explains a pod that does not start.
 STACK_CHECKS: Final[Mapping[str, Callable[[Snapshot], Iterable[Line]]]] = {
     "the vendors": _unreachable_sources,
     "the servers": _servers,
@@ -422,15 +436,15 @@ CLUSTER_CHECKS: Final[Mapping[str, Callable[[Snapshot, Cluster], Iterable[Line]]
     "nodes": _nodes,
     DNS: _records,
     "objects": _drift,
-    "the pods of ops run": _one_off_pods,
+    "`ops run` pods": _one_off_pods,
     "pods": _pods,
     "jobs": lambda snapshot, cluster: schedules.check(snapshot.services, snapshot.objects, cluster),
     "requests": _requests,
     "disks and memory": lambda snapshot, cluster: usage.check(cluster, snapshot.nodes),
     "Redis": lambda snapshot, cluster: usage.redis(cluster, snapshot.objects.pods),
     "evicted pods": lambda snapshot, _: usage.evictions(snapshot.objects.pods),
-    "Redis' file": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects.pods),
+    "Redis data": lambda snapshot, cluster: usage.lost_keys(cluster, snapshot.objects.pods),
     "images": _missing_images,
-    "expiry dates": _upkeep,
+    "expiry dates": _warnings_and_expiries,
     "Traefik": _old_traefik,
 }

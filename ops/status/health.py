@@ -1,4 +1,4 @@
-"""Is production well? If not, what is wrong, and which command fixes it."""
+"""Determines whether production is healthy, and formats each problem with its cause and fix."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from ops.status.checks import Line, Traffic
 from ops.status.snapshot import Snapshot, take_snapshot
 from ops.terminal import aligned, paint, table, url_table
 
-_BESIDE_THE_TABLE: Final = ("redis", "traefik")
+_BUILT_IN_WORKLOADS: Final = ("redis", "traefik")
 
 
 @dataclass(frozen=True)
@@ -42,25 +42,25 @@ class Status:
     traffic: Sequence[Traffic] = ()
 
     @property
-    def verdict(self) -> Literal["well", "not well", "unknown"]:
-        """unknown: users get answers, but the cluster or a vendor gives none."""
+    def verdict(self) -> Literal["healthy", "unhealthy", "unknown"]:
+        """The overall result. `unknown`: no outage was found, but a critical check cannot run."""
         critical = [finding for finding in self.findings if finding.critical]
         if not all(finding.unknown for finding in critical):
-            return "not well"
-        return "unknown" if critical else "well"
+            return "unhealthy"
+        return "unknown" if critical else "healthy"
 
 
 @waiting_for("the cluster, the vendors and the public URLs")
 def read(stack: Stack) -> Status:
-    """Takes a snapshot, and runs all checks. A source that fails becomes a finding."""
+    """Take a snapshot and run all checks. An unreadable data source is reported as a finding."""
     snapshot = take_snapshot(stack)
     lines = [*_run_checks(snapshot), *checks.broken_urls(snapshot)]
     findings = sorted((line for line in lines if isinstance(line, Finding)), key=_urgency)
-    findings = _one_fix(findings, snapshot)
+    findings = _keep_root_cause_fixes(findings, snapshot)
     facts = [line for line in lines if isinstance(line, Fact)]
     traffic = [line for line in lines if isinstance(line, Traffic)]
     facts += _overview(snapshot)
-    return Status(_product(stack), stack.name, findings, facts, snapshot.answers, traffic)
+    return Status(_product(stack), stack.name, findings, facts, snapshot.url_results, traffic)
 
 
 def _product(stack: Stack) -> str:
@@ -72,7 +72,7 @@ def _product(stack: Stack) -> str:
 
 
 def _run_checks(snapshot: Snapshot) -> list[Line]:
-    """Runs all at once. A check that gets no answer becomes a finding."""
+    """Run all checks concurrently. A check that raises OpsError is reported as a finding."""
 
     def run(name: str, check: Callable[[], Iterable[Line]]) -> list[Line]:
         try:
@@ -93,9 +93,12 @@ def _urgency(finding: Finding) -> tuple[bool, bool]:
     return not finding.critical, finding.unknown
 
 
-def _one_fix(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
-    """Errors of pods and URLs follow from a broken node or service, and then get no fix of their
-    own. Nor does an unfinished `up`: to complete it could complete a bad release."""
+def _keep_root_cause_fixes(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
+    """Remove the fix from each finding that a broken node or service already explains.
+
+    This applies to pod and URL errors. It also applies to an unfinished `pulumi up`, because
+    resuming that could complete a bad release.
+    """
     effects, causes = _effects_and_causes(snapshot)
     explained = not snapshot.cluster or any(node.problem for node in snapshot.nodes)
     result = []
@@ -111,9 +114,9 @@ def _one_fix(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
 
 def _effects_and_causes(snapshot: Snapshot) -> tuple[set[str], set[str]]:
     """Return the subjects whose findings may follow from another, and those that explain them."""
-    rows = (name for name, row in snapshot.services.items() if not row.schedule)
-    services = {*_services(snapshot), *rows}
-    effects = services | {answer.url for answer in snapshot.answers}
+    long_running = (name for name, service in snapshot.services.items() if not service.schedule)
+    services = {*_services(snapshot), *long_running}
+    effects = services | {result.url for result in snapshot.url_results}
     causes = services | {checks.DNS} | {node.name for node in snapshot.nodes}
     return effects, causes | {drift.name for drift in snapshot.drifts}
 
@@ -131,7 +134,7 @@ def _overview(snapshot: Snapshot) -> list[Fact]:
 
 
 def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
-    """Name → Deployment or DaemonSet, in the order of the table."""
+    """Return the Deployments and DaemonSets by name, in the order of the services config."""
     listed: list[Deployment | DaemonSet] = [*snapshot.objects.deployments]
     listed += snapshot.objects.daemon_sets
     workloads = {
@@ -141,8 +144,8 @@ def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
     }
     order = [
         *snapshot.services,
-        *sorted(workloads.keys() - {*_BESIDE_THE_TABLE}),
-        *_BESIDE_THE_TABLE,
+        *sorted(workloads.keys() - {*_BUILT_IN_WORKLOADS}),
+        *_BUILT_IN_WORKLOADS,
     ]
     return {name: workloads[name] for name in order if name in workloads}
 
@@ -155,11 +158,11 @@ def _ready_and_wanted(service: Deployment | DaemonSet) -> tuple[int, int]:
 
 
 def _pods(service: Deployment | DaemonSet) -> str:
-    """`3 of 3 ready, commit 237c6b8`"""
+    """Summarize a workload's pods, such as `3 of 3 ready, commit 237c6b8`."""
     ready, wanted = _ready_and_wanted(service)
     pods = f"{ready} of {wanted} ready" if wanted else paint("stopped (0 replicas)", "yellow")
     commit = annotation(service, TAG_ANNOTATION)
-    label = "not yet all of commit" if _has_old_pods(service) else "commit"
+    label = "partly updated to commit" if _has_old_pods(service) else "commit"
     text = f"{pods}, {label} {commit}" if re.fullmatch(r"\w{1,40}", commit) else pods
     return text if ready >= wanted else paint(text, "red")
 
@@ -172,7 +175,7 @@ def _has_old_pods(service: Deployment | DaemonSet) -> bool:
 
 
 def screen(status: Status) -> str:
-    color = {"well": "green", "not well": "red", "unknown": "yellow"}[status.verdict]
+    color = {"healthy": "green", "unhealthy": "red", "unknown": "yellow"}[status.verdict]
     parts = [f"{status.product} {status.stack}: {paint(status.verdict, color)}"]
     parts += map(explain, status.findings)
     parts.append("\n".join(aligned(status.facts)))
@@ -183,8 +186,8 @@ def screen(status: Status) -> str:
 
 
 def explain(finding: Finding) -> str:
-    """Formats a finding: the problem, its cause and its fix."""
-    lines = [("said", finding.message), *(("log", f"| {line}") for line in finding.log)]
+    """Format a finding: the problem, its cause and its fix."""
+    lines = [("detail", finding.message), *(("log", f"| {line}") for line in finding.log)]
     lines += [("cause", finding.cause)]
     first, *others = finding.fix.split("\n       ")
     lines += [("fix", first), *(("", line) for line in others)]

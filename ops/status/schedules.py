@@ -1,4 +1,4 @@
-"""The rows with a `schedule`: when each last succeeded, and whether it fails or has stopped."""
+"""Reports on scheduled services: their last success, and any failed or missed runs."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ from honeydue.clients.objects import filled, name_of
 from honeydue.config.services import Services
 
 
-def overview(table: Services, objects: Objects) -> Iterator[tuple[str, str]]:
-    """Row, and `succeeded 5 h ago, next at 03:00 UTC`."""
-    for name, cron_job in _cron_jobs(table, objects).items():
+def overview(services: Services, objects: Objects) -> Iterator[tuple[str, str]]:
+    """Yield each scheduled service's name with a summary of its last success and next run."""
+    for name, cron_job in _cron_jobs(services, objects).items():
         last = filled(cron_job.status).lastSuccessfulTime
         text = f"succeeded {ago(last)}" if last else "has not succeeded yet"
         if filled(cron_job.spec).suspend:
@@ -30,25 +30,25 @@ def overview(table: Services, objects: Objects) -> Iterator[tuple[str, str]]:
             yield name, f"{text}, next on {_due(cron_job, datetime.now(UTC)):%d %b at %H:%M} UTC"
 
 
-def check(table: Services, objects: Objects, cluster: Cluster) -> Iterator[Finding]:
-    """Report failed and late jobs. For backups, the age of the last one decides the severity."""
+def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Finding]:
+    """Report failed and late jobs. Backup jobs only warn, as backup age is checked separately."""
     runs = [job.to_dict() for job in objects.jobs]
     for cron_job in (one.to_dict() for one in filter(_has_a_next_run, objects.cron_jobs)):
         if problem := health.job_problem(cron_job, runs, datetime.now(UTC)):
-            finding = replace(Finding.of(problem), critical=problem.about in table)
+            finding = replace(Finding.of(problem), critical=problem.about in services)
             last = health.runs_of(cron_job, runs)[-1:]
             if last and health.has_condition(last[0], "Failed"):
                 finding = _with_log(finding, objects.jobs[runs.index(dict(last[0]))], cluster)
             yield finding
 
 
-def _cron_jobs(table: Services, objects: Objects) -> dict[str, CronJob]:
+def _cron_jobs(services: Services, objects: Objects) -> dict[str, CronJob]:
     live = {name_of(cron_job): cron_job for cron_job in objects.cron_jobs}
-    return {name: live[name] for name in live if name in table and _has_a_next_run(live[name])}
+    return {name: live[name] for name in live if name in services and _has_a_next_run(live[name])}
 
 
 def _has_a_next_run(cron_job: CronJob) -> bool:
-    """Another schedule was set by hand, and the check for changes by hand reports it."""
+    """Return False for an unusable schedule. That is a manual change, and is reported as drift."""
     try:
         _due(cron_job, datetime.now(UTC))
     except (CronSimError, StopIteration):

@@ -1,4 +1,4 @@
-"""The state of production at one moment, for all checks of `status`."""
+"""The state of production at one moment, shared by all checks of `ops status`."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Snapshot:
     state: Mapping[str, Any] | None = None
     updates: Sequence[Update] = ()
     """Pulumi's last runs, newest first."""
-    answers: Sequence[urls.UrlResult] = ()
+    url_results: Sequence[urls.UrlResult] = ()
     losses: Losses | None = None
     cluster: Cluster | None = None
     objects: Objects = field(default_factory=Objects)
@@ -65,7 +65,7 @@ class Snapshot:
 
     @property
     def running_command(self) -> Operation | None:
-        """The holder of the lock, unless it was killed."""
+        """The command that holds the lock, or None if there is none or it was killed."""
         return self.operation if self.operation and not self.operation.killed else None
 
     @cached_property
@@ -85,21 +85,21 @@ class Snapshot:
 
 
 def take_snapshot(stack: Stack) -> Snapshot:
-    """Asks Pulumi, the cluster, Hetzner and the public URLs at once."""
+    """Query Pulumi, the cluster, Hetzner and the public URLs concurrently."""
     snapshot = Snapshot(stack)
     with ThreadPoolExecutor() as pool:
         with snapshot.reading(Source.STATE):
             history = pool.submit(stack.backend.history, 10)
             snapshot.state = stack.backend.state()
             snapshot.updates = history.result()
-        answers = pool.submit(smoke_test.check_urls, snapshot.services)
+        url_results = pool.submit(smoke_test.check_urls, snapshot.services)
         if snapshot.state:
             losses = pool.submit(Losses.of, stack)
             with snapshot.reading(Source.CLUSTER):
                 _read_cluster(snapshot, stack.connect())
             with snapshot.reading(Source.HETZNER):
                 snapshot.losses = losses.result()
-        snapshot.answers = answers.result()
+        snapshot.url_results = url_results.result()
     return snapshot
 
 

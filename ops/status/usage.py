@@ -1,7 +1,7 @@
 """Warns when a node's disk or memory, Redis or etcd is nearly full, or Redis has lost writes.
 
-Each kubelet knows it (/stats/summary, k8s.io/kubelet v0.34, pkg/apis/stats/v1alpha1/types.go), and
-etcd's size is in the API server's /metrics.
+Node usage comes from each kubelet's /stats/summary (k8s.io/kubelet v0.34,
+pkg/apis/stats/v1alpha1/types.go), and etcd's size from the API server's /metrics.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ from honeydue.clients.objects import (
 )
 from ops.cluster.kubectl import kubectl
 
-# Where a node evicts pods: `eviction-hard` in honeydue/k3s/cloud_init.py.
+# The eviction thresholds: `eviction-hard` in honeydue/k3s/cloud_init.py.
 DISK: Final = 0.85
 FREE_MEMORY: Final = 256 * 2**20
 ETCD: Final = 2 * 2**30  # etcd's --quota-backend-bytes, which K3s does not change
@@ -45,20 +45,20 @@ def check(cluster: Cluster, nodes: Iterable[Node]) -> Iterator[Finding]:
         summary = cluster.text(f"/api/v1/nodes/{node}/proxy/stats/summary")
         yield from _node(node, json.loads(summary or "{}"))
     if size := _SIZE.search(cluster.text("/metrics")):
-        cause = f"at {ETCD / 1e9:.1f} GB the cluster refuses every change"
+        cause = f"at {ETCD / 1e9:.1f} GB, the cluster will reject all changes"
         fix = commands.ops("nodes restart")
-        yield from _warning("etcd", float(size[1]), ETCD, cause, fix, early=0.5)
+        yield from _warning("etcd", float(size[1]), ETCD, cause, fix, threshold=0.5)
 
 
 def _node(name: str, summary: Any) -> Iterator[Finding]:
     node = summary.get("node", {})
     if size := node.get("fs", {}).get("capacityBytes"):
         free = node["fs"]["availableBytes"]
-        cause = "when it is full, Kubernetes deletes images and evicts pods there"
+        cause = "when it is full, Kubernetes will delete images and evict pods from the node"
         fix = commands.ops(f"nodes replace {name}")
         yield from _warning(f"{name}'s disk", size - free, DISK * size, cause, fix)
     used, free = _memory(node)
-    cause = "when it is full, Kubernetes evicts pods there"
+    cause = "when it is full, Kubernetes will evict pods from the node"
     fix = "add a node: docs/book/02-nodes-and-network.md#more-room"
     yield from _warning(f"{name}'s memory", used, used + free - FREE_MEMORY, cause, fix)
 
@@ -67,8 +67,8 @@ def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
     """Report a Redis that rejects writes, or soon will."""
     own = [pod for pod in pods if is_ours(pod) and label(pod) == REDIS.name]
     for pod in [one for one in own if is_true(one, "Ready") and not is_terminating(one)][:1]:
-        words = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
-        done = kubectl(cluster, "--request-timeout=10s", *words, typed=b"")
+        command = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
+        done = kubectl(cluster, "--request-timeout=10s", *command, typed=b"")
         if info := health.read_redis_info(done.stdout.decode(errors="replace")):
             yield from map(Finding.of, health.redis_problems(info, info))
         else:
@@ -79,8 +79,8 @@ def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
 
 
 def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
-    """For a day after a start at which redis.sh has repaired its file, or has found none."""
-    fix = "nothing brings those writes back; look for tasks that are missing"
+    """Report data loss if Redis started in the last day with a damaged or missing data file."""
+    fix = "the lost writes cannot be recovered; check for missing tasks"
     for pod in pods:
         running = main_state(pod).running
         started = running.startedAt if running else None
@@ -88,39 +88,39 @@ def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
         if is_redis and started and datetime.now(UTC) - started < timedelta(days=1):
             log = cluster.log(name_of(pod), limitBytes=200_000)
             for line in re.findall(r"(?m)^damaged file: (.*)", log):
-                cause = f"at its start {ago(started)}, {line}. A power cut does that"
+                cause = f"when it started {ago(started)}, {line}. A power failure can cause this"
                 yield Finding("Redis", "damaged file", "", cause, fix, critical=False)
             empty = re.search(r"(?m)^empty start: (.*)", log)
             if empty and not _is_the_first_pod(cluster, pod):
-                cause = f"at its start {ago(started)}, {empty[1]}. Tasks and sessions are gone"
+                cause = f"when it started {ago(started)}, {empty[1]}. Tasks and sessions were lost"
                 yield Finding("Redis", "started empty", "", cause, fix, critical=False)
 
 
 def _is_the_first_pod(cluster: Cluster, pod: Pod) -> bool:
-    """The program creates the Service when the first pod is ready."""
+    """Return True if the pod predates the Service, which is created once the first pod is ready."""
     service = cluster.find(Service, REDIS.name)
     return not service or created(pod) <= created(service)
 
 
-def _memory(of: Any) -> tuple[int, int]:
-    """Used and free bytes."""
-    memory = of.get("memory", {})
+def _memory(stats: Any) -> tuple[int, int]:
+    """Return the used and the free memory, in bytes."""
+    memory = stats.get("memory", {})
     return memory.get("workingSetBytes", 0), memory.get("availableBytes", 0)
 
 
 def _warning(
-    about: str, used: float, limit: float, cause: str, fix: str, *, early: float = 0.9
+    about: str, used: float, limit: float, cause: str, fix: str, *, threshold: float = 0.9
 ) -> Iterator[Finding]:
-    """Warns when the share `early` of the limit is used."""
-    if used >= early * limit > 0:
+    """Yield a warning if at least the fraction `threshold` of the limit is used."""
+    if used >= threshold * limit > 0:
         yield Finding(about, f"{used / limit:.0%} full", "", cause, fix, critical=False)
 
 
 def evictions(pods: Iterable[Pod]) -> Iterator[Finding]:
-    """Report the pods that their node has killed. A new pod hides that from every other check."""
+    """Report evicted pods. Other checks miss an eviction once the pod has been replaced."""
     for pod in filter(is_ours, pods):
         if status_of(pod).reason == "Evicted":
-            cause = sanitize(status_of(pod).message or "its node has killed it")
+            cause = sanitize(status_of(pod).message or "the kubelet reported no reason")
             fix = (
                 f"raise its disk or memory, then: kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
             )

@@ -180,7 +180,9 @@ def test_a_node_that_cannot_be_drained_gets_its_users_back(lab: Lab) -> None:
 
 def test_maintenance_refuses_a_node_that_the_quorum_needs(lab: Lab) -> None:
     lab.fake_cluster.health["honeydue-3"] = SILENT
-    with pytest.raises(OpsError, match=r"honeydue-1 is needed(.|\n)*honeydue-3: no answer"):
+    with pytest.raises(
+        OpsError, match=r"honeydue-1 cannot be taken down(.|\n)*honeydue-3: no response"
+    ):
         restart(lab.stack, "honeydue-1", yes=True)
     assert lab.events == BACK
     lab.events.clear()

@@ -33,8 +33,8 @@ def job(hours: float, condition: str = "") -> dict[str, Any]:
     [
         (0, [job(24, "Failed"), job(0, "Complete")], []),
         (0, [job(24, "Complete"), job(0, "Failed")], ["its last run"]),
-        (30, [job(30, "Complete")], ["has missed its run"]),
-        (30, [job(30)], ["cleanup-1 has not ended"]),
+        (30, [job(30, "Complete")], ["missed the run"]),
+        (30, [job(30)], ["cleanup-1 has not finished"]),
     ],
 )
 def test_a_job_that_fails_or_has_stopped_is_a_finding(

@@ -52,8 +52,8 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
     production.unhealthy = {"aaaaaaa"}
     status = health.read(production.stack)
     screen = health.screen(status)
-    assert status.verdict == "not well"
-    for problem in ("honeydue-1: not healthy", "503", "panic"):
+    assert status.verdict == "unhealthy"
+    for problem in ("honeydue-1: unhealthy", "503", "panic"):
         assert problem in screen
     assert screen.replace("\n", "").isprintable(), "a log line draws on the terminal"
     assert re.findall("fix +(.*)", screen) == ["PULUMI_STACK=test ops nodes replace honeydue-1"]
@@ -79,7 +79,7 @@ def test_kubelet_error_is_not_taken_for_the_log_of_a_crash(
     assert error not in screen
 
 
-@pytest.mark.parametrize(("pods", "label"), [(3, "commit"), (4, "not yet all of commit")])
+@pytest.mark.parametrize(("pods", "label"), [(3, "commit"), (4, "partly updated to commit")])
 def test_old_pods_are_not_taken_for_the_new_commit(pods: int, label: str) -> None:
     api = {
         "metadata": {"annotations": {TAG_ANNOTATION: "abc1234"}},
@@ -95,10 +95,10 @@ def test_node_under_maintenance_raises_no_alarm(
     production.objects(node("honeydue-1", "False"), api(2))
     production.maintain("upgrade", 5, **{"honeydue-1": "rebuild 1"})
     status = health.read(production.stack)
-    assert status.verdict == "not well"
+    assert status.verdict == "unhealthy"
     assert "ops nodes upgrade" in health.screen(status)
     begun(production, title="nodes upgrade")
-    assert health.read(production.stack).verdict == "well"
+    assert health.read(production.stack).verdict == "healthy"
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Produ
     traefik = {"kind": "DaemonSet", "metadata": {"name": "traefik"}, "status": numbers}
     production.objects(node("honeydue-1"), api(3), traefik)
     status = health.read(production.stack)
-    assert status.verdict == "well"
+    assert status.verdict == "healthy"
     assert "ops nodes upgrade" in health.screen(status)
     numbers["updatedNumberScheduled"] = 3
     production.objects(node("honeydue-1"), api(3), traefik)
@@ -138,9 +138,9 @@ def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Produ
 @pytest.mark.parametrize(
     ("field", "pods", "verdict"),
     [
-        ("spec.replicas", 5, "well"),
-        ("spec.replicas", 0, "not well"),
-        ("spec.template", 3, "not well"),
+        ("spec.replicas", 5, "healthy"),
+        ("spec.replicas", 0, "unhealthy"),
+        ("spec.template", 3, "unhealthy"),
     ],
 )
 def test_a_change_by_hand_is_named_with_the_way_back(
@@ -169,7 +169,7 @@ def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
     status = health.read(production.stack)
     assert status.verdict == "unknown"
     screen = health.screen(status)
-    assert "the backups: no answer" in screen
+    assert "the backups: no response" in screen
     assert "look at its vendor's page" in screen
     assert re.search("honeydue-1 +Ready", screen)
 
@@ -192,6 +192,6 @@ def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_s
         ours = {"cluster": "honeydue-test", "stack": "test"}
         hetzner.ask("POST", "/servers", {"name": "honeydue-1", "labels": ours, **BASE})
         screen = health.screen(health.read(production.stack))
-    assert "no API server answers" in screen
+    assert "no API server is reachable" in screen
     assert "new address" in screen
     assert "200" in screen

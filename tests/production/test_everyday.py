@@ -114,7 +114,7 @@ def test_a_run_outlives_a_release_and_a_drain_and_ctrl_c_ends_it(
             operator.rehearsal("behave", "admin", "ok", "63")
             said(operator, *DEPLOY)
             pod = runs(operator)[0]
-            assert f"under way  the pod {pod}" in re.sub(
+            assert f"in progress  the pod {pod}" in re.sub(
                 "  +", "  ", said(operator, *OPS, "status")
             )
             eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}}

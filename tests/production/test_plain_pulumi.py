@@ -158,9 +158,9 @@ def test_a_release_whose_urls_fail_or_loop_fails(operator: Operator) -> None:
     assert re.search("the smoke test failed: https://.*: 500", fails(operator))
     loop = {"path": "/api/health", "redirectRegex": {"regex": "^(.*)$", "replacement": "${1}x"}}
     change(operator, {"api": {"middlewares": [loop]}})
-    assert "its redirects go in a loop" in fails(operator)
+    assert "it redirects in a loop" in fails(operator)
     status = said(operator, *OPS, "status", code=1)
-    assert "its redirects go in a loop" in status
+    assert "it redirects in a loop" in status
     assert re.findall("fix +(.*)", status)[0] == "ops rollback"
     said(operator, *ROLLBACK)
 

@@ -25,7 +25,7 @@ def test_a_newcomer_sees_what_is_planned_what_is_made_and_what_runs(
     for part in ("Servers", "Services", "DNS and Cloudflare"):
         assert re.search(rf"\d:\d\d  {part}", created), created
     assert "a second preview finds nothing to change" in created.lower()
-    assert "honeydue rehearsal: well" in running
+    assert "honeydue rehearsal: healthy" in running
     assert re.search(r"api +3 of 3 ready", running), running
     assert "https://api.honeydue.test" in running
     whole_text = Path(running.rpartition("All that Pulumi has said: ")[2].strip()).read_text()

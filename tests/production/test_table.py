@@ -140,7 +140,7 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
     operator.kill_at("preDeploy of api runs |", *DEPLOY)
     operator.run("pulumi", "cancel", "--yes")
     rolled_back = said(operator, *ROLLBACK, good)
-    assert re.search(r"waiting: api-pre-deploy-\w+ runs", rolled_back)
+    assert re.search(r"waiting: api-pre-deploy-\w+ is running", rolled_back)
     assert "preDeploy of api runs" not in rolled_back
     assert operator.changes() == {}
 

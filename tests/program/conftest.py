@@ -24,7 +24,7 @@ class Silent(Cluster):
         raise UnreachableError("nobody answers")
 
     def try_request(self, *_: Any, **__: Any) -> Response:
-        return Response(0, "no answer")
+        return Response(0, "no response")
 
 
 async def nothing(*_: object, **__: object) -> dict[str, Any]:

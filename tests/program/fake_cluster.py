@@ -21,7 +21,7 @@ from honeydue.clients.kubernetes import Response, path
 from honeydue.k3s.releases import CARRIED
 
 HEALTHY = Response(200, "[+]ping ok\n[+]etcd ok\nreadyz check passed\n")
-SILENT = Response(0, "no answer")
+SILENT = Response(0, "no response")
 Model = TypeVar("Model", bound=msgspec.Struct)
 KINDS: dict[str, Any] = {
     path(kind).rpartition("/")[2]: kind

@@ -50,16 +50,16 @@ def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: Fak
     fake_cluster.listed["honeydue-4"] = node("honeydue-4", manager=False)
     condition(fake_cluster, "honeydue-4", "Ready", "Unknown")
     assert {name: node.problem for name, node in fake_cluster.nodes().items()} == {
-        "honeydue-1": "no answer",
+        "honeydue-1": "no response",
         "honeydue-2": "its API server is not ready: etcd",
-        "honeydue-3": "it has no vote in etcd yet",
+        "honeydue-3": "it is not a voting member of etcd yet",
         "honeydue-4": "it is not Ready",
     }
 
 
 def test_a_cluster_that_does_not_answer_is_never_taken_for_empty(fake_cluster: FakeCluster) -> None:
     fake_cluster.health = dict.fromkeys(fake_cluster.listed, SILENT)
-    with pytest.raises(UnreachableError, match=r"honeydue-1: no answer"):
+    with pytest.raises(UnreachableError, match=r"honeydue-1: no response"):
         fake_cluster.nodes()
 
 
@@ -87,7 +87,7 @@ def test_etcd_keeps_a_majority(
             f"honeydue-{i}",
             manager=True,
             ready=i not in unhealthy,
-            problem="no answer" * (i in unhealthy),
+            problem="no response" * (i in unhealthy),
         )
         for i in range(1, managers + 1)
     }
@@ -103,7 +103,7 @@ def test_a_manager_waits_for_another_one_that_is_starting(fake_cluster: FakeClus
     fake_cluster.require_quorum_without("honeydue-1", leaves=False)
     assert 30.0 <= fake_cluster.clock < 35.0
     fake_cluster.health["honeydue-2"] = SILENT
-    with pytest.raises(NodeError, match=r"no majority without it\. honeydue-2: no answer"):
+    with pytest.raises(NodeError, match=r"lose quorum without it\. honeydue-2: no response"):
         fake_cluster.require_quorum_without("honeydue-1", leaves=False)
 
 
@@ -141,7 +141,7 @@ def test_a_dead_member_of_etcd_without_a_node_is_seen_and_removed(
     """K3s drops the member of a Node that is deleted, so it is given one."""
     fake_cluster.members = {"honeydue-4": "honeydue-4-0a1b2c3d"}
     member = fake_cluster.nodes()["honeydue-4"]
-    assert (member.manager, member.problem) == (True, "it is a member of etcd, and no node")
+    assert (member.manager, member.problem) == (True, "it is an etcd member without a Node object")
     fake_cluster.remove("honeydue-4")
     created: dict[str, Any] = next(
         body for method, _, body in fake_cluster.asked if method == "POST"
@@ -182,7 +182,7 @@ def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
     with api_server(tmp_path, lambda _: Response("{}"), is_trusted=False) as client:
         answer = client.try_request("GET", "/api/v1/nodes")
     assert answer == ApiResponse(
-        0, "no API server answers (honeydue-1: its certificate is another cluster's)"
+        0, "no API server is reachable (honeydue-1: its certificate belongs to another cluster)"
     )
 
 

@@ -207,7 +207,7 @@ def test_up_waits_for_new_servers_and_for_no_others(
     fake_cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fake_cluster.health["honeydue-2"] = SILENT
-    with pytest.raises(NodeError, match=r"honeydue-2: no answer(.|\n)*cloud-init-output"):
+    with pytest.raises(NodeError, match=r"honeydue-2: no response(.|\n)*cloud-init-output"):
         wait(fake_cluster)
     state_has(monkeypatch, ("honeydue:hetzner:Nodes", {"joined": {"honeydue-2": "honeydue-2"}}))
     wait(fake_cluster)
@@ -264,7 +264,7 @@ def test_a_preview_refuses_to_leave_too_few_managers(
     leave("honeydue-3")
     leaving(fake_cluster, nodes(4))("honeydue-1")
     fake_cluster.health["honeydue-1"] = SILENT
-    with pytest.raises(NodeError, match=r"honeydue-2 cannot leave(.|\n)*honeydue-1: no answer"):
+    with pytest.raises(NodeError, match=r"honeydue-2 cannot leave(.|\n)*honeydue-1: no response"):
         leaving(fake_cluster, nodes(1))("honeydue-2")
     assert [*fake_cluster.nodes()] == [*NODES], "nothing was changed"
 

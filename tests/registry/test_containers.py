@@ -125,4 +125,4 @@ def test_a_wrong_pull_token_is_recognized_by_what_a_real_kubelet_says(
         objects = Objects(pods=cluster.all(Pod, "bad"), events=cluster.all(Event, "bad"))
         return " ".join(finding.cause for finding in diagnose(objects))
 
-    soon(lambda: "the registry refuses the nodes' credentials" in causes())
+    soon(lambda: "the registry rejected the nodes' credentials" in causes())

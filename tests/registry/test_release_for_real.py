@@ -121,7 +121,7 @@ def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
     before = operator.release(release)
     credentials = Credentials(forge.server, USER, PASSWORD)
     assert credentials.has(before["api"])
-    assert credentials.answers("DELETE", f"/v2/{USER}/honeydue-api/manifests/{release}")
+    assert credentials.succeeds("DELETE", f"/v2/{USER}/honeydue-api/manifests/{release}")
     assert not credentials.has(before["api"])
     assert operator.release(release, *digests(before)) == before
     assert credentials.has(before["api"])

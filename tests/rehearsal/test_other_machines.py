@@ -29,7 +29,7 @@ CAPABILITIES: Final = (
 )
 REFUSED: Final = ("unshare", "setns", "mount", "umount2", "pivot_root")
 AUTHORITIES: Final = "/authorities.pem"
-WELL: Final = "honeydue rehearsal: well"
+HEALTHY: Final = "honeydue rehearsal: healthy"
 BACK_UP: Final = (
     'eval "$(.venv/bin/python -m rehearsal env)"; '
     'psql -h "$PWD/.rehearsal/database" -U honeydue -c "CREATE TABLE notes ()"; '
@@ -100,7 +100,7 @@ def run(root: Path, *command: str, user: int = 0) -> str:
 def test_the_rehearsal_comes_up_in_the_container_of_a_mac(root: Path) -> None:
     assert "not permitted" in run(root, "sh", "-c", "! unshare --user true 2>&1")
     script = f"make rehearse; {BACK_UP}"
-    assert WELL in run(root, "sh", "-c", container.RUN, "sh", "sh", "-ec", script)
+    assert HEALTHY in run(root, "sh", "-c", container.RUN, "sh", "sh", "-ec", script)
 
 
 @pytest.mark.long
@@ -118,4 +118,4 @@ def test_the_rehearsal_and_the_fast_tests_need_no_root_and_take_python_3_14(root
     assert "busybox" in refusal
     run(root, *refusal.partition("fix: sudo ")[2].splitlines()[0].split())
     script = f"{make} test-program rehearse; {BACK_UP}"
-    assert WELL in run(root, "sh", "-ec", script, user=1000)
+    assert HEALTHY in run(root, "sh", "-ec", script, user=1000)

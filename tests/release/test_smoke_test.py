@@ -39,7 +39,13 @@ def site() -> Iterator[str]:
 
 @pytest.mark.parametrize(
     ("path", "cause"),
-    [("loop", "loop"), ("hang", "hangs"), ("away", "leads to"), ("500", "500"), ("522", "no node")],
+    [
+        ("loop", "loop"),
+        ("hang", "timed out"),
+        ("away", "redirects to"),
+        ("500", "500"),
+        ("522", "cannot reach any node"),
+    ],
 )
 def test_an_error_fails_a_release_unless_it_was_there_before(
     site: str, monkeypatch: pytest.MonkeyPatch, path: str, cause: str
@@ -62,11 +68,11 @@ def test_a_route_with_a_password_must_ask_for_it(
 ) -> None:
     guard = [{**PASSWORD[0], "path": "/staff"}]
     config = edited(FIRST, {"secrets.USERS": USERS, "services.admin.middlewares": guard})
-    ask = urls._ask
+    ask = urls._request
 
     def at_the_site(one: UrlCheck) -> urls.UrlResult:
         return ask(replace(one, url=f"{site}/{status if one.url.endswith('/staff') else 200}"))
 
-    monkeypatch.setattr(urls, "_ask", at_the_site)
+    monkeypatch.setattr(urls, "_request", at_the_site)
     answers = smoke_test.check_urls(settings_of(config).services, ["admin.myhoneydue.com"])
     assert [answer.error for answer in answers] == ["", health.OPEN if status == 200 else ""]
