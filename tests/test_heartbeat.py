@@ -17,6 +17,7 @@ from honeydue import health
 from honeydue.alerts import monitor
 from honeydue.alerts.expiries import expiries
 from honeydue.alerts.monitor import Alert, Config, Monitor
+from honeydue.commands import Shell
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.health import Problem
 from honeydue.k3s.kubeconfig import kubeconfig
@@ -178,7 +179,7 @@ def test_a_restart_reports_no_recovery_and_an_old_problem_hides_no_new_one() -> 
 def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:
     pem = self_signed("test", ca=True)[0].decode()
     text = kubeconfig(servers={"a": "192.0.2.1"}, server_ca=pem, user="a", certificate=pem, key="k")
-    declared = [*expiries({"honeydue:database": {"ca": pem}}, {"operator": text})]
+    declared = [*expiries({"honeydue:database": {"ca": pem}}, {"operator": text}, Shell())]
     world = World()
     known = [*declared, *health.k3s_expiry(world.objects["nodes"], SUPPORTED_UNTIL)]
     assert len(known) == 6

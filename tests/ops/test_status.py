@@ -50,8 +50,12 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
         "2026-12-26T03:00:00.1Z panic: postgres://app:hunter2hunter2@db\x1b[2K\x9b"
     )
     production.unhealthy = {"aaaaaaa"}
-    status = health.read(production.stack)
+    with production.stack.settings.file.open("a") as settings:  # Their warnings have fixes too.
+        settings.write("  honeydue:alerts: false\n  honeydue:database: {backups: false}\n")
+    with production.stack.in_advice():
+        status = health.read(production.stack)
     screen = health.screen(status)
+    assert screen.startswith("honeydue-test test: unhealthy")
     assert status.verdict == "unhealthy"
     for problem in ("honeydue-1: unhealthy", "503", "panic"):
         assert problem in screen
@@ -193,5 +197,6 @@ def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_s
         hetzner.ask("POST", "/servers", {"name": "honeydue-1", "labels": ours, **BASE})
         screen = health.screen(health.read(production.stack))
     assert "no API server is reachable" in screen
-    assert "new address" in screen
+    assert "its servers are running" in screen
+    assert "#you-cannot-reach-the-api-server" in screen
     assert "200" in screen
