@@ -1,28 +1,29 @@
-# The few commands of this repository. Each sets up what it needs; none needs an account.
+# Each target installs its own dependencies. None requires a cloud account.
 # An existing virtualenv keeps its interpreter, so PYTHON= is needed only once.
 PYTHON  ?= $(if $(realpath .venv/bin/python),.venv/bin/python,python3)
 VENV    := .venv
 BIN     := $(VENV)/bin
 STAMP   := $(VENV)/.set-up
-# A lock has every package. An older pip would resolve `httpx2[http2]` anew, and find no checksum.
+# --no-deps: the lock files are complete, and older pip versions would resolve `httpx2[http2]` again
+# and find no checksum for it.
 PIP      = $(BIN)/pip install --quiet --disable-pip-version-check --no-compile --require-hashes --no-deps
 PYTEST   = $(BIN)/python -m pytest --numprocesses=2 --dist=loadscope --no-loadscope-reorder
 
-# pip compiles nothing: most modules are never imported. Python must keep what it compiles itself.
+# pip skips bytecode compilation, as most modules are never imported, so Python must cache its own.
 unexport PYTHONDONTWRITEBYTECODE
 
-# The selected stack, unless one is named: STACK=prod
+# Use the selected stack unless one is specified, as in STACK=prod.
 ON       = $(if $(STACK),--stack $(STACK))
 
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-rehearsal update rehearse test test-gate test-program lint reference bench faults drill picture down reset kubeconfig
 
-help: ## what there is to do
+help: ## list the available targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-setup: $(VENV)/.operator ## the virtualenv, with the command ops
+setup: $(VENV)/.operator ## create the virtualenv and install the ops command
 
-setup-rehearsal: $(STAMP) ## the same with the rehearsal's packages, for python -m rehearsal
+setup-rehearsal: $(STAMP) ## like setup, plus the packages for python -m rehearsal
 
 # The rehearsal and the tests add their packages to the same virtualenv.
 $(VENV)/.operator: ops/requirements.lock
@@ -35,13 +36,13 @@ $(VENV)/.operator $(STAMP):
 	  exit 1; }
 	@echo "setting up $(VENV) (once, half a minute)"
 	@$(PYTHON) -m venv $(VENV)
-	@# uv is faster, if this lock has it. It does not read pip's configuration, so pip may have to.
+	@# Prefer the faster uv if the lock file has it. Fall back to pip, whose configuration uv ignores.
 	@{ grep -q '^uv==' $< && sed -n '/^uv==/,/[^\\]$$/p' $< | $(PIP) -r /dev/stdin && \
 	  $(BIN)/uv pip install --quiet --python $(BIN)/python --require-hashes -r $< 2> /dev/null; } || $(PIP) -r $<
 	@$(BIN)/pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation --editable .
 	@touch $@
 
-update: $(STAMP) ## newer packages, programs, images and actions, with their checksums; shows what changes
+update: $(STAMP) ## update pinned packages, tools, images and actions, and print the changes
 	@$(BIN)/python .ci/update.py
 
 ifdef ALL
@@ -49,48 +50,48 @@ IMAGES   := 1
 endif
 bench: IMAGES := 1
 
-# These need Linux. Elsewhere, and with CONTAINER=1, they run in a container.
+# These targets need Linux. On other systems, or with CONTAINER=1, they run in a container.
 IN_CONTAINER := $(if $(CONTAINER)$(filter-out Linux,$(shell uname)),rehearse test test-gate bench drill picture faults)
 
 ifneq ($(IN_CONTAINER),)
 $(IN_CONTAINER): $(STAMP)
 	@$(BIN)/python -m rehearsal.container make $@ $(if $(IMAGES),IMAGES=1) $(if $(ALL),ALL=1) $(STACK:%=STACK=%)
 else
-rehearse: $(STAMP) ## preview and deploy the whole production on this machine (STACK=prod: yours; IMAGES=1: real images)
+rehearse: $(STAMP) ## deploy a local copy of production (STACK=prod: your settings; IMAGES=1: real images)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal $(IMAGES:%=--images) $(ON)
 
-test: $(STAMP) ## the program, the commands, and one production's life (IMAGES=1: images too; ALL=1: every test)
+test: $(STAMP) ## run the unit and end-to-end tests (IMAGES=1: image tests too; ALL=1: every test)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests $(IMAGES:%=images)
 	@$(BIN)/python -m rehearsal.tools $(IMAGES:%=images)
 	@$(PYTEST) $(if $(ALL),,-m "not (images or long or gate)$(IMAGES:%= or images)")
 
-test-gate: $(STAMP) ## what .ci/run adds: accidents, and the tests on real servers, images and a pod network
+test-gate: $(STAMP) ## run the slower CI tests: failure recovery, real servers, images and pod networking
 	@$(BIN)/python -m rehearsal.tools.system rehearsal tests images
 	@$(BIN)/python -m rehearsal.tools images
 	@$(PYTEST) -m gate
 
-bench: $(STAMP) ## measure speed, and write docs/benchmarks.md (half an hour)
+bench: $(STAMP) ## run the benchmarks and write docs/benchmarks.md (half an hour)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal images
 	@$(BIN)/python -m rehearsal.tools images
 	@$(BIN)/python -m tests.bench
 
-drill: rehearse ## lose everything in the rehearsal, rebuild it, and write docs/drill.md (ten minutes)
+drill: rehearse ## rehearse recovery from a total loss and write docs/drill.md (ten minutes)
 	@$(BIN)/python -m tests.bench.drill
 
-picture: rehearse ## deploy a commit that crashes, and draw that for the README
+picture: rehearse ## regenerate the README's picture of a failed deploy
 	@$(BIN)/python -m tests.bench.picture
 
-faults: $(STAMP) ## break deployments in every way, and repair each (half an hour)
+faults: $(STAMP) ## inject faults into deploys and check recovery from each (half an hour)
 	@$(BIN)/python -m rehearsal.tools
 	@$(BIN)/python -m tests.faults
 endif
 
-test-program: $(STAMP) ## the program's own tests: two minutes, no Go, no network
+test-program: $(STAMP) ## test only the Pulumi program (two minutes; needs no Go or network)
 	@$(BIN)/python -m rehearsal.tools.system rehearsal
 	@$(PYTEST) -m "not gate" tests/program tests/settings
 
-lint: $(STAMP) ## ruff, import-linter, and mypy --strict, for a Mac too
+lint: $(STAMP) ## run ruff, import-linter and mypy --strict (for Linux and macOS)
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 	@$(BIN)/lint-imports --no-cache --no-logo
@@ -100,19 +101,19 @@ lint: $(STAMP) ## ruff, import-linter, and mypy --strict, for a Mac too
 reference: $(STAMP) ## regenerate docs/reference from the code
 	@$(BIN)/python -m tests.reference
 
-down: $(STAMP) ## end every process of the rehearsal, keep its state
+down: $(STAMP) ## stop the rehearsal and keep its state
 	@$(BIN)/python -m rehearsal down
 
-reset: $(STAMP) ## end every process of the rehearsal and delete its state
+reset: $(STAMP) ## stop the rehearsal and delete its state
 	@$(BIN)/python -m rehearsal reset
 
-# A file that names none of this cluster's addresses opens another cluster, and stays.
+# A file with none of this cluster's addresses belongs to another cluster and is never overwritten.
 kubeconfig: ## write your kubeconfig: ~/.kube/honeydue-prod.yaml for production (STACK=, PERSON=)
 	@umask 077 && mkdir -p ~/.kube && stack=$$(pulumi stack --show-name $(ON)) || exit 1; \
 	  file=~/.kube/honeydue-$$stack$(PERSON:%=-%).yaml; trap 'rm -f "$$file.new"' EXIT; \
 	  pulumi stack output kubeconfig-$(or $(PERSON),operator) --show-secrets $(ON) > "$$file.new" || exit 1; \
 	  if [ -s "$$file" ] && ! grep -qF "$$(grep -o 'https://.*' "$$file.new")" "$$file"; then \
-	    echo "error: $$file opens another cluster, and stays"; \
-	    echo "  fix: mv -i $$file $$file.old, then run this again"; exit 1; \
+	    echo "error: $$file belongs to another cluster and was not overwritten"; \
+	    echo "  fix: mv -i $$file $$file.old, then rerun the command"; exit 1; \
 	  fi; \
 	  mv "$$file.new" "$$file" && echo "export KUBECONFIG=$$file"

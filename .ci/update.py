@@ -1,7 +1,7 @@
-"""`make update`: newer packages, images, actions, programs of the rehearsal, and a newer Pulumi.
+"""`make update`: update packages, images, actions, rehearsal tools and Pulumi.
 
-Each is written down with its checksum, and what changes is printed. A new major version is your
-own decision: change it where it is written, then run this again.
+Pins each with its checksum and prints the changes. To upgrade to a new major version, edit the pin
+manually and rerun the command.
 """
 
 from __future__ import annotations
@@ -28,20 +28,20 @@ VERSIONS: Final = ROOT / "honeydue/config/versions.py"
 PULUMI: Final = ROOT / ".gitea/actions/setup/pulumi.sha256"
 PINNED: Final = re.compile(r"^([\w.-]+)==([\w.]+)", re.MULTILINE)
 IMAGE: Final = re.compile(r'"([\w./-]+):([\d.]+)([\w.-]*)"\s+"@(sha256:\w{64})"')
-INDEX: Final = (  # of an image for several kinds of processor
+INDEX: Final = (  # media types of multi-platform images
     "application/vnd.oci.image.index.v1+json, "
     "application/vnd.docker.distribution.manifest.list.v2+json"
 )
-CONDA_FILE: Final = re.compile(r"/(\S+)-([^-\s]+)-[^-\s]+ ")  # its name, and its version
+CONDA_FILE: Final = re.compile(r"/(\S+)-([^-\s]+)-[^-\s]+ ")  # captures name and version
 ACTION: Final = re.compile(r"([\w-]+/[\w-]+)@(\w{40}) # v(\S+)")
 
 
 def update_packages() -> None:
-    """All of them at once, so that they fit together."""
+    """Update all Python packages in one resolution, so that they stay compatible."""
     before = pinned(LOCKS[-1])
     texts = [file.read_text() for file in REQUIREMENTS]
     wanted = re.sub(r"(?m)^-r .*", "", "".join(texts))
-    wanted = re.sub(r"==(\d+\.\d+)[\w.]*", r"~=\1", wanted)  # newer, but below the next major one
+    wanted = re.sub(r"==(\d+\.\d+)[\w.]*", r"~=\1", wanted)  # keep the major version
     lock("-", "--upgrade", output=LOCKS[-1], given=wanted)
     after = pinned(LOCKS[-1])
     for file, text in zip(REQUIREMENTS, texts, strict=True):
@@ -52,7 +52,7 @@ def update_packages() -> None:
 
 
 def lock(source: str, *options: str, output: Path, given: str | None = None) -> None:
-    """For each system, and for Python 3.11 and all that is newer."""
+    """Write a lock file for all platforms and for Python 3.11 and newer."""
     command = [sys.executable, "-m", "uv", "pip", "compile", "--quiet"]
     command += ["--universal", "--python-version=3.11"]
     command += ["--generate-hashes", "--no-annotate", "--custom-compile-command=make update"]
@@ -66,12 +66,12 @@ def pinned(file: Path) -> dict[str, str]:
 
 
 def name(package: str) -> str:
-    """As the lock files write it."""
+    """Normalise a package name to the form used in lock files."""
     return re.sub(r"[-_.]+", "-", package).lower()
 
 
 class Anonymous(httpx.Auth):
-    """A registry wants a token even of those who have no credentials, and says where to get it."""
+    """Fetches the bearer token that registries require even for anonymous access."""
 
     requires_response_body = True
 
@@ -85,7 +85,7 @@ class Anonymous(httpx.Auth):
 
 
 def update_images() -> None:
-    """The newest of the same major version and kind (`-alpine`), and today's digest of it."""
+    """Pin each image to the latest tag and digest of its major version and variant (`-alpine`)."""
     text = VERSIONS.read_text()
     with httpx.Client(auth=Anonymous(), timeout=60) as http:
         for name, old, kind, digest in IMAGE.findall(text):
@@ -123,13 +123,13 @@ def update_pulumi() -> None:
         r"(?m)^(\w{64}) .*?(pulumi-v[\d.]+-linux-(?:x64|arm64)\.tar\.gz)$", published.text
     )
     if len(archives) != 2:
-        sys.exit(f"error: {published.url} has no checksums for Linux\n  fix: run this again later")
+        sys.exit(f"error: {published.url} has no checksums for Linux\n  fix: try again later")
     PULUMI.write_text("".join(f"{checksum}  {archive}\n" for checksum, archive in archives))
     show("Pulumi on the runner", old, new)
 
 
 def update_programs() -> None:
-    """The rehearsal's: conda-forge's newest, and the checksums of the releases in binaries.py."""
+    """Update the rehearsal's conda-forge tools and the release checksums for binaries.py."""
     before = dict(CONDA_FILE.findall(conda.LOCK.read_text()))
     conda.write_lock(binaries.OF_CONDA)
     for package, version in sorted(dict(CONDA_FILE.findall(conda.LOCK.read_text())).items()):
@@ -138,10 +138,11 @@ def update_programs() -> None:
     lines = download.PINNED.read_text().splitlines()[:1]
     for release, machine in itertools.product(binaries.RELEASES, download.MACHINES):
         url, _ = release.urls(machine)
-        if checksum := pinned.get(url) or release.published_checksum(machine):  # A pin stays.
+        # Never replace an existing pin.
+        if checksum := pinned.get(url) or release.published_checksum(machine):
             lines.append(f"{checksum}  {url}")
         else:
-            print(f"no checksum is pinned for {url}: its maker's list cannot be had")
+            print(f"no checksum is pinned for {url}: the upstream checksum list is unavailable")
     download.PINNED.write_text("".join(f"{line}\n" for line in lines))
 
 
@@ -156,13 +157,13 @@ def update_actions() -> None:
 
 
 def newest(repository: str, version: str) -> tuple[str, str]:
-    """Its newest release of the same major version, and that release's commit."""
+    """Return the latest release with the same major version, and its commit."""
     listed = subprocess.run(
         ["git", "ls-remote", "--tags", f"https://github.com/{repository}"],
         stdout=subprocess.PIPE, text=True, check=True,
     ).stdout  # fmt: skip
     major = version.partition(".")[0]
-    # A tag with a text of its own is listed twice, the second time with its commit.
+    # An annotated tag is listed twice, the second time with its commit.
     tags = re.findall(rf"(?m)^(\w+)\trefs/tags/v({major}\.\d+\.\d+)(?:\^{{}})?$", listed)
     commits = {tag: commit for commit, tag in tags}
     latest = max(commits, key=lambda tag: [int(part) for part in tag.split(".")])
@@ -175,7 +176,7 @@ def show(what: str, old: str, new: str) -> None:
 
 
 def undo(before: dict[Path, str]) -> str:
-    """The command that takes back what this run has written, and no edit of yours."""
+    """Return a command that reverts this run's changes and preserves earlier edits."""
     lines: list[str] = []
     for file, text in before.items():
         path, now = file.relative_to(ROOT), file.read_text()
@@ -202,12 +203,12 @@ def main() -> None:
         update_pulumi()
         update_actions()
     except (subprocess.CalledProcessError, httpx.HTTPError) as error:
-        sys.exit(f"error: {error}\n  fix: check the network, then run this again")
+        sys.exit(f"error: {error}\n  fix: check the network, then rerun the command")
     except RehearsalError as error:
         sys.exit(f"error: {error}")
     finally:
         if command := undo(before):
-            print(f"To try it: make test. To take it back: {command}")
+            print(f"To test the update: make test. To undo it: {command}")
 
 
 if __name__ == "__main__":

@@ -1,8 +1,7 @@
-"""`python -m rehearsal`: the whole production on this machine, run by Pulumi's own CLI.
+"""`python -m rehearsal`: deploy a local copy of production with the Pulumi CLI.
 
-Without a command it is the guided rehearsal: rehearsal/tour.py.
-Exit codes: 0 done; 1 refused or failed (the cause is on the terminal); 2 wrong command line;
-130 stopped by Ctrl-C.
+Without a command, runs the guided rehearsal in rehearsal/tour.py. Exit codes: 0 success; 1 failure;
+2 invalid usage; 130 interrupted.
 """
 
 import os
@@ -27,7 +26,7 @@ from rehearsal.terminal import waiting
 from rehearsal.tools import system
 from rehearsal.tools.cache import make
 
-Failure = StrEnum("Failure", {kind: kind for kind in KINDS})  # type: ignore[misc]  # from a table
+Failure = StrEnum("Failure", {kind: kind for kind in KINDS})  # type: ignore[misc]  # dynamic
 FAILURES = "; ".join(f"{kind}: {meaning}" for kind, meaning in KINDS.items())
 
 app = typer.Typer(
@@ -53,14 +52,16 @@ def main(arguments: Sequence[str]) -> int:
 def _rehearsal(
     context: typer.Context,
     with_images: Annotated[
-        bool, typer.Option("--images", help="With a real registry and builder, until `reset`.")
+        bool, typer.Option("--images", help="Build and run real images, until the next `reset`.")
     ] = False,
     stack: Annotated[
-        str, typer.Option(help="Rehearse a copy of your settings, such as prod.")
+        str, typer.Option(help="Rehearse a copy of this stack's settings, such as prod.")
     ] = "",
 ) -> None:
-    """The whole production on this machine. Without a command: preview, up, preview again, and
-    show what runs."""
+    """Run a rehearsal: a local copy of production that uses fake cloud APIs.
+
+    Without a command, preview and deploy the stack, then show its status.
+    """
     if not context.invoked_subcommand:
         raise typer.Exit(rehearse(Home.current(), stack, with_images=with_images))
 
@@ -76,29 +77,35 @@ def rehearse(home: Home, wanted: str, *, with_images: bool) -> int:
     try:
         copy.write()
         return tour.rehearse(home, with_images=with_images)
-    except RehearsalError as error:  # The operator has to correct the original.
+    except RehearsalError as error:  # Refer to the original stack, which is the one to fix.
         raise RehearsalError(str(error).replace(serve.stack(home), stack)) from None
     finally:
-        tour.show("What was replaced", copy.replaced)
-        tour.show("What this rehearsal could not try", copy.untried)
+        tour.show("Settings replaced for this rehearsal", copy.replaced)
+        tour.show("Not tested by this rehearsal", copy.untried)
 
 
 @app.command()
 def env() -> None:
-    """Point a shell at the rehearsal: eval "$(python -m rehearsal env)"."""
+    """Print the variables that point a shell at the rehearsal.
+
+    Starts the rehearsal if necessary. To apply them: eval "$(python -m rehearsal env)"
+    """
     for name, value in environment(Home.current()).items():
         print(f"export {name}={shlex.quote(value)}")
 
 
 @app.command("old")
 def old_command() -> None:
-    """Set up a production by hand, to be moved (docs/moving-in.md)."""
-    from rehearsal import old  # noqa: PLC0415 - the other commands need not wait for it
+    """Start an unmanaged cluster to practise a move.
+
+    See docs/moving-in.md.
+    """
+    from rehearsal import old  # noqa: PLC0415 - slow import that only this command needs
 
     home = Home.current()
     system.install_missing("rehearsal")
     environment(home)
-    with waiting("The sample application is built (once)"):
+    with waiting("Building the sample application (first run only)"):
         make(*old.processes.BINARIES.values())
     answer = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
     print(old.next_steps(answer["kubeconfig"]))
@@ -106,26 +113,39 @@ def old_command() -> None:
 
 @app.command()
 def down() -> None:
-    """End every process, and keep the state."""
-    print("ended; the state is kept" if serve.down(Home.current()) else "nothing was running")
+    """Stop the rehearsal and keep its state."""
+    print(
+        "stopped the rehearsal; its state is kept"
+        if serve.down(Home.current())
+        else "nothing was running"
+    )
 
 
 @app.command()
 def reset() -> None:
-    """End every process, and delete the state and all that was made."""
+    """Stop the rehearsal and delete its state and data."""
     home = Home.current()
     serve.reset(home)
-    print(f"{home.root} is deleted")
+    print(f"deleted {home.root}")
 
 
 @app.command("lose")
 def lose_command(
-    what: Literal["server", "servers", "location", "state", "everything", "old"],
-    name: Annotated[str | None, typer.Argument(help="The server or the location.")] = None,
+    what: Annotated[
+        Literal["server", "servers", "location", "state", "everything", "old"],
+        typer.Argument(
+            help="What to lose: one server, all servers, a location, Pulumi's state, everything"
+            " (all servers and the state), or the old cluster of a move."
+        ),
+    ],
+    name: Annotated[
+        str | None,
+        typer.Argument(help="The name of the server (required) or location (default: nbg1)."),
+    ] = None,
 ) -> None:
-    """Lose something without Pulumi's knowledge."""
+    """Simulate a disaster by deleting servers or Pulumi's state."""
     if what == "server" and not name:
-        raise RehearsalError("which server? python -m rehearsal lose server honeydue-2")
+        raise RehearsalError("specify a server: python -m rehearsal lose server honeydue-2")
     print(lose(Home.current(), what, name))
 
 
@@ -144,11 +164,13 @@ def alerts() -> None:
 
 @app.command()
 def sell_out(
-    server_type: Annotated[str, typer.Argument(help="Such as cx33.")] = "all",
-    location: Annotated[str, typer.Argument(help="Such as nbg1.")] = "all",
-    restock: Annotated[bool, typer.Option("--restock", help="Make everything available.")] = False,
+    server_type: Annotated[str, typer.Argument(help="The server type, such as cx33.")] = "all",
+    location: Annotated[str, typer.Argument(help="The Hetzner location, such as nbg1.")] = "all",
+    restock: Annotated[
+        bool, typer.Option("--restock", help="Make all server types available again.")
+    ] = False,
 ) -> None:
-    """Make servers unavailable at the fake Hetzner."""
+    """Mark server types as sold out in the fake Hetzner API."""
     request = ("DELETE", "/sold-out") if restock else ("PUT", f"/sold-out/{server_type}/{location}")
     sold_out = serve.ask(serve.place(Home.current()).hcloud, *request)["sold_out"]
     print("sold out:", ", ".join(sorted({*sold_out})) or "nothing")
@@ -156,35 +178,47 @@ def sell_out(
 
 @app.command()
 def refuse(
-    vendor: Literal["hcloud", "cloudflare"],
-    code: Annotated[str, typer.Argument(help="Such as forbidden or rate_limit_exceeded.")],
-    request: Annotated[str, typer.Argument(help="Such as 'POST /servers*'.")] = "*",
-    times: Annotated[int, typer.Option(help="0 ends it.")] = 1,
+    vendor: Annotated[
+        Literal["hcloud", "cloudflare"], typer.Argument(help="The API that will reject requests.")
+    ],
+    code: Annotated[
+        str, typer.Argument(help="The error to return, such as forbidden or rate_limit_exceeded.")
+    ],
+    request: Annotated[
+        str, typer.Argument(help="A glob for the requests to reject, such as 'POST /servers*'.")
+    ] = "*",
+    times: Annotated[
+        int, typer.Option(help="The number of requests to reject; 0 stops rejecting.")
+    ] = 1,
 ) -> None:
-    """Let a vendor refuse its next requests."""
+    """Make a fake cloud API reject its next requests."""
     query = urlencode({"request": request, "times": times})
     serve.ask(getattr(serve.place(Home.current()), vendor), "PUT", f"/refuse/{code}?{query}")
 
 
 @app.command()
 def behave(
-    service: Literal["api", "worker", "admin"],
-    kind: Annotated[Failure, typer.Argument(help=FAILURES)],
-    seconds: Annotated[float, typer.Argument(help="For `slow` and `exits`.")] = 60,
+    service: Annotated[
+        Literal["api", "worker", "admin"], typer.Argument(help="The sample service to change.")
+    ],
+    kind: Annotated[Failure, typer.Argument(help=f"The fault to simulate. {FAILURES}.")],
+    seconds: Annotated[
+        float, typer.Argument(help="The delay for the `slow` and `exits` faults.")
+    ] = 60,
 ) -> None:
-    """Commit a failure to the sample application."""
+    """Commit a simulated fault to the sample application."""
     home = Home.current()
     if serve.stack(home) != STACK:
-        raise RehearsalError("this needs the sample application\n  fix: make reset rehearse")
+        raise RehearsalError("`behave` requires the sample application\n  fix: make reset rehearse")
     if images.is_on(home):
         raise RehearsalError(
-            "this rehearsal's containers are real, and do what their images do\n"
-            f"  fix: break {images.app_folder(home)}, commit that, and deploy it"
+            "cannot simulate a fault, because this rehearsal runs real containers\n"
+            f"  fix: add a bug to {images.app_folder(home)}, commit it, and deploy it"
         )
     file = images.app_folder(home) / service / "failure.go"
     file.write_text(f"package main\n\n// rehearsal: {kind} {seconds}\n")
     images.commit(home, f"{service}: {kind}")
-    print(f"{service} of the commit {images.release(home)}: {KINDS[kind]}")
-    print("To release it: ops deploy")
+    print(f"{service} at commit {images.release(home)}: {KINDS[kind]}")
+    print("To deploy this commit: ops deploy")
     if kind == "answers-500":
         print("A deploy detects this only with traffic: docs/architecture.md#the-rehearsal")

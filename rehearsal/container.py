@@ -1,13 +1,11 @@
-"""A rehearsal on a Mac: in a Linux container of the operator's own Docker.
+"""Runs the rehearsal in a Linux container, on macOS or with `CONTAINER=1`.
 
-Kubernetes and the nodes' many loopback addresses need Linux. So elsewhere the commands of this
-repository run in a container. `CONTAINER=1` asks for the same on Linux.
+Kubernetes and the nodes' loopback addresses require Linux. Each checkout has one container, which
+exists until `reset` and mounts the repository at the same path. It has its own `.venv` and
+`.rehearsal`, and all containers share a cache volume. One loopback port is published for browsers.
 
-Each checkout has one container, which lives until `reset`. It sees the repository at the same path.
-`.venv` and `.rehearsal` are its own, and all of them share one volume with everything that was
-downloaded or built. One loopback port is published, for browsers.
-After `eval "$(python -m rehearsal env)"` its
-`pulumi`, `kubectl` and `python -m ops` are scripts that run these commands in the container.
+After `eval "$(python -m rehearsal env)"`, the shell's `pulumi`, `kubectl` and `python -m ops` are
+wrapper scripts that run those commands in the container.
 """
 
 import hashlib
@@ -27,14 +25,14 @@ from rehearsal.home import REPOSITORY, RehearsalError, replace_file
 NAME: Final = f"honeydue-rehearsal-{hashlib.sha256(str(REPOSITORY).encode()).hexdigest()[:8]}"
 IMAGE: Final = "debian:bookworm-slim"
 SCRIPTS: Final = REPOSITORY / ".rehearsal" / "container"
-"""On the Mac, whose `.rehearsal` holds nothing else."""
+"""The directory of wrapper scripts on the host."""
 PYTHON: Final = str(REPOSITORY / ".venv" / "bin" / "python")
-"""On the Mac and in the container, each of which has its own."""
+"""The interpreter path, which is the same in the host's and the container's virtualenv."""
 REHEARSAL: Final = (PYTHON, "-m", "rehearsal")
 INSTALLED: Final = Path("/installed")
 """Only the container has this file."""
 
-# Runs "$@". Before it, installs what is missing; what else it needs, `make` itself installs.
+# Installs the base packages if necessary, then runs "$@". `make` installs everything else.
 RUN: Final = """\
 {
   [ -e /installed ] || {
@@ -53,7 +51,7 @@ SCRIPT: Final = """\
 {first}folder=$(pwd -P)
 case $folder/ in {repository}/*) ;; *) folder={repository} ;; esac
 [ "$(docker ps --all --filter='name=^{name}$' --format='{{{{.State}}}}')" = running ] || {{
-  echo "error: this shell works on the rehearsal, which does not run" >&2
+  echo "error: this shell points at the rehearsal, which is not running" >&2
   echo "  fix: make rehearse; for production, open a new shell" >&2
   exit 1
 }}
@@ -68,7 +66,7 @@ def wanted() -> bool:
 
 
 def main(arguments: Sequence[str]) -> int:
-    """`python -m rehearsal …`, in the container."""
+    """Run `python -m rehearsal` with these arguments in the container."""
     match arguments:
         case ["env"]:
             return env()
@@ -82,7 +80,7 @@ def main(arguments: Sequence[str]) -> int:
 
 
 def run(command: Sequence[str]) -> int:
-    """The command's exit code."""
+    """Run a command in the container and return its exit code."""
     images = bool({"IMAGES=1", "test-gate"} & {*command})
     start(images, _checkouts(command) if images else ())
     terminal = ["--tty", "--env=TERM"] if sys.stdin.isatty() and sys.stdout.isatty() else []
@@ -90,7 +88,7 @@ def run(command: Sequence[str]) -> int:
 
 
 def _checkouts(command: Sequence[str]) -> list[Path]:
-    """Those of `make rehearse STACK=prod`, which the container has to see."""
+    """Return the source checkouts to mount for `make rehearse STACK=...`."""
     for stack in (word.removeprefix("STACK=") for word in command if word.startswith("STACK=")):
         from rehearsal.own_stack import checkouts  # noqa: PLC0415 - it needs the virtualenv
 
@@ -100,7 +98,7 @@ def _checkouts(command: Sequence[str]) -> list[Path]:
 
 
 def env() -> int:
-    """What `env` prints in the container; but PATH leads to scripts that run commands there."""
+    """Print the container's rehearsal variables, with the wrapper scripts first on PATH."""
     start()
     ask = ["docker", "exec", NAME, "sh", "-c", RUN, "sh", *REHEARSAL, "env"]
     result = subprocess.run(ask, stdout=subprocess.PIPE, text=True, check=False)
@@ -112,7 +110,7 @@ def env() -> int:
     for name in ("pulumi", "kubectl", "ops", "python", "python3"):
         python = name.startswith("python")
         text = SCRIPT.format(
-            # Whatever else the operator's Python is asked for, it does itself.
+            # All other Python commands run on the host.
             first=f'[ "$1 $2" = "-m ops" ] || exec {shlex.quote(sys.executable)} "$@"\n' * python,
             repository=shlex.quote(str(REPOSITORY)),
             variables=f"{variables} --env=PATH={exported['PATH']}",
@@ -121,7 +119,7 @@ def env() -> int:
         )
         replace_file(SCRIPTS / name, text, 0o755)
     rest = [part for part in os.get_exec_path() if Path(part) != SCRIPTS]
-    # With all other variables: a program that is not ours must not find production by mistake.
+    # Export the other variables too, so that unwrapped tools cannot reach production by mistake.
     exported |= {"PATH": shlex.quote(os.pathsep.join([str(SCRIPTS), *rest])), "CONTAINER": "1"}
     print("\n".join(f"export {name}={value}" for name, value in exported.items()))
     return 0
@@ -135,29 +133,29 @@ def down() -> int:
 
 
 def reset() -> int:
-    """Everything that the container has for itself is deleted with it."""
+    """Delete the container, its private volumes and the wrapper scripts."""
     shutil.rmtree(SCRIPTS, ignore_errors=True)
     if state() and (code := docker("rm", "--force", "--volumes", NAME)):
         return code
-    print(f"{NAME} is deleted; what it has downloaded or built is kept")
+    print(f"deleted container {NAME}; the cache of downloaded and built tools is kept")
     return 0
 
 
 def start(images: bool = False, checkouts: Sequence[Path] = ()) -> None:
-    """Makes the container, or starts it again. Ends this program when Docker cannot."""
+    """Create or restart the container. Exit if Docker fails."""
     status = state()
     if status and images and not privileged():
         sys.exit(
-            "error: this rehearsal's container may not build images\n"
-            "  fix: make reset\n  then run this again"
+            "error: this rehearsal's container is unprivileged and cannot build images\n"
+            "  fix: make reset\n  then rerun the command"
         )
     if status == "running":
         return
-    print(f"this runs in a Linux container of your Docker, {NAME}", file=sys.stderr, flush=True)
+    print(f"running in the Docker container {NAME}", file=sys.stderr, flush=True)
     if status:
         code = docker("start", NAME)
     else:
-        SCRIPTS.mkdir(parents=True, exist_ok=True)  # Docker would make it as root
+        SCRIPTS.mkdir(parents=True, exist_ok=True)  # Docker would create it as root
         volumes = [f"{REPOSITORY}:{REPOSITORY}", f"{REPOSITORY}/.venv", f"{REPOSITORY}/.rehearsal"]
         volumes.append("honeydue-rehearsal-cache:/root")
         volumes += [f"{folder}:{folder}:ro" for folder in checkouts]
@@ -165,7 +163,7 @@ def start(images: bool = False, checkouts: Sequence[Path] = ()) -> None:
             volumes.append(f"{Path(cache).resolve()}:/root/.cache/honeydue-rehearsal")
         code = docker(
             *("run", "--detach", "--init", *network_options(), f"--name={NAME}"),
-            # BuildKit mounts, and runs its steps in control groups of their own.
+            # BuildKit mounts file systems and creates cgroups for build steps.
             *(["--privileged", "--cgroupns=host"] if images else []),
             *(f"--volume={volume}" for volume in volumes),
             *(f"--workdir={REPOSITORY}", IMAGE, "sleep", "infinity"),
@@ -175,7 +173,10 @@ def start(images: bool = False, checkouts: Sequence[Path] = ()) -> None:
 
 
 def network_options() -> list[str]:
-    """On a Mac, Docker's host network is that of a virtual machine, which no browser reaches."""
+    """Return the network options for `docker run`.
+
+    On macOS the host network belongs to a VM that browsers cannot reach, so publish a port.
+    """
     if platform.system() == "Linux":
         return ["--network=host"]
     port = 23_000 + int(NAME[-8:], 16) % 1000
@@ -183,15 +184,15 @@ def network_options() -> list[str]:
 
 
 def readable(file: Path) -> str:
-    """What the operator types or opens to read a file of the rehearsal."""
+    """Return the file's path or, in a container, a host command that prints the file."""
     return f"docker exec {NAME} cat {file}" if INSTALLED.exists() else str(file)
 
 
 def state() -> str:
-    """Of the container, as Docker says it: running, exited… Empty when there is none."""
+    """Return the container's Docker state, such as `running`, or "" if it does not exist."""
     if not shutil.which("docker"):
         sys.exit(
-            "error: a rehearsal runs on Linux, or in a container, and there is no Docker here\n"
+            "error: a rehearsal requires Linux or a container, and Docker is not installed\n"
             "  fix: install and start Docker Desktop (docker.com) or OrbStack (orbstack.dev);"
             " on Linux: apt-get install docker.io"
         )
@@ -201,7 +202,7 @@ def state() -> str:
     )  # fmt: skip
     if asked.returncode:
         sys.exit(
-            f"error: Docker does not answer: {asked.stderr.strip()}\n"
+            f"error: Docker is not responding: {asked.stderr.strip()}\n"
             "  fix: start Docker Desktop or OrbStack; on Linux: systemctl start docker"
         )
     return asked.stdout.strip()
@@ -213,7 +214,7 @@ def privileged() -> bool:
 
 
 def docker(*arguments: str) -> int:
-    """The exit code. What a command in the container prints is passed on, Docker's own is not."""
+    """Run Docker and return its exit code. Show stdout only for `docker exec`."""
     out = None if arguments[0] == "exec" else subprocess.DEVNULL
     return subprocess.run(["docker", *arguments], stdout=out, check=False).returncode
 

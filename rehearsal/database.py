@@ -1,7 +1,7 @@
-"""The application's database: a real PostgreSQL, and the real programs that save it.
+"""Runs a real PostgreSQL server and the real backup tools for the application.
 
-Production's is outside of the cluster. Here it is a server on a socket in the home's folder, and
-the jobs that save it run on this machine, each in its container's place.
+Production's database is outside the cluster. Here it listens on a socket in the rehearsal
+directory, and backup jobs run as local processes instead of containers.
 """
 
 import os
@@ -20,15 +20,15 @@ from rehearsal.serve import DATABASE_PORT
 from rehearsal.tools.binaries import path
 
 NAME: Final = "honeydue"
-"""Of the database, and of the user that the application has there."""
+"""The name of the application's database and of its database user."""
 NOBODY: Final = 65534
 START_SECONDS: Final = 60
 
 
 def as_postgres(*command: str) -> list[str]:
-    """Return the command, so that it does not run as root, which PostgreSQL refuses.
+    """Wrap a command so that it does not run as root, which PostgreSQL forbids.
 
-    In place of root it runs as nobody, and may still open root's files. That needs only
+    Under root, the command runs as `nobody` but can still open root's files. This needs only
     capabilities that root has in an unprivileged container.
     """
     if os.geteuid():
@@ -40,7 +40,7 @@ def as_postgres(*command: str) -> list[str]:
 
 
 class Postgres:
-    """Its data stays in `folder`. `programs`: of another PostgreSQL.
+    """A PostgreSQL server with its data in `folder`. `programs` overrides the binary directory.
 
     With `tls`, an address and a certificate, it also accepts TCP connections, but only with TLS.
     """
@@ -54,7 +54,7 @@ class Postgres:
         self._path = f"{programs}:{path()}" if programs else path()
         self._process: Supervised | None = None
         self.address = {"PGHOST": str(folder), "PGPORT": str(DATABASE_PORT), "PGSSLMODE": "disable"}
-        """As its clients read it."""
+        """The connection settings, as libpq environment variables."""
 
     def __enter__(self) -> Self:
         self._folder.mkdir(parents=True, exist_ok=True)
@@ -72,7 +72,7 @@ class Postgres:
             rules = f"local all all trust\nhostssl all {NAME} all trust\n"
             (self._data / "pg_hba.conf").write_text(rules)
         options = [f"--{name}={value}" for name, value in own.items()]
-        # The server of a killed rehearsal may need a moment to end, and lets no other begin.
+        # A killed rehearsal's server may still be exiting, and blocks a new one until it has.
         self._process = Supervised(
             "postgres",
             as_postgres("postgres", "-D", str(self._data), *options),
@@ -97,14 +97,14 @@ class Postgres:
             if time.monotonic() > limit:
                 process.stop()
                 raise RehearsalError(
-                    f"PostgreSQL does not start: {process.reason()}\n"
+                    f"PostgreSQL failed to start: {process.reason()}\n"
                     f"  fix: see {self._folder / 'log'}. If the path of its socket is too long,"
                     " set HONEYDUE_REHEARSAL_HOME to a shorter one"
                 )
             time.sleep(0.05)
 
     def __exit__(self, *_: object) -> None:
-        assert self._process  # it was started
+        assert self._process
         self._process.stop()
 
     def ask(self, query: str, *, database: str = NAME, user: str = NAME) -> str:
@@ -123,16 +123,16 @@ class Postgres:
 
 
 def programs(server: Postgres, s3: str) -> Mapping[str, Start]:
-    """What runs in the place of the images that save the database. `s3`: the bucket's vendor."""
+    """Return local substitutes for the backup images. `s3` is the object store's URL."""
 
     def start(container: Container, _: Kubelets) -> Program:
         credentials = {**server.address, "PGUSER": NAME, "PATH": path()}
-        if container.environment.get("SERVER"):  # One server plays every host.
+        if container.environment.get("SERVER"):  # One server handles all host names.
             credentials["SERVER"] = "{PGHOST}:{PGPORT}".format_map(server.address)
         if repository := container.environment.get("RESTIC_REPOSITORY"):
             credentials["RESTIC_REPOSITORY"] = re.sub("https://[^/]+", s3, repository)
         return Program(
             as_postgres("busybox", *container.command), credentials
-        )  # as both images have it
+        )  # Both images use busybox.
 
     return {"postgres": start, "restic": start}

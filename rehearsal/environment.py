@@ -1,5 +1,4 @@
-"""What leads every program to the rehearsal. With it in the environment, `pulumi`, `kubectl` and
-`ops` work on the rehearsal as they do on production without it."""
+"""The environment variables that point `pulumi`, `kubectl` and `ops` at the rehearsal."""
 
 import os
 import re
@@ -17,13 +16,13 @@ from rehearsal.tools import binaries, pulumi
 
 STACK: Final = "rehearsal"
 PASSPHRASE: Final = "rehearsal"
-"""Protects nothing: a rehearsal's secrets are made up. Pulumi wants one all the same."""
+"""Pulumi requires a passphrase. It can be public, because the rehearsal's secrets are fake."""
 
 
 def environment(home: Home) -> dict[str, str]:
-    """Starts what is missing, and says where everything is."""
+    """Install and start the rehearsal if necessary, and return its environment variables."""
     serve.refuse_older(home)
-    with waiting("Pulumi, Kubernetes and some smaller programs are fetched or built (once)"):
+    with waiting("Downloading or building Pulumi, Kubernetes and other tools (first run only)"):
         more = binaries.IMAGES if images.is_on(home) else ()
         pulumi.install(home, *binaries.PRODUCTION, *more)
     if not serve.serving(home):
@@ -45,7 +44,10 @@ def environment(home: Home) -> dict[str, str]:
 
 
 def _begin_with_the_first_release(home: Home) -> None:
-    """The settings may name another home's checkout, or a commit that a `reset` has deleted."""
+    """Reset the settings to this rehearsal's checkout and commit.
+
+    They may refer to another rehearsal's checkout, or to a commit that `reset` deleted.
+    """
     settings = REPOSITORY / f"Pulumi.{STACK}.yaml"
     text = settings.read_text()
     path = os.path.relpath(images.app_folder(home), REPOSITORY)
@@ -56,9 +58,9 @@ def _begin_with_the_first_release(home: Home) -> None:
 
 
 def variables(home: Home) -> dict[str, str]:
-    """The same, without a look at whether anything runs."""
-    home.state.mkdir(parents=True, exist_ok=True)  # Pulumi refuses a backend that is not there
-    # Without the files beside the state, one of which a killed run can leave empty.
+    """Return the rehearsal's environment variables without starting anything."""
+    home.state.mkdir(parents=True, exist_ok=True)  # Pulumi requires the directory to exist.
+    # Skip the metadata files, because a killed run can leave one empty.
     backend = f"file://{home.state}?metadata=skip"
     path = [home.programs, *binaries.path().split(os.pathsep), Path(sys.executable).parent]
     return {
@@ -78,11 +80,11 @@ def variables(home: Home) -> dict[str, str]:
 
 
 def _without_proxy(home: Home) -> dict[str, str]:
-    """Keep requests to the stand-ins away from this machine's HTTP proxy, if it has one."""
+    """Keep requests to the fake APIs away from this machine's HTTP proxy, if it has one."""
     proxies = getproxies()
     if not proxies.keys() - {"no"}:
         return {}
-    # Some clients know no ranges of addresses.
+    # Some clients do not support CIDR ranges.
     hosts = [
         *proxies.get("no", "").split(","),
         "127.0.0.1",

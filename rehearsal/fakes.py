@@ -1,7 +1,7 @@
-"""The serving process: both clouds' stand-ins, the servers' nodes, the way of the users to them,
-and our Pulumi plugins. Everything listens on loopback.
+"""The rehearsal daemon: fake cloud APIs, nodes, traffic routing and fake Pulumi providers.
 
-    python -m rehearsal.fakes     until SIGTERM or Ctrl-C; `ensure_serving` starts it
+`ensure_serving` starts it as `python -m rehearsal.fakes`. It listens on loopback and runs until
+SIGTERM or Ctrl-C.
 """
 
 import fcntl
@@ -33,24 +33,24 @@ from rehearsal.tools.pulumi import without_official_plugin
 from rehearsal.traffic.routing import Routing
 
 ZONES: Final = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
-"""Zone id → domain: the account that a rehearsal's Cloudflare token opens."""
+"""The zones of the fake Cloudflare account: zone ID → domain."""
 
 
 def serve(home: Home) -> None:
-    """Serves until SIGTERM or Ctrl-C, then ends every node in order. Main thread only.
+    """Serve until SIGTERM or Ctrl-C, then shut down all nodes. Call from the main thread.
 
-    Raises RehearsalError when another process serves this home or one of its ports is taken.
+    Raises RehearsalError if this rehearsal is already running or one of its ports is in use.
     """
     home.root.mkdir(parents=True, exist_ok=True)
     ended = threading.Event()
-    # Never closed: the kernel frees it when this process has ended, and `down` waits for that.
+    # Never closed: the kernel releases the lock on exit, which `down` waits for.
     lock = os.open(home.lock_file, os.O_RDWR | os.O_CREAT, 0o600)
     with ExitStack() as running:
         try:
             fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, RUNS)
         except OSError:
             raise RehearsalError(
-                f"{home.root} is served already, by process {serving(home, RUNS)}\n"
+                f"the rehearsal in {home.root} already runs as process {serving(home, RUNS)}\n"
                 "  fix: python -m rehearsal down"
             ) from None
         for number in (signal.SIGTERM, signal.SIGINT):
@@ -90,13 +90,13 @@ def serve(home: Home) -> None:
         if at.registry:
             threading.Thread(target=_started, args=(forge,), daemon=True).start()
         fcntl.lockf(lock, fcntl.LOCK_EX, 1, ANSWERS)
-        while not ended.wait(1.0):  # a signal may come just before we wait for it
+        while not ended.wait(1.0):  # Poll, because a signal may arrive just before the wait.
             pass
         fcntl.lockf(lock, fcntl.LOCK_UN, 1, ANSWERS)
 
 
 def _s3_vendor(home: Home, at: Place) -> Supervised:
-    """With one bucket, `honeydue`."""
+    """Start a local S3 server with one bucket, `honeydue`."""
     (home.clouds / "s3" / "honeydue").mkdir(parents=True, exist_ok=True)
     command = [str(SERVERS.bin / "rclone"), "serve", "s3", str(home.clouds / "s3")]
     command += [f"--addr={at.s3}", "--config="]
@@ -104,11 +104,11 @@ def _s3_vendor(home: Home, at: Place) -> Supervised:
 
 
 def start_plugins(home: Home, at: Place) -> Supervised:
-    """Ours, for the packages whose official plugin is not here."""
+    """Start the fake providers, for packages whose official provider is unavailable."""
     ports = {package: at.plugins + number for number, package in enumerate(PACKAGES)}
     write(home, {"plugins": {name: ports[name] for name in without_official_plugin(home)}})
     plugins = Supervised(
-        "our Pulumi plugins",
+        "the fake Pulumi providers",
         [sys.executable, "-m", "rehearsal.plugins", str(at.plugins)],
         log=home.logs / "plugins.log",
         folder=REPOSITORY,  # where the program's own commands run
@@ -118,12 +118,12 @@ def start_plugins(home: Home, at: Place) -> Supervised:
 
 
 def _declare_registry(hetzner: FakeHetzner, forge: Forge) -> None:
-    """Its operator's side stands beside Hetzner's, like the nodes'."""
+    """Add the control endpoint that starts the registry to the fake Hetzner API."""
 
     @hetzner.app.operator("POST", "/registry")
     def _start(call: Call) -> Reply:
         reply = Reply({})
-        # Not at once: it may take minutes, in which no other request would be answered.
+        # Deferred, because starting can take minutes and would block all other requests.
         call.after(lambda: reply.set_data(json.dumps(_started(forge))))
         return reply
 
@@ -148,18 +148,18 @@ def _declare_old(hetzner: FakeHetzner, old: OldProduction, server: database.Post
 
 
 def _started(forge: Forge) -> dict[str, str]:
-    """Starts it. The answer has the error, if there is one."""
+    """Start the registry and builder. Return a response body with the error, if any."""
     try:
         forge.start()
         return {}
-    except Exception as error:  # whoever asked has to hear of it
+    except Exception as error:  # Report every failure to the client.
         print(f"error: {error}", file=sys.stderr, flush=True)
         return {"error": str(error)}
 
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s")
-    logging.getLogger("httpx").setLevel(logging.WARNING)  # It would name each request.
+    logging.getLogger("httpx").setLevel(logging.WARNING)  # It would log each request.
     try:
         serve(Home.current())
     except RehearsalError as error:

@@ -18,7 +18,7 @@ from rehearsal.kubelet.network import forwarding
 from rehearsal.redis import PORT, RedisPods, api_of
 
 NAME: Final = "honeydue-heartbeat"
-"""Of its container, its service account and its namespace."""
+"""The name of the heartbeat's container, service account and namespace."""
 _ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
 # Replaces DNS, so that no connection leaves this machine. Then acts as `python -m`.
 _LAUNCHER: Final = """
@@ -33,7 +33,10 @@ runpy.run_module(sys.argv[0], run_name="__main__")
 def install(
     home: Home, edge: int, datacenter: LocalDatacenter, redis: RedisPods, running: ExitStack
 ) -> None:
-    """`edge`: the port of the fake Cloudflare proxy, which also serves Healthchecks."""
+    """Register the local process that replaces the heartbeat's container.
+
+    `edge` is the port of the fake Cloudflare proxy, which also serves Healthchecks.
+    """
 
     @cache
     def api_port(kubelets: Kubelets) -> int:

@@ -1,19 +1,19 @@
-"""Where a rehearsal keeps its things: one folder that `reset` may delete, and one cache outside.
+"""The layout of a rehearsal's home directory, which `reset` deletes, and of the shared cache.
 
 .rehearsal/                 $HONEYDUE_REHEARSAL_HOME, default <repository>/.rehearsal
   bin/                      pulumi, kubectl and docker, as the rehearsal uses them
   pulumi/                   PULUMI_HOME
   state/                    the stack's state: a backend in a folder
-  kubeconfig                of a node that runs
-  clouds/                   what Hetzner's and Cloudflare's stand-ins know
+  kubeconfig                points to a running node
+  clouds/                   the state of the fake Hetzner and Cloudflare APIs
   nodes/<server id>/        one folder per server: its disk
-  edge/                     the authority that vouches for the site's certificates
+  edge/                     the CA that signs the site's certificates
   app/                      the application's checkout
   registry/                 with IMAGES=1: Gitea and BuildKit
-  serve.json                the serving process' ports
-  serve.lock                locked while it runs
+  serve.json                the rehearsal daemon's ports
+  serve.lock                locked while the daemon runs
   logs/                     one file per process
-~/.cache/honeydue-rehearsal/  $HONEYDUE_REHEARSAL_CACHE: programs that were downloaded or built
+~/.cache/honeydue-rehearsal/  $HONEYDUE_REHEARSAL_CACHE: tools that were downloaded or built
 """
 
 import os
@@ -26,11 +26,11 @@ EXAMPLE = REPOSITORY / "rehearsal" / "app"
 
 
 class RehearsalError(Exception):
-    """Why the rehearsal cannot go on, and the line that fixes it."""
+    """A fatal rehearsal error. The message includes a suggested fix."""
 
 
 class Home:
-    """The folders of one rehearsal. Nothing is made until it is needed."""
+    """The paths of one rehearsal. Directories are created on demand."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -42,14 +42,14 @@ class Home:
         self.clouds = root / "clouds"
         self.nodes = root / "nodes"
         self.edge_ca = root / "edge" / "ca.pem"
-        """PEM: who vouches for the hosts of a rehearsal."""
+        """The CA certificate (PEM) for the rehearsal's hosts."""
         self.serve_file = root / "serve.json"
         self.lock_file = root / "serve.lock"
         self.registry = root / "registry"
         self.logs = root / "logs"
 
     def machines_own(self, program: str) -> str | None:
-        """Where this machine has the program, apart from the rehearsal's."""
+        """Find a binary on PATH, ignoring the rehearsal's own `bin` directory."""
         path = [part for part in os.get_exec_path() if Path(part) != self.programs]
         return shutil.which(program, path=os.pathsep.join(path))
 
@@ -60,18 +60,20 @@ class Home:
 
 
 def replace_file(file: Path, text: str, mode: int = 0o666) -> None:
-    """Others may be reading or running it: they get the old one or the new one, never a half.
-    `mode`: as for `open`, less the umask."""
+    """Replace a file atomically, since other processes may be reading or executing it.
+
+    The umask applies to `mode`.
+    """
     file.parent.mkdir(parents=True, exist_ok=True)
     fresh = file.with_name(f"{file.name}.{os.getpid()}.new")
-    fresh.unlink(missing_ok=True)  # of a process that was killed, with whatever mode
+    fresh.unlink(missing_ok=True)  # A killed process may have left one with another mode.
     fresh.touch(mode=mode)
     fresh.write_text(text, encoding="utf-8")
     fresh.replace(file)
 
 
 def cache_folder() -> Path:
-    """Outside the repository: a clean clone on the same machine finds what was built before."""
+    """Return the tool cache directory, which all checkouts on this machine share."""
     chosen = os.environ.get("HONEYDUE_REHEARSAL_CACHE")
     if chosen:
         return Path(chosen).resolve()

@@ -1,12 +1,11 @@
-"""The application's images in a rehearsal.
+"""Builds or simulates the application's images in a rehearsal.
 
-The stack's settings name a registry on this machine and a commit of `.rehearsal/app`. `docker` and
-`trivy` on the rehearsal's PATH decide how much of it is real:
+The stack settings specify a local registry and a commit of `.rehearsal/app`. Scripts on the
+rehearsal's PATH replace `docker` and `trivy`.
 
-- Without IMAGES=1 nothing is built: an image is a made-up digest in a made-up registry, and another
-  one when the service's files are others.
-- With it, docker leads to the real buildx, BuildKit and Gitea. trivy is this machine's own; where
-  there is none, nothing is scanned, and a line says so.
+By default nothing is built: an image is a digest of the service's files in a fake registry. With
+IMAGES=1, `docker` uses the real buildx, BuildKit and Gitea, and images are scanned if trivy is
+installed.
 """
 
 import os
@@ -79,7 +78,7 @@ BUILDX_CONFIG={configuration} exec {buildx} "$@"
 
 
 def prepare(home: Home) -> None:
-    """The application's checkout, and the two programs; what is there stays as it is."""
+    """Create the sample checkout and the fake `docker` and `trivy`, unless they exist."""
     make_checkout(EXAMPLE, app_folder(home))
     for name in PROGRAMS:
         if not (home.programs / name).exists():
@@ -88,12 +87,11 @@ def prepare(home: Home) -> None:
 
 
 def turn_on(home: Home) -> None:
-    """Starts the registry and the builder, and waits until they work; the home keeps them until
-    `reset`."""
+    """Enable real images until `reset`: start the registry and builder and wait for them."""
     states = (home.state / ".pulumi" / "stacks").rglob("*.json")
     if not is_on(home) and any("command:local:Command" in file.read_text() for file in states):
         raise RehearsalError(
-            "this rehearsal has a release whose images are made up, and `pulumi up` keeps it\n"
+            "this rehearsal was deployed with simulated images, which `pulumi up` would keep\n"
             "  fix: make reset && make rehearse IMAGES=1"
         )
     if reason := why_not():
@@ -103,15 +101,15 @@ def turn_on(home: Home) -> None:
     cache.make(*binaries.IMAGES)
     serve.ensure_registry(home)
     write_docker(home, Forge(home, serve.REGISTRY_PORT).build_args)
-    os.environ.update(serve.addresses(home))  # Pulumi asks the real registry from now on
+    os.environ.update(serve.addresses(home))  # Pulumi uses the real registry from now on
     if trivy := home.machines_own("trivy"):
         replace_file(home.programs / "trivy", f'#!/bin/sh\nexec {shlex.quote(trivy)} "$@"\n', 0o755)
     else:
-        print("images are not scanned: there is no trivy on this machine", flush=True)
+        print("images will not be scanned: trivy is not installed", flush=True)
 
 
 def write_docker(home: Home, build_args: Mapping[str, str]) -> None:
-    """`docker`: it leads to the real buildx."""
+    """Write a `docker` script that runs the real buildx."""
     arguments = [f"--build-arg={name}={value}" for name, value in build_args.items()]
     docker = REAL_DOCKER.format(
         arguments=shlex.join(arguments),
@@ -130,12 +128,12 @@ def app_folder(home: Home) -> Path:
 
 
 def fake_registry(home: Home) -> Path:
-    """The folder of rehearsal/registry/fake.py."""
+    """Return the data directory of the fake registry (rehearsal/registry/fake.py)."""
     return home.clouds / "images"
 
 
 def release(home: Home) -> str:
-    """The commit that is checked out."""
+    """Return the sample application's current commit."""
     return head(app_folder(home))
 
 
@@ -145,8 +143,10 @@ def head(folder: Path) -> str:
 
 
 def make_checkout(source: Path, folder: Path) -> None:
-    """A git repository with these files. Its first commit is the same on every machine, and
-    Pulumi.rehearsal.yaml names that of the example application."""
+    """Create a git repository from the files in `source`, unless it exists.
+
+    The first commit is reproducible, because Pulumi.rehearsal.yaml refers to its hash.
+    """
     if (folder / ".git").is_dir():
         return
     shutil.rmtree(folder, ignore_errors=True)
@@ -156,7 +156,7 @@ def make_checkout(source: Path, folder: Path) -> None:
 
 
 def commit(home: Home, message: str) -> None:
-    """Commits all files of the application's checkout."""
+    """Commit all files in the application's checkout."""
     _commit(app_folder(home), message)
 
 
@@ -168,7 +168,7 @@ def _commit(folder: Path, message: str) -> None:
 def _git(folder: Path, *words: str) -> None:
     author = {"NAME": "honeyDue", "EMAIL": "rehearsal@honeydue.test", "DATE": "2026-11-01T00:00Z"}
     who = {f"GIT_{role}_{k}": v for role in ("AUTHOR", "COMMITTER") for k, v in author.items()}
-    # The operator's own hooks and ignored files would give the commit another name.
+    # The operator's own hooks and ignored files would change the commit hash.
     no_settings = dict.fromkeys(("GIT_CONFIG_GLOBAL", "GIT_CONFIG_SYSTEM"), os.devnull)
     done = subprocess.run(
         ["git", *words], cwd=folder, env=os.environ | who | no_settings,

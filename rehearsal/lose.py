@@ -1,7 +1,4 @@
-"""Losing things without Pulumi's knowledge, so that the rebuild is something one has done before.
-
-What to do after each is in docs/rebuild.md.
-"""
+"""Simulates disasters, so that operators can practise the recovery in docs/rebuild.md."""
 
 import shutil
 
@@ -10,12 +7,12 @@ from rehearsal.serve import ask, place, serving
 
 
 def lose(home: Home, what: str, name: str | None = None) -> str:
-    """Does it, and says in one line what is lost and where to read on."""
+    """Simulate the loss, and return a one-line summary with the next step."""
     if what == "old":
         if not (home.root / "old").exists():
             raise RehearsalError("there is no old production\n  fix: python -m rehearsal old")
         ask(place(home).hcloud, "DELETE", "/old")
-        return "the old production is switched off. `python -m rehearsal old` switches it on"
+        return "stopped the old cluster. To restart it: python -m rehearsal old"
     if what == "location":
         lost = lose_location(home, name or "nbg1")
     else:
@@ -24,7 +21,7 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
         shutil.rmtree(home.state / ".pulumi", ignore_errors=True)
         lost.append(str(home.state))
     names = ", ".join(lost) or "nothing"
-    return f"lost, without Pulumi's knowledge: {names}. Next: ops rebuild"
+    return f"deleted outside of Pulumi: {names}. To recover: ops rebuild"
 
 
 def lose_location(home: Home, location: str) -> list[str]:
@@ -37,14 +34,14 @@ def lose_location(home: Home, location: str) -> list[str]:
 
 
 def lose_servers(home: Home, name: str | None) -> list[str]:
-    """One by its name, or all of them."""
+    """Delete the named server, or all servers, and return their names."""
     if not serving(home):
-        raise RehearsalError("no rehearsal runs here\n  fix: make rehearse")
+        raise RehearsalError("no rehearsal is running\n  fix: make rehearse")
     hetzner = place(home).hcloud
     servers = sorted(server["name"] for server in ask(hetzner, "GET", "/state")["servers"].values())
     if name and name not in servers:
         raise RehearsalError(
-            f"no server is called {name!r} ({', '.join(servers) or 'there is none'})"
+            f"unknown server {name!r} (existing servers: {', '.join(servers) or 'none'})"
         )
     lost = [name] if name else servers
     for server in lost:

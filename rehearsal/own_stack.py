@@ -1,7 +1,7 @@
-"""`make rehearse STACK=prod`: a copy of that stack's settings, which leads to nothing real.
+"""`make rehearse STACK=prod`: copy a stack's settings and disconnect them from real systems.
 
-The original is only read, and none of its secrets is decrypted. The copy is the stack
-`rehearsal-prod`. It takes its accounts from Pulumi.rehearsal.yaml, and is made anew for each run.
+The original is only read, and its secrets are never decrypted. The copy, `rehearsal-prod`, takes
+its accounts from Pulumi.rehearsal.yaml and is regenerated on each run.
 """
 
 import base64
@@ -33,7 +33,7 @@ _ACCOUNTS: Final = (
 )
 _OF_THE_REAL_CLUSTER: Final = ("honeydue:images", "honeydue:move", "honeydue:inherited")
 _RUN_ON_THIS_MACHINE: Final = ("postgres", "restic", "redis", "traefik")
-"""For a pod of such an image, a program of this machine would run, with this machine's network."""
+"""Images that the rehearsal replaces with local processes, which can reach the host network."""
 _HARMLESS: Final = (
     r"PATH|HOME|USER|LOGNAME|TERM|TZ|LANG|LC_\w+|TMPDIR|XDG_\w+|NO_COLOR|SSL_CERT_\w+|\w+_CA_BUNDLE|"
     r"(?i:\w+_PROXY)|GO[A-Z]+|PYTHON\w+|HONEYDUE_REHEARSAL_\w+"
@@ -41,7 +41,7 @@ _HARMLESS: Final = (
 
 
 def read(stack: str) -> Section:
-    """Return a settings file, with each value spelled as it is there. Raises RehearsalError."""
+    """Load a stack's settings file, preserving its formatting. Raises RehearsalError."""
     file = REPOSITORY / f"Pulumi.{stack}.yaml"
     try:
         document: Section = _yaml().load(file)
@@ -60,19 +60,22 @@ def _yaml() -> YAML:
 
 
 def checkouts(stack: str) -> set[Path]:
-    """Return the folders from which that stack builds."""
+    """Return the source directories that the stack builds images from."""
     config = _section(read(stack), "config")
     paths = [source.get("path") for source in (*_builds(config), _section(config, "honeydue:app"))]
     return {folder for p in paths if p and (folder := (REPOSITORY / str(p)).resolve()).is_dir()}
 
 
 def choose(home: Home, stack: str) -> None:
-    """Give the home to this stack, and drop the shell's credentials. Raises RehearsalError."""
+    """Bind the rehearsal to this stack, and remove credentials from the environment.
+
+    Raises RehearsalError if the rehearsal belongs to another stack or domain.
+    """
     zone = _section(_section(read(stack), "config"), "honeydue:dns").get("zone")
     wanted = {"original": stack, "zone": str(zone)}
     if home.serve_file.exists() and not wanted.items() <= serve.read(home).items():
         raise RehearsalError(
-            "the rehearsal here is one of another stack or another domain\n"
+            "the existing rehearsal was created for a different stack or domain\n"
             f"  fix: make reset && make rehearse STACK={stack}"
         )
     serve.place(home)
@@ -82,12 +85,12 @@ def choose(home: Home, stack: str) -> None:
 
 
 class Copy:
-    """The settings of `stack`, made fit for the rehearsal. Raises RehearsalError."""
+    """The settings of `stack`, adapted for the rehearsal. Raises RehearsalError."""
 
     def __init__(self, home: Home, stack: str, *, with_images: bool) -> None:
         self.replaced: dict[str, str] = {}
         self.untried: dict[str, str] = {}
-        """Both are for the operator: a subject → a sentence."""
+        """`replaced` and `untried` are reported to the operator: subject → explanation."""
         self._home = home
         self._document = read("rehearsal")
         self._sample = self._document["config"]
@@ -104,14 +107,14 @@ class Copy:
             self._replace_checkouts()
 
     def write(self) -> None:
-        """Write its file. Pulumi encrypts the secrets, so the environment must be the home's."""
+        """Write the copy's settings file. Encrypting secrets needs the rehearsal's environment."""
         file = REPOSITORY / f"Pulumi.{serve.stack(self._home)}.yaml"
         _yaml().dump({**self._document, "config": self._config}, file)
         secrets = [f"--secret={path}={value}" for path, value in self._secrets.items()]
         command = ["pulumi", "config", "set-all", "--path", *secrets]
         done = subprocess.run(command, cwd=REPOSITORY, capture_output=True, text=True, check=False)
         if done.returncode:
-            raise RehearsalError(f"Pulumi refuses these settings\n  fix: {done.stderr.strip()}")
+            raise RehearsalError(f"Pulumi rejected these settings\n  fix: {done.stderr.strip()}")
 
     def _replace_accounts(self, stack: str) -> None:
         config = self._config
@@ -127,11 +130,11 @@ class Copy:
             config.pop(name, None)
         if config.get("honeydue:k3s") == PLACEHOLDER:
             del config["honeydue:k3s"]
-        suffix = "" if stack == "prod" else stack  # These follow from the original's name.
+        suffix = "" if stack == "prod" else stack  # Defaults derive from the original stack's name.
         _section(config, "honeydue:cluster").setdefault("name", f"honeydue-{suffix}".rstrip("-"))
         _section(config, "honeydue:dns").setdefault("suffix", suffix)
         _section(config, "honeydue:dns")["zoneId"] = self._sample["honeydue:dns"]["zoneId"]
-        self.replaced["Accounts"] = "Hetzner, Cloudflare, the registry, your address and ssh key"
+        self.replaced["Accounts"] = "Hetzner, Cloudflare, the registry, your IP and SSH key"
         self.untried["Your vendors"] = "their tokens, limits and data, and each port in `egress`"
 
     @property
@@ -166,7 +169,9 @@ class Copy:
             values = {"DB_HOST": _HOST, "DB_PORT": "5432"}
             if with_images:
                 values["DB_SSLMODE"] = "require"
-                self.replaced["DB_SSLMODE"] = "require, because your image does not know our CA"
+                self.replaced["DB_SSLMODE"] = (
+                    "require, because your image does not trust the test CA"
+                )
             values |= {"POSTGRES_DB": database.NAME, "POSTGRES_USER": database.NAME}
             _section(self._config, "honeydue:environment").update(values)
             for section in _sections(_rows(self._config)):
@@ -176,7 +181,7 @@ class Copy:
             own.update(password=PLACEHOLDER)
             self._secrets["honeydue:database.password"] = "made/up:p@ssword"
         else:
-            self.untried["Database"] = "honeydue:database declares none, so no pod reaches one"
+            self.untried["Database"] = "honeydue:database is not set, so pods have no database"
             return
         self.replaced["Database"] = f"an empty PostgreSQL at {_HOST}, which requires TLS"
 
@@ -191,42 +196,45 @@ class Copy:
             if name not in samples:
                 self._secrets[f"honeydue:secrets.{name}"] = _made_up(name, kind)
         if kinds:
-            self.replaced["Secrets"] = f"made-up values of {', '.join(sorted(kinds))}"
+            self.replaced["Secrets"] = f"dummy values for {', '.join(sorted(kinds))}"
 
     def _disconnect_rows(self, *, with_images: bool) -> None:
-        """Traefik, and the programs in place of some images, have this machine's network."""
+        """Remove middlewares and images that could reach real systems over the host network."""
         for name, row in _rows(self._config).items():
             entries = row.get("middlewares")
             for entry in list(entries) if isinstance(entries, list) else ():
                 if any({"forwardAuth", "plugin", "redis"} & {*part} for part in _sections(entry)):
                     row["middlewares"].remove(entry)
-                    self.untried[f"Middleware of {name}"] = "it asks another server"
+                    self.untried[f"Middleware of {name}"] = "it calls an external server"
             for section in _sections(row):
                 if image_name(str(section.get("image"))) in _RUN_ON_THIS_MACHINE:
                     section["image"] = f"pretended@{section['image'].partition('@')[2]}"
         foreign = [name for name, row in _rows(self._config).items() if "image" in row]
         if foreign and not with_images:
-            self.untried["Others' images"] = f"the pods of {', '.join(foreign)} run nothing"
+            self.untried["Third-party images"] = f"the pods of {', '.join(foreign)} are simulated"
 
     def _sources(self) -> Iterator[tuple[Section, Section, str]]:
-        """Yield where each checkout's `path` is, and the section and the key of its commit."""
+        """Yield each checkout's `path` section, and the section and key of its commit."""
         builds = _builds(self._config)
         yield from [(build, build, "commit") for build in builds if build.get("path")]
         if not all(build.get("path") for build in builds):
             yield _section(self._config, "honeydue:app"), self._config, "honeydue:release"
 
     def _use_checkouts(self) -> None:
-        print("Your Dockerfiles' steps get this machine's network, and none of your secrets.")
+        print(
+            "Your Docker builds will have access to this machine's network, but not to your"
+            " secrets."
+        )
         for source, section, key in self._sources():
             folder = REPOSITORY / str(source.get("path"))
             try:
                 section[key] = DoubleQuotedScalarString(images.head(folder))
             except subprocess.CalledProcessError:
                 raise RehearsalError(
-                    f"{folder} is no git checkout with a commit\n"
-                    "  fix: correct honeydue:app.path or the row's build.path; or omit IMAGES=1"
+                    f"{folder} is not a git checkout with a commit\n"
+                    "  fix: correct honeydue:app.path or the service's build.path; or omit IMAGES=1"
                 ) from None
-            self.replaced["Commits"] = "those that are checked out"
+            self.replaced["Commits"] = "the HEAD of each checkout"
 
     def _replace_checkouts(self) -> None:
         folder = self._home.root / "placeholder"
@@ -238,8 +246,8 @@ class Copy:
         for source, section, key in self._sources():
             source["path"] = str(folder)
             section[key] = DoubleQuotedScalarString(images.head(folder))
-            self.replaced["Commits"] = "that of an empty checkout"
-            self.untried["Your code"] = "its pods run nothing. IMAGES=1 builds and runs it"
+            self.replaced["Commits"] = "a commit of an empty placeholder repository"
+            self.untried["Your code"] = "its pods are simulated. Use IMAGES=1 to build and run it"
 
 
 def _add_stage(folder: Path, build: Section) -> None:
@@ -256,7 +264,7 @@ def _add_stage(folder: Path, build: Section) -> None:
 
 
 def _named_secrets(row: Section, extended: Section) -> dict[str, str]:
-    """Return name → the field that names it, without those that the program makes itself."""
+    """Map each secret that a service uses to its field, omitting generated secrets."""
     named: dict[str, str] = {}
     fields = {name: row.get(name) for name in ("secrets", "build", "files", "middlewares")}
     for section in _sections(fields):
@@ -272,7 +280,7 @@ def _named_secrets(row: Section, extended: Section) -> dict[str, str]:
 
 
 def _made_up(name: str, kind: str) -> str:
-    """It is the same in each run. A list of users has `rehearsal`, with that password."""
+    """Return a deterministic dummy secret. HTTP auth uses `rehearsal` as user and password."""
     if kind == "basicAuth":
         return f"rehearsal:{{SHA}}{base64.b64encode(hashlib.sha1(b'rehearsal').digest()).decode()}"
     if kind == "digestAuth":
@@ -280,7 +288,7 @@ def _made_up(name: str, kind: str) -> str:
     return hashlib.sha256(name.encode()).hexdigest()
 
 
-# Settings may have any form. What is wrong stays, and the program names it.
+# These helpers tolerate invalid settings, which the Pulumi program will report.
 
 
 def _section(parent: Section, name: str) -> Section:
@@ -299,7 +307,7 @@ def _builds(config: Section) -> list[Section]:
 
 
 def _sections(value: object) -> Iterator[Section]:
-    """Yield every mapping in it, however deep."""
+    """Yield every mapping nested in the value, recursively."""
     if isinstance(value, dict):
         yield value
         value = [*value.values()]

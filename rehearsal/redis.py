@@ -1,7 +1,7 @@
-"""Redis really runs in each of its pods, at a loopback address of its own.
+"""Runs a real Redis process for each Redis pod, on its own loopback address.
 
-Its pod finds `redis-server`, `redis-cli` and `getent` as small scripts that lead to that address
-and to the cluster's DNS, which keeps an answer as long as CoreDNS does.
+Wrapper scripts point the pod's `redis-server`, `redis-cli` and `getent` at that address and at a
+simulated cluster DNS, which caches responses as long as CoreDNS does.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ DNS_SECONDS: Final = 5
 
 
 class RedisPods:
-    """Begins at once. `block`: the servers' 127.<block>.0.0/16, of which they need the start."""
+    """Runs Redis pods in the upper part of 127.<block>.0.0/16. Servers use the lower part."""
 
     def __init__(self, folder: Path, block: int, datacenter: LocalDatacenter) -> None:
         self._folder, self._datacenter = folder, datacenter
@@ -52,7 +52,7 @@ class RedisPods:
         self._answers: dict[tuple[Kubelets, str], tuple[float, list[str]]] = {}
         self._stops: list[Callable[[], None]] = []
         self._silent = f"127.{block}.199.1"
-        """For the pods of a lost node, which refuses nothing: nobody accepts a connection here."""
+        """The address for pods on a lost node. Connections to it hang instead of being refused."""
         self._stops.append(socket.create_server((self._silent, PORT)).close)
         datacenter.programs["redis"] = self._start
 
@@ -63,7 +63,7 @@ class RedisPods:
     def _start(self, container: Container, kubelets: Kubelets) -> Program:
         address = self._address(kubelets, container.address)
         binding = f"--bind {address} --bind-source-addr {address}"
-        # The `-` with which our script passes more configuration has to stay the last word.
+        # The `-` that makes Redis read configuration from stdin must remain the last argument.
         words = f'"$1" {binding} -' if container.command[-1:] == ["start"] else f'"$@" {binding}'
         scripts = {
             "redis-server": f"{_real('redis-server')} {words}",
@@ -73,14 +73,14 @@ class RedisPods:
         for name, line in scripts.items():
             replace_file(self._folder / address / name, f"#!/bin/sh\nexec {line}\n", 0o755)
         variables = {"PATH": f"{self._folder / address}:{path()}", "POD_IP": address}
-        shell = ["busybox"] if container.command[:1] == ["sh"] else []  # as its image has it
+        shell = ["busybox"] if container.command[:1] == ["sh"] else []  # as in the real image
         command = [*shell, *(container.command or ["redis-server"]), *container.arguments]
         for file in (Path(word) for word in command if word.endswith(".conf")):
             file.write_text(localize(file.read_text(), container.paths))
         return Program(command, variables, {PORT: (address, PORT)})
 
     def _resolve(self, kubelets: Kubelets, host: str) -> list[str]:
-        """A Service's ready pods, in any order. Without an API server the last answer stays."""
+        """Return a Service's ready addresses, shuffled. Use the cache if the API server is down."""
         name, namespace, *_ = host.split(".")
         since, addresses = self._answers.get((kubelets, f"{name}.{namespace}"), (0.0, []))
         if time.monotonic() - since > DNS_SECONDS:
@@ -117,7 +117,7 @@ class RedisPods:
 
         class Connection(BaseRequestHandler):
             def handle(self) -> None:
-                for address in resolve():  # As Go does, it tries one after the other.
+                for address in resolve():  # Try each address in turn, as Go does.
                     with (
                         contextlib.suppress(OSError),
                         socket.create_connection((address, PORT)) as pod,
@@ -133,7 +133,7 @@ class RedisPods:
 
 
 def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
-    """Of a manager of that cluster. Raises Unreachable."""
+    """Return a client for a ready API server in the cluster. Raises Unreachable."""
     for node in datacenter.nodes():
         if (
             node.layout
@@ -142,7 +142,7 @@ def api_of(datacenter: LocalDatacenter, kubelets: Kubelets) -> Api:
             and (api := node.api())
         ):
             return api
-    raise Unreachable("no API server runs")
+    raise Unreachable("no API server is running")
 
 
 def _real(program: str) -> str:

@@ -1,13 +1,7 @@
-"""Where a rehearsal's stand-ins answer, and the process that serves them (rehearsal/fakes.py).
+"""Assigns a rehearsal's addresses, and starts and stops its daemon (rehearsal/fakes.py).
 
-    place(home)            its ports and loopback addresses
-    addresses(home)        the same as environment variables
-    ensure_serving(home)   starts it in the background: returns when it answers
-    down(home)             ends it and every program of every node; the state stays
-    reset(home)            deletes the state too
-
-Ports and addresses are chosen once per home and kept in serve.json: they stand in the stack's state
-(kubeconfig, DNS records), so they must be the same next week.
+Ports and addresses are chosen once per rehearsal and saved in serve.json. They must stay stable,
+because they appear in the stack's state (kubeconfig, DNS records).
 """
 
 import contextlib
@@ -31,13 +25,13 @@ import httpx
 from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 
 FORMAT: Final = 9
-"""Of a home. It grows when the stand-ins keep their records in another form."""
+"""The version of the rehearsal directory's format. Increase it on incompatible changes."""
 REGISTRY_PORT: Final = 5443
-"""The same in every home, since Pulumi.rehearsal.yaml names it: one at a time has real images."""
+"""Fixed by Pulumi.rehearsal.yaml, so only one rehearsal at a time can use real images."""
 DATABASE_PORT: Final = 15432  # This machine may have its own PostgreSQL on the default port.
 FIRST_PORT: Final = 20_000
 PORTS: Final = 10
-"""Three of ours, and one for each plugin."""
+"""Ports per rehearsal: the two cloud APIs, the edge proxy, and one per provider."""
 FIRST_BLOCK: Final = 64
 PLACES: Final = 187
 GO_RUNTIME: Final = {"GOGC": "400"}
@@ -47,18 +41,20 @@ START_SECONDS: Final = 120.0
 END_SECONDS: Final = 60.0
 """How long the nodes may take to stop their API servers, before they are killed."""
 RUNS, ANSWERS = 0, 1
-"""The bytes of serve.lock that the serving process locks: at its start, and when it answers."""
+"""The bytes of serve.lock that the daemon locks when it starts and when it becomes ready."""
 
 
 @dataclass(frozen=True)
 class Place:
-    """Where a home's stand-ins listen: the servers on 127.<block>.0.0/16, the others on PORTS ports
-    of 127.0.0.1. Both follow from the home's path, so that a shell that was led here stays so after
-    `down` or `reset`."""
+    """A rehearsal's addresses: servers in 127.<block>.0.0/16, and PORTS ports on 127.0.0.1.
+
+    They derive from the rehearsal's path, so a shell's variables stay valid after `down` or
+    `reset`.
+    """
 
     hcloud: int  # the first port
     block: int
-    registry: int | None = None  # None: this home was never asked for images
+    registry: int | None = None  # None unless real images are enabled
 
     @property
     def cloudflare(self) -> int:
@@ -70,12 +66,12 @@ class Place:
 
     @property
     def plugins(self) -> int:
-        """The first one's."""
+        """The port of the first fake provider."""
         return self.hcloud + 3
 
     @property
     def images(self) -> str:
-        """The made-up registry and Docker daemon."""
+        """The address of the fake registry and Docker daemon."""
         return f"127.{self.block}.255.254:5000"
 
     @property
@@ -91,19 +87,19 @@ class Place:
 
     @property
     def s3(self) -> str:
-        """The last address of the block: the servers get theirs from the first on."""
+        """The S3 server's address: the last in the block, since servers start at the first."""
         return f"127.{self.block}.255.254:9000"
 
 
-# --- where -----------------------------------------------------------------------------------
+# --- addresses ---
 
 
 def place(home: Home) -> Place:
-    """The home's place: what serve.json says, else chosen free now and written there."""
+    """Return the addresses saved in serve.json, or choose free ones and save them."""
     if saved := read(home).get("place"):
         return Place(**saved)
     listening = set(_listening())
-    # Two homes that are both off rarely begin at the same number.
+    # Hash the path, so that two stopped rehearsals rarely get the same addresses.
     first = int.from_bytes(hashlib.sha256(str(home.root).encode()).digest()[:4], "big")
     for number in range(first, first + PLACES):
         assigned = Place(FIRST_PORT + number % PLACES * PORTS, FIRST_BLOCK + number % PLACES)
@@ -112,13 +108,13 @@ def place(home: Home) -> Place:
             write(home, {"format": FORMAT, "place": asdict(assigned)})
             return assigned
     raise RehearsalError(
-        "rehearsals listen on every address that there is for them\n"
-        "  fix: end one that is not needed: python -m rehearsal down"
+        "all loopback address ranges for rehearsals are in use\n"
+        "  fix: stop a rehearsal that you no longer need: python -m rehearsal down"
     )
 
 
 def _listening() -> Iterator[tuple[int, int]]:
-    """Of each address 127.x.0.0 on which something listens: x, and the port."""
+    """Yield the second octet and the port of each socket that listens on loopback."""
     for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
         fields = line.split()
         host, _, port = fields[1].partition(":")
@@ -128,21 +124,21 @@ def _listening() -> Iterator[tuple[int, int]]:
 
 
 def stack(home: Home) -> str:
-    """The name of its stack: `rehearsal` for the sample, or `rehearsal-prod` (own_stack.py)."""
+    """Return the stack name: `rehearsal`, or `rehearsal-prod` for a copy (own_stack.py)."""
     return "-".join(filter(None, ("rehearsal", read(home).get("original"))))
 
 
 def refuse_older(home: Home) -> None:
-    """Raises RehearsalError when an older version of this repository left a rehearsal here."""
+    """Raise RehearsalError if the rehearsal directory has an incompatible format."""
     if home.serve_file.exists() and read(home).get("format") != FORMAT:
         raise RehearsalError(
-            f"{home.root} is of an older version of this repository, which Pulumi cannot go on with"
-            "\n  fix: make reset; it deletes that rehearsal, which has nothing real in it"
+            f"{home.root} was created by an incompatible older version of this repository\n"
+            "  fix: make reset; this deletes only the rehearsal, which holds no real data"
         )
 
 
 def addresses(home: Home) -> dict[str, str]:
-    """Where the vendors, the site and our plugins answer."""
+    """Return environment variables with the addresses of the fake APIs, edge and providers."""
     at = place(home)
     variables = {
         "HCLOUD_ENDPOINT": f"http://127.0.0.1:{at.hcloud}/v1",
@@ -157,13 +153,13 @@ def addresses(home: Home) -> dict[str, str]:
     if plugins := read(home).get("plugins"):
         ports = ",".join(f"{package}:{port}" for package, port in plugins.items())
         variables["PULUMI_DEBUG_PROVIDERS"] = ports
-        # Without a network each command would try for a minute to download what is not needed.
+        # When offline, each command would spend a minute trying to download unneeded plugins.
         variables["PULUMI_DISABLE_AUTOMATIC_PLUGIN_ACQUISITION"] = "true"
     return variables
 
 
 def read(home: Home) -> dict[str, Any]:
-    """serve.json; empty when there is none."""
+    """Return the content of serve.json, or {} if it is missing or invalid."""
     try:
         content = json.loads(home.serve_file.read_text())
         return content if isinstance(content, dict) else {}
@@ -175,14 +171,15 @@ def write(home: Home, changed: dict[str, Any]) -> None:
     replace_file(home.serve_file, json.dumps(read(home) | changed, indent=2) + "\n")
 
 
-# --- who -------------------------------------------------------------------------------------
+# --- querying the daemon ---
 
 
 def serving(home: Home, how: int = ANSWERS) -> int | None:
-    """The id of the process that serves this home and ANSWERS, or at least RUNS.
+    """Return the daemon's PID if it is ready or, with `how=RUNS`, has at least started.
 
-    The kernel knows who holds a lock, and takes it back when that process ends in whatever way.
-    The serving process itself must not ask: it would lose the lock by closing the file."""
+    The kernel reports who holds the lock, and releases it however that process exits. The daemon
+    must not call this itself, because closing the file would release its lock.
+    """
     question = struct.pack("hhqqi", fcntl.F_WRLCK, os.SEEK_SET, how, 1, 0)  # C's `struct flock`
     with contextlib.suppress(FileNotFoundError), home.lock_file.open("rb") as lock:
         answer = fcntl.fcntl(lock, fcntl.F_GETLK, question)
@@ -192,25 +189,25 @@ def serving(home: Home, how: int = ANSWERS) -> int | None:
 
 
 def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
-    """The operator's side of the stand-in on this port."""
+    """Call a control endpoint (/_rehearsal) of the fake API on this port and return its JSON."""
     url = f"http://127.0.0.1:{port}/_rehearsal{path}"
     try:
         answer = httpx.request(method, url, timeout=seconds, verify=False, trust_env=False)
         content = answer.json()
     except (httpx.HTTPError, ValueError) as error:
         raise RehearsalError(
-            f"the stand-ins do not answer ({error})\n  fix: make rehearse"
+            f"the fake cloud APIs are unreachable ({error})\n  fix: make rehearse"
         ) from None
     if answer.is_error:
-        raise RehearsalError(f"the stand-in refused {method} {path}: {content}")
+        raise RehearsalError(f"the fake API rejected {method} {path}: {content}")
     return content
 
 
-# --- in the background -----------------------------------------------------------------------
+# --- starting and stopping ---
 
 
 def ensure_serving(home: Home) -> int:
-    """Starts the serving process unless it is there, and waits until it answers. Its id."""
+    """Start the daemon if necessary, wait until it is ready, and return its PID."""
     if running := serving(home):
         return running
     home.logs.mkdir(parents=True, exist_ok=True)
@@ -223,7 +220,7 @@ def ensure_serving(home: Home) -> int:
             stdin=subprocess.DEVNULL,
             stdout=out,
             stderr=subprocess.STDOUT,
-            start_new_session=True,  # it outlives us, and a Ctrl-C here is not for it
+            start_new_session=True,  # The daemon must survive this process and Ctrl-C.
         )
     limit = time.monotonic() + START_SECONDS
     while time.monotonic() < limit:
@@ -231,17 +228,18 @@ def ensure_serving(home: Home) -> int:
             # Detached on purpose: Popen must not warn that it still runs.
             child.returncode = 0
             return running
-        if child.poll() is not None and not serving(home, RUNS):  # nor does somebody else start it
+        # The child failed, and no other process is starting the daemon.
+        if child.poll() is not None and not serving(home, RUNS):
             why = log.read_text(errors="replace").rpartition("error: ")[2]
             raise RehearsalError(f"{why.strip()[-1000:]}\n  see {log}")
         time.sleep(0.05)
-    child.kill()  # it may not listen; all that it has started ends with it
+    child.kill()  # It may ignore SIGTERM. Its children exit with it.
     child.wait()
-    raise RehearsalError(f"the stand-ins did not answer within {START_SECONDS:.0f} s; see {log}")
+    raise RehearsalError(f"the fake APIs did not start within {START_SECONDS:.0f} s; see {log}")
 
 
 def ensure_registry(home: Home) -> None:
-    """Lets the serving process run the registry and the builder from now on."""
+    """Make the daemon run the registry and builder, now and on later starts."""
     at = replace(place(home), registry=REGISTRY_PORT)
     write(home, {"place": asdict(at)})
     ensure_serving(home)
@@ -250,8 +248,7 @@ def ensure_registry(home: Home) -> None:
 
 
 def down(home: Home) -> bool:
-    """Ends the serving process, and with it every program of every node. The state stays. False:
-    nothing was running."""
+    """Stop the daemon and all nodes, keeping the state. Return False if nothing was running."""
     ran = False
     for number in (signal.SIGTERM, signal.SIGKILL):
         limit = time.monotonic() + END_SECONDS
@@ -265,7 +262,7 @@ def down(home: Home) -> bool:
 
 
 def reset(home: Home) -> None:
-    """`down`, and everything of the rehearsal is deleted but the cache of programs."""
+    """Stop the rehearsal and delete all its files except the tool cache."""
     down(home)
     named = (
         home.programs,
@@ -284,5 +281,5 @@ def reset(home: Home) -> None:
     files = (home.serve_file, home.lock_file, home.kubeconfig)
     for file in files:
         file.unlink(missing_ok=True)
-    with contextlib.suppress(OSError):  # not ours alone, or already gone: then it stays
+    with contextlib.suppress(OSError):  # It may be gone already, or contain unrelated files.
         home.root.rmdir()

@@ -16,11 +16,11 @@ from rich.text import Text
 from rehearsal.tools import cache
 
 PLAIN_SECONDS: Final = 30
-"""Between two lines without a terminal."""
+"""The interval between progress lines when the output is not a terminal."""
 
 
 class Progress:
-    """Each line begins with the time since the start."""
+    """Prints progress lines, each prefixed with the elapsed time."""
 
     def __init__(self) -> None:
         self._began = time.monotonic()
@@ -31,7 +31,7 @@ class Progress:
         print(self.line(text), flush=True)
 
     def show(self, text: str, done: int = 0, total: int = 0) -> None:
-        """Show this on a terminal until the next line. With a `total`, it gets a bar."""
+        """Show a transient status line on a terminal, with a progress bar if `total` is set."""
         if self._live.console.is_interactive:
             bar = [ProgressBar(total=total, completed=done, width=20)] if total else []
             grid = Table.grid(padding=(0, 2))
@@ -49,7 +49,7 @@ class Progress:
 
 @contextmanager
 def waiting(what: str) -> Iterator[None]:
-    """Announce the work after a second, and then show which programs are being made."""
+    """Announce the work after a second, and then show which tools are being installed."""
     done = threading.Event()
     progress = Progress()
     is_terminal = sys.stderr.isatty()

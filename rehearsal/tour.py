@@ -1,7 +1,7 @@
-"""`make rehearse`: what is planned, what is being made, and what runs then.
+"""`make rehearse`: preview, deploy, and show the resulting status.
 
-Pulumi's own CLI does the work. Its whole text goes to logs/pulumi.log. The terminal gets a summary,
-made of the events that the CLI also writes (apitype/events.go of github.com/pulumi/pulumi/sdk).
+The Pulumi CLI does the work, and its full output goes to logs/pulumi.log. The terminal shows a
+summary of its engine events (apitype/events.go in github.com/pulumi/pulumi/sdk).
 """
 
 import json
@@ -29,7 +29,7 @@ from rehearsal.traffic.browser import local_urls
 
 Event = Mapping[str, Any]
 PROGRAM: Final = "pulumi:pulumi:Stack"
-"""The type of the resource that a message belongs to when it is of no other."""
+"""The resource type of diagnostics that do not belong to a specific resource."""
 
 PARTS: Final = {
     "Servers": "hcloud:index/(server|placementGroup|sshKey):",
@@ -40,34 +40,34 @@ PARTS: Final = {
     "DNS and Cloudflare": "cloudflare:",
     "Builds and checks": "",
 }
-"""Of production. A resource belongs to the first part whose pattern fits its type."""
+"""The summary's groups. A resource belongs to the first whose pattern matches its type."""
 
 WHERE_TO_LOOK: Final = """
-Where to look
+Next steps
 
   To point this shell at the rehearsal:
 
     source .venv/bin/activate
     eval "$(python -m rehearsal env)"
 
-  pulumi preview                                what would a change of Pulumi.rehearsal.yaml do?
-  pulumi up                                     deploy it
-  pulumi stack export                           the audit: docs/audit.md
-  ops status                                    is production well?
-  ops rollback                                  go back to the release before
+  pulumi preview                                preview changes to Pulumi.rehearsal.yaml
+  pulumi up                                     deploy those changes
+  pulumi stack export                           audit the state: docs/audit.md
+  ops status                                    check the health of the stack
+  ops rollback                                  roll back to the previous release
   python -m rehearsal behave api crashes        commit a bad release, to see `ops deploy` fail
-  python -m rehearsal lose server honeydue-2    lose a server
-  ops rebuild                                   bring back whatever is lost
+  python -m rehearsal lose server honeydue-2    simulate the loss of a server
+  ops rebuild                                   recreate the lost resources
   python -m rehearsal alerts                    see what the heartbeat reports
   kubectl get pods --all-namespaces
-  make down                                     end every process; the state stays
-  make reset                                    delete the state, too
-  git restore Pulumi.rehearsal.yaml             discard the changes of the settings
+  make down                                     stop the rehearsal and keep its state
+  make reset                                    stop the rehearsal and delete its state
+  git restore Pulumi.rehearsal.yaml             discard your changes to the settings
 """
 
 
 def rehearse(home: Home, *, with_images: bool) -> int:
-    """The exit code of `ops status`."""
+    """Run the guided rehearsal and return the exit code of `ops status`."""
     clock = Progress()
     try:
         return _rehearse(home, clock, with_images=with_images)
@@ -81,17 +81,17 @@ def _rehearse(home: Home, clock: Progress, *, with_images: bool) -> int:
     print("Pulumi and its plugins\n")
     for kind, parts in describe(home).items():
         print(fill(parts, f"  {kind:<22}"))
-    print("\nWhat is planned (pulumi preview)\n")
+    print("\nPlanned changes (pulumi preview)\n")
     plan = preview(home, clock)
     if with_images:
-        with waiting("Gitea and BuildKit start (they are fetched or built once)"):
+        with waiting("Starting Gitea and BuildKit (the first run downloads or builds them)"):
             images.turn_on(home)
-    print("\nWhat is being made (pulumi up)\n")
+    print("\nDeploying (pulumi up)\n")
     up(home, clock, plan)
     for _ in pulumi(home, "preview", "--expect-no-changes"):
-        clock.show("a second preview")
-    clock.print("Done. A second preview finds nothing to change")
-    print("\nWhat runs now (ops status)\n", flush=True)
+        clock.show("running a second preview")
+    clock.print("Done. A second preview shows no changes")
+    print("\nCurrent status (ops status)\n", flush=True)
     status = [sys.executable, "-m", "ops", "status"]
     code = subprocess.run(status, cwd=REPOSITORY, check=False).returncode
     show("Open it in Chrome or Firefox", _browser_urls(home) | _simulated(home))
@@ -100,7 +100,7 @@ def _rehearse(home: Home, clock: Progress, *, with_images: bool) -> int:
         hints = re.sub(r".*(behave|git restore).*\n", "", hints)
         hints = hints.replace("server honeydue-2", "server NAME      ")
         hints = hints.replace("Pulumi.rehearsal.", f"Pulumi.{stack}.")
-    print(f"{hints}\nAll that Pulumi has said: {readable(log(home))}")
+    print(f"{hints}\nFull Pulumi log: {readable(log(home))}")
     return code
 
 
@@ -140,7 +140,7 @@ class Change:
 
     @classmethod
     def of(cls, event: Event) -> Self | None:
-        """None: the event changes nothing, or only a component or a provider."""
+        """Parse an engine event. Return None for no-ops, components and providers."""
         step = event.get("resourcePreEvent", {}).get("metadata")
         if step is None or step["op"] in ("same", "read", "refresh"):
             return None
@@ -160,7 +160,7 @@ class Change:
 
     @property
     def name(self) -> str:
-        """Empty when people do not call it by its name."""
+        """The display name, or "" for kinds that the summary only counts."""
         match self.kind:
             case "Server" | "DnsRecord":
                 return str(self.inputs["name"])
@@ -175,28 +175,29 @@ class Change:
 
 
 def preview(home: Home, clock: Progress) -> Mapping[str, Change]:
-    """Prints the plan. Its changes by URN."""
+    """Print the plan and return its changes by URN."""
     plan: dict[str, Change] = {}
     messages = []
     for event in pulumi(home, "preview"):
-        clock.show("Pulumi's preview")
+        clock.show("running the preview")
         if change := Change.of(event):
             plan[change.urn] = change
-        # The program's own. Cloudflare's plugin warns of each setting that `destroy` would leave.
+        # Keep only the program's messages. The Cloudflare provider warns about every setting that
+        # `destroy` would leave behind.
         if PROGRAM in (event.get("diagnosticEvent", {}).get("urn") or PROGRAM):
             messages += said(event, "info", "warning")
     clock.hide()
     for part in PARTS:
         if changes := [change for change in plan.values() if change.part == part]:
             print(fill(summary(changes), f"  {part:<22}"))
-    print(f"  {'In all':<22}{len(plan)} changes\n")
+    print(f"  {'Total':<22}{len(plan)} changes\n")
     for line in "\n".join(messages).splitlines():
         print(fill(line, "  "))
     return plan
 
 
 def summary(changes: Sequence[Change]) -> str:
-    """`honeydue-1, honeydue-2, 3 Service, update SshKey nodes-operator`"""
+    """Summarise changes, as in `honeydue-1, 3 Service, update SshKey nodes-operator`."""
     new = [change for change in changes if change.operation == "create"]
     names = sorted({change.name for change in new if change.name})
     kinds = Counter(change.kind for change in new if not change.name)
@@ -208,7 +209,7 @@ def summary(changes: Sequence[Change]) -> str:
 
 
 def fill(text: str, first: str) -> str:
-    """At most 100 columns wide."""
+    """Wrap text to 100 columns, aligned after the prefix `first`."""
     rest = " " * len(first)
     lines = textwrap.wrap(
         text, 100, initial_indent=first, subsequent_indent=rest,
@@ -217,11 +218,11 @@ def fill(text: str, first: str) -> str:
     return "\n".join(lines).replace("\xa0", " ")
 
 
-# Its execution
+# The deployment
 
 
 def up(home: Home, clock: Progress, plan: Mapping[str, Change]) -> None:
-    """Prints a line whenever a part of the plan is complete."""
+    """Run `pulumi up` and print a line as each group of resources completes."""
     left = dict(plan)
     failures = boot_failures(home)
     for event in pulumi(home, "up", "--yes", "--skip-preview", "--message=make rehearse"):
@@ -237,9 +238,9 @@ def up(home: Home, clock: Progress, plan: Mapping[str, Change]) -> None:
 
 
 def boot_failures(home: Home) -> set[str]:
-    """Return why nodes do not start. Pulumi sees no console, and waits for them for minutes."""
+    """Return boot errors from the node consoles. Pulumi cannot see them and waits for minutes."""
     return {
-        f"A node does not start: {cause} ({readable(console)})"
+        f"A node failed to start: {cause} ({readable(console)})"
         for console in home.nodes.glob("*/console.log")
         for cause in re.findall(r"(?m)^\S+ failed: (.*)", console.read_text())
     }
@@ -253,14 +254,14 @@ def log(home: Home) -> Path:
 
 
 def pulumi(home: Home, *command: str) -> Iterator[Event]:
-    """Yields its events, and {} twice a second meanwhile."""
+    """Run Pulumi and yield its engine events, plus {} twice a second while waiting."""
     errors: list[str] = []
     with log(home).open("a+") as text, tempfile.NamedTemporaryFile("r") as events:
         print(f"\n$ pulumi {' '.join(command)}", file=text, flush=True)
         begin = text.tell()
         process = subprocess.Popen(
             ["pulumi", *command, "--non-interactive", f"--event-log={events.name}"],
-            cwd=REPOSITORY, env=os.environ | {"PULUMI_DEBUG_COMMANDS": "true"},  # has --event-log
+            cwd=REPOSITORY, env=os.environ | {"PULUMI_DEBUG_COMMANDS": "true"},  # for --event-log
             stdin=subprocess.DEVNULL, stdout=text, stderr=text,
         )  # fmt: skip
         try:
@@ -268,22 +269,22 @@ def pulumi(home: Home, *command: str) -> Iterator[Event]:
                 errors += said(event, "error")
                 yield event
         finally:
-            process.wait()  # after Ctrl-C too: Pulumi ends what it has begun
+            process.wait()  # Even after Ctrl-C, let Pulumi finish its pending operations.
         if process.returncode:
             text.seek(begin)
             essence = "\n".join(errors) or "".join(text.readlines()[-15:])
-            fix = "correct the cause, then run `make rehearse` again: it goes on from here"
+            fix = "correct the error, then rerun `make rehearse` to resume"
             if "currently locked" in essence:
-                fix = "wait for that run; if it was killed: make reset && make rehearse"
+                fix = "wait for the other run; if it was killed: make reset && make rehearse"
             raise RehearsalError(
                 f"`pulumi {command[0]}` failed:\n\n{textwrap.indent(essence, '  ')}\n\n"
-                f"All that Pulumi has said: {readable(log(home))}\n"
+                f"Full Pulumi log: {readable(log(home))}\n"
                 f"  fix: {fix}"
             )
 
 
 def follow(events: IO[str], process: subprocess.Popen[bytes]) -> Iterator[Event]:
-    """What the process writes there until it ends."""
+    """Yield events from the log file until the process exits."""
     line = ""
     while True:
         ended = process.poll() is not None
@@ -299,8 +300,8 @@ def follow(events: IO[str], process: subprocess.Popen[bytes]) -> Iterator[Event]
 
 
 def said(event: Event, *severities: str) -> list[str]:
-    """The event's message, if it has one of these severities."""
+    """Return the event's message, if it has one of these severities."""
     message = event.get("diagnosticEvent", {})
     if message.get("severity") not in severities:
         return []
-    return [re.sub(r"<\{%.*?%\}>", "", message["message"]).strip()]  # without marks for colors
+    return [re.sub(r"<\{%.*?%\}>", "", message["message"]).strip()]  # Strip colour markup.

@@ -1,4 +1,4 @@
-# A pull request: the gate, .ci/run. It runs code that nobody has read yet, so it gets no secret.
+# Runs .ci/run on each pull request. The code is unreviewed, so the job gets no secrets.
 name: check
 on: pull_request
 

@@ -1,4 +1,4 @@
-# A push to main shows what it would change in production. "Run workflow" then does it: Gitea has no
+# A push to main previews the changes to production, and "Run workflow" deploys them. Gitea has no
 # environments that wait for an approval, so that button is the approval.
 name: deploy
 on:
@@ -7,9 +7,9 @@ on:
   workflow_dispatch:
     inputs:
       commit:
-        description: Commit of the application. Empty for the one that the settings name
+        description: Application commit to deploy. Defaults to the commit in the stack settings
       service:
-        description: A row of another repository, to release that commit of it
+        description: Service to deploy the commit to, if it is built from a separate repository
 
 jobs:
   deploy:
@@ -33,7 +33,7 @@ jobs:
         run: |
           own=$(pulumi config get --path honeydue:app.path 2>/dev/null || true)
           if [ -n "$own" ]; then git clone --quiet "$APPLICATION" "$own"; fi
-          # Each other repository is beside the application's, and has the name of its folder.
+          # Other repositories share the application's URL prefix and are named like their folders.
           pulumi config get honeydue:services | python -c '
           import json, sys
           paths = {(row.get("build") or {}).get("path") for row in json.load(sys.stdin).values()}
@@ -48,7 +48,7 @@ jobs:
             *) python -m ops deploy ${COMMIT:+"$COMMIT"} --service="$SERVICE" --yes ;;
           esac
       - name: commit the settings
-        # The next `pulumi up` reads from them what runs.
+        # The next `pulumi up` reads the deployed commit from the settings.
         if: always() && github.event_name == 'workflow_dispatch'
         run: |
           git diff --quiet && exit

@@ -1,6 +1,6 @@
-"""HTTP plumbing of the clouds' stand-ins: routes, strict inputs, one persistent store.
+"""The HTTP framework of the fake cloud APIs: routing, strict validation and storage.
 
-A stand-in is a `Dialect` (how this vendor authenticates and refuses) and handlers:
+A fake consists of a `Dialect` (the vendor's authentication and error format) and handlers:
 
     store = Store(path, initial=lambda: {"records": {}})
     app = RestApi("cloudflare", store=store, dialect=dialect, root="/client/v4", token=None)
@@ -19,15 +19,15 @@ A stand-in is a `Dialect` (how this vendor authenticates and refuses) and handle
     listener = Listener(app.wsgi_app).start(); listener.url   # http://127.0.0.1:PORT
     listener.stop()
 
-The handler's other parameters are the fields of the request's body, and pydantic holds the body
-against their types. A route, query parameter or field that nobody declared is refused with the
-dialect's own error: a stand-in that ignores what it does not know would prove nothing.
+A handler's remaining parameters are the fields of the request body, validated by pydantic.
+Undeclared routes, query parameters and fields are rejected in the vendor's error format, because a
+fake that ignores unknown input would hide mistakes.
 
-Every stand-in also answers, beside the vendor's root and without a token, the operator's side:
+Every fake also serves unauthenticated control endpoints:
 
-    GET    /_rehearsal/state            the whole store
-    DELETE /_rehearsal/tokens/<token>   a token is revoked, as in the vendor's console
-    PUT    /_rehearsal/refuse/<code>    ?request=POST /servers*&times=3 plays a documented refusal
+    GET    /_rehearsal/state            return the whole store
+    DELETE /_rehearsal/tokens/<token>   revoke a token
+    PUT    /_rehearsal/refuse/<code>    inject an error: ?request=POST /servers*&times=3
 
 More of these are declared with `@app.operator("DELETE", "/servers/<name>")`.
 """
@@ -66,8 +66,8 @@ OPERATORS: Final = "/_rehearsal"
 
 
 @dataclass(eq=False)
-class Refusal(Exception):  # noqa: N818 - an answer, not an error of ours
-    """A vendor's answer that is not success; the dialect turns it into the vendor's envelope."""
+class Refusal(Exception):  # noqa: N818 - represents an HTTP response
+    """An error response, which the dialect renders in the vendor's format."""
 
     status: int
     code: str
@@ -95,7 +95,7 @@ class Store:
 
     @contextmanager
     def transaction(self) -> Iterator[State]:
-        """The document, to read or change. Kept when the block ends, rolled back when it raises."""
+        """Yield the state. Commit changes when the block exits, or roll back if it raises."""
         with self._lock:
             try:
                 yield self._state
@@ -109,7 +109,7 @@ class Store:
                 self._saved = text
 
     def snapshot(self) -> State:
-        """A copy to look at."""
+        """Return a deep copy of the state."""
         with self._lock:
             copy: State = json.loads(json.dumps(self._state))
             return copy
@@ -121,17 +121,17 @@ class Call(Request):
     now: float
     """Seconds since the epoch."""
     matched: Mapping[str, Any]
-    """What the route's `<…>` parts matched."""
+    """The route's path parameters."""
     state: State
     effects: list[Callable[[], None]]
 
     def after(self, effect: Callable[[], None]) -> None:
-        """Runs `effect` when the change is stored, before the answer is sent."""
+        """Run `effect` after the change is stored and before the response is sent."""
         self.effects.append(effect)
 
 
 class Reply(Response):
-    """`body`: None sends no content (204), text goes as it is, the rest as JSON."""
+    """A response. A `body` of None sends 204, a string plain text, and anything else JSON."""
 
     def __init__(self, body: Any = None, status: int = 200) -> None:
         is_text = isinstance(body, str)
@@ -143,25 +143,24 @@ class Reply(Response):
 
 
 class Dialect(Protocol):
-    """What differs from vendor to vendor around a handler. A module with these functions does."""
+    """A vendor's authentication and error format, usually implemented by a module."""
 
     @property
     def REFUSALS(self) -> Mapping[str, Refusal]:  # noqa: N802 - a constant of the module
-        """The documented refusals, by name."""
+        """The documented error responses, by name."""
 
     def token(self, call: Call) -> str | None:
-        """The one that the request shows; None where none is asked for. Raises Refusal."""
+        """Return the request's token, or None for a public endpoint. Raises Refusal."""
 
     def wrong_token(self) -> Refusal: ...
 
     def wrong(self, inputs: Mapping[str, str]) -> Refusal:
-        """`inputs`: a query parameter or the path of a field (`rules[2].port`), and what is wrong
-        with it."""
+        """Return a validation error. `inputs` maps names, such as `rules[2].port`, to reasons."""
 
     def no_route(self, call: Call) -> Refusal: ...
 
     def envelope(self, refusal: Refusal) -> Any:
-        """The JSON body of a refusal."""
+        """Return the JSON body of an error response."""
 
 
 Handler = Callable[..., Reply]
@@ -177,7 +176,7 @@ class _Route:
 
 
 class RestApi:
-    """One vendor's API below `root`. `token` None accepts any."""
+    """One vendor's API, served under `root`. If `token` is None, any token is accepted."""
 
     def __init__(
         self,
@@ -214,7 +213,7 @@ class RestApi:
             return Reply({})
 
     def refuse(self, code: str, request: str = "*", times: int = 1) -> None:
-        """Refuses the next requests that fit a shell pattern, such as `POST /servers*`."""
+        """Reject the next requests that match a glob, such as `POST /servers*`."""
         self._played = [(request, self._dialect.REFUSALS[code])] * times
 
     def route(
@@ -226,8 +225,7 @@ class RestApi:
         ignored: Collection[str] = (),
         root: str | None = None,
     ) -> Callable[[_Handler], _Handler]:
-        """Declares a handler of the vendor's API; `path` is below the `root`. `ignored`: fields of
-        the body that clients may send, and that mean nothing here."""
+        """Register a handler for `path` under `root`. Body fields in `ignored` are discarded."""
 
         def declare(handler: _Handler) -> _Handler:
             place = (self.root if root is None else root) + path
@@ -238,7 +236,7 @@ class RestApi:
         return declare
 
     def operator(self, method: str, path: str) -> Callable[[_Handler], _Handler]:
-        """Declares a handler under /_rehearsal, which needs no token."""
+        """Register an unauthenticated control endpoint under /_rehearsal."""
         return self.route(method, path, root=OPERATORS)
 
     def wsgi_app(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
@@ -255,7 +253,7 @@ class RestApi:
         return response(environ, start_response)
 
     def answer(self, call: Call) -> Reply:
-        """Raises Refusal."""
+        """Handle a request in a transaction, then run its deferred effects. Raises Refusal."""
         with self.store.transaction() as call.state:
             if not call.path.startswith(f"{OPERATORS}/"):
                 self._admit(call)
@@ -289,7 +287,7 @@ class RestApi:
 
 
 def _strict(handler: Handler) -> Handler:
-    """The handler with its parameters after the first held against the request's body."""
+    """Wrap a handler to validate the request body against its parameter types."""
 
     def without_body(call: Call) -> Reply:
         return handler(call)
@@ -300,7 +298,7 @@ def _strict(handler: Handler) -> Handler:
 
 
 def _by_path(error: ValidationError) -> dict[str, str]:
-    """The reasons, by the paths of the fields."""
+    """Return the validation messages by field path."""
     unknown = {"unexpected_keyword_argument", "extra_forbidden"}
     return {
         "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in detail["loc"])[
@@ -311,7 +309,7 @@ def _by_path(error: ValidationError) -> dict[str, str]:
 
 
 class _QuietHandler(WSGIRequestHandler):
-    # Small answers on kept-alive connections would otherwise wait 40 ms for the delayed ACK.
+    # Small responses on kept-alive connections would otherwise wait 40 ms for the delayed ACK.
     disable_nagle_algorithm = True
 
     def log(self, type: str, message: str, *args: Any) -> None:  # noqa: ARG002 - werkzeug's
@@ -319,7 +317,7 @@ class _QuietHandler(WSGIRequestHandler):
 
 
 class Listener:
-    """Serves a WSGI application on loopback in threads of this process; port 0: any free one."""
+    """Serves a WSGI application on loopback in background threads. Port 0 picks a free port."""
 
     def __init__(
         self,
@@ -333,7 +331,8 @@ class Listener:
             host, port, app, threaded=True, request_handler=_QuietHandler, ssl_context=tls
         )
         if isinstance(self._server.socket, ssl.SSLSocket):
-            # In the connection's own thread: a silent client would hold up all others, and `stop`.
+            # Handshake in the connection's thread, or a stalled client would block others and
+            # `stop`.
             self._server.socket.do_handshake_on_connect = False  # type: ignore[attr-defined]
         self.host = host
         self.port: int = self._server.port

@@ -1,4 +1,4 @@
-"""K3s's channel server, and the checksums of its releases. Served beside Hetzner's stand-in."""
+"""A fake of K3s's channel server and release checksums, served with the fake Hetzner API."""
 
 from typing import Final
 from urllib.parse import quote

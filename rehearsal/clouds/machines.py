@@ -1,7 +1,6 @@
-"""The seam between the Hetzner stand-in and what runs on its servers.
+"""The interface between the fake Hetzner API and the processes that simulate its servers.
 
-The stand-in's API knows servers as records; a `Datacenter` gives them life. The cluster part
-implements it (`rehearsal.cluster`).
+The API only stores server records. A `Datacenter` (see `rehearsal.cluster`) runs them.
 """
 
 from dataclasses import dataclass
@@ -10,7 +9,7 @@ from typing import Protocol
 
 @dataclass(frozen=True)
 class Machine:
-    """One server as a machine sees itself: what the metadata service and the hypervisor know."""
+    """A server's properties, as its metadata service and hypervisor would report them."""
 
     id: int
     name: str
@@ -26,25 +25,25 @@ class Machine:
 
 
 class Datacenter(Protocol):
-    """Called by the API after the change is stored; must not block (work goes on in threads)."""
+    """Runs servers. The API calls it after storing a change, and its methods must not block."""
 
     def start(self, machine: Machine) -> None:
         """Power on. A machine that was on before keeps its disk."""
 
     def update(self, machine: Machine) -> None:
-        """Its network attachment changed while it runs."""
+        """Apply a changed network attachment to a running server."""
 
     def stop(self, server_id: int) -> None:
-        """Power off: processes end, the disk stays."""
+        """Power off the server and keep its disk."""
 
     def destroy(self, server_id: int) -> None:
-        """Deleted: processes end and the disk goes."""
+        """Stop the server and delete its disk."""
 
     def reboot(self, machine: Machine) -> None:
-        """Power off and on; the disk stays."""
+        """Restart the server and keep its disk."""
 
     def rebuild(self, machine: Machine) -> None:
-        """New disk from the image with (new) user_data, then power on."""
+        """Reimage the disk with the current user_data, then power on."""
 
     def erase(self, machine: Machine) -> None:
         """Replace the disk of a machine that is off, and leave it off."""

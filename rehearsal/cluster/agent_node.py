@@ -1,6 +1,6 @@
-"""A server whose K3s is `k3s agent`: a kubelet, which uses the managers' API servers.
+"""Simulates a `k3s agent` node: a kubelet that uses the managers' API servers.
 
-a manager answers → it knows the token → it gives the kubelet its certificates
+The agent waits for a manager to accept its token, then obtains its kubelet certificates.
 """
 
 import ssl
@@ -18,7 +18,7 @@ from rehearsal.cluster.node import HOUSEKEEPING, K3sNode
 
 class AgentNode(K3sNode):
     _manager: K3sNode | None = None
-    """Whose API server it uses."""
+    """The manager whose API server this agent uses."""
 
     def api(self) -> Api | None:
         return self._manager.api() if self._manager else None
@@ -27,7 +27,7 @@ class AgentNode(K3sNode):
         self.config = boot.k3s_config(AgentConfig, self.disk, self.machine)
         manager = self._find_manager()
         while not self._is_known_to(manager):
-            self.say(f"{manager.machine.name} does not know this token yet")
+            self.say(f"{manager.machine.name} does not accept this token yet")
             self._pause()
             manager = self._find_manager()
         self._manager = manager
@@ -39,23 +39,26 @@ class AgentNode(K3sNode):
             self._pause(HOUSEKEEPING)
             if not manager.answers():
                 self._manager = manager = self._find_manager()
-                assert self._kubelet  # it runs
+                assert self._kubelet
                 self._kubelet.turn_to(replace(self._kubelet.api, host=manager.address))
 
     def _find_manager(self) -> K3sNode:
-        """One that answers. After it has joined, K3s's agent knows all managers."""
+        """Wait for a ready manager. Once joined, an agent can use any manager, as in K3s."""
         while True:
             for manager in self._managers():
                 if not self.pair("client-kubelet").crt.exists() and manager not in self._peers():
                     continue
                 if manager.answers():
                     return manager
-            self.say("waiting for a manager to answer")
+            self.say("waiting for a manager to respond")
             self._pause()
 
     def _is_known_to(self, manager: K3sNode) -> bool:
-        """K3s's supervisor asks the API server whose token this is, and takes every bootstrap token
-        (k3s-io/k3s, pkg/server/handlers/router.go)."""
+        """Return whether the manager accepts this agent's token.
+
+        K3s's supervisor authenticates it with the API server and accepts any bootstrap token
+        (k3s-io/k3s, pkg/server/handlers/router.go).
+        """
         trust = ssl.create_default_context(cafile=str(self.disk.path(f"{boot.TLS}/server-ca.crt")))
         trust.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `tls_context`
         url = f"https://{manager.address}:{API_PORT}/apis/authentication.k8s.io/v1"

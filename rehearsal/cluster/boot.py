@@ -1,12 +1,11 @@
-"""What a machine's user_data means: cloud-config → files → K3s's configuration → checked.
+"""Writes the files in a server's user_data and validates its K3s configuration.
 
-No node is a real Linux here, so no command of the cloud-config runs: `node.py` does what K3s and
-the boot script would do with these files.
+No cloud-config command runs here. `node.py` simulates what K3s and the boot script would do with
+the files.
 
-cloud-init and K3s ignore a key that they do not know, with a warning in a log, and the node runs
-without that setting. So a node of the rehearsal refuses every key that does not stand below, and
-says so on its console. When the program uses a new key, look it up on the page that the class
-names, and add it.
+cloud-init and K3s only log a warning for an unknown key. To catch such mistakes, a rehearsal node
+rejects any key not declared below and reports it on its console. When the program uses a new key,
+verify it in the documentation that the class links to, and add it.
 """
 
 import base64
@@ -32,11 +31,11 @@ KERNEL_DEFAULTS: Final = {
     "kernel.keys.root_maxkeys": "1000000",
     "kernel.keys.root_maxbytes": "25000000",
 }
-"""What a kubelet with protect-kernel-defaults insists on (kubernetes pkg/util/sysctl)."""
+"""The sysctls that a kubelet requires with protect-kernel-defaults (pkg/util/sysctl)."""
 
 
 class BootError(Exception):
-    """Why this node can never come up as it is; fit for its console, holds no secret."""
+    """A permanent boot failure. The message goes to the console and contains no secrets."""
 
 
 class WriteFile(BaseModel):
@@ -49,7 +48,7 @@ class WriteFile(BaseModel):
 
 
 class CloudConfig(BaseModel):
-    """docs.cloud-init.io/en/latest/reference/modules.html"""
+    """The supported cloud-config keys: docs.cloud-init.io/en/latest/reference/modules.html"""
 
     model_config = ConfigDict(extra="forbid", strict=True)
 
@@ -63,7 +62,7 @@ class CloudConfig(BaseModel):
 
 
 class AgentConfig(BaseModel):
-    """docs.k3s.io/cli/agent"""
+    """The supported K3s options from docs.k3s.io/cli/agent"""
 
     model_config = ConfigDict(
         extra="forbid", strict=True, alias_generator=lambda name: name.replace("_", "-")
@@ -86,13 +85,13 @@ class AgentConfig(BaseModel):
 
 
 class ServerConfig(AgentConfig):
-    """docs.k3s.io/cli/server"""
+    """The supported K3s options from docs.k3s.io/cli/server"""
 
     advertise_address: str
     tls_san: list[str]
     cluster_cidr: str
     service_cidr: str
-    disable: list[Literal["servicelb", "local-storage"]] = []  # the rehearsal has all others
+    disable: list[Literal["servicelb", "local-storage"]] = []  # Others cannot be disabled here.
     secrets_encryption: bool = False
     flannel_backend: Literal["vxlan", "host-gw", "wireguard-native", "none"] = "vxlan"
     write_kubeconfig_mode: str = "0600"
@@ -115,13 +114,13 @@ class Disk:
         target.parent.mkdir(parents=True, exist_ok=True)
         target.touch(mode=0o600)
         target.write_bytes(content)
-        target.chmod(mode | 0o400)  # we are not root: what we cannot read we cannot run
+        target.chmod(mode | 0o400)  # Keep the file readable without root.
 
 
 def write_disk(disk: Disk, user_data: str) -> None:
-    """As cloud-init. Raises BootError."""
+    """Write the files in user_data to the disk, as cloud-init does. Raises BootError."""
     if not user_data.startswith("#cloud-config\n"):
-        raise BootError("user_data: cloud-init ignores what does not begin with '#cloud-config'")
+        raise BootError("user_data: cloud-init ignores data without the header '#cloud-config'")
     for file in _read(CloudConfig, user_data, "user_data").write_files:
         content = file.content.encode()
         if file.encoding:
@@ -130,7 +129,7 @@ def write_disk(disk: Disk, user_data: str) -> None:
 
 
 def node_env(disk: Disk) -> dict[str, str]:
-    """The settings of `node.sh`."""
+    """Return the settings of `node.sh`."""
     words = shlex.split(disk.path(NODE_ENV).read_text())
     return dict(word.split("=", 1) for word in words)
 
@@ -139,9 +138,9 @@ Config = TypeVar("Config", bound=AgentConfig)
 
 
 def k3s_config(kind: type[Config], disk: Disk, machine: Machine) -> Config:
-    """What K3s reads at its start. Raises BootError for what would keep it down."""
+    """Load the K3s configuration. Raises BootError if K3s could not start with it."""
     config = _read(kind, disk.path(CONFIG).read_text(), CONFIG)
-    # It was written before the machine was: does it fit?
+    # The configuration was generated before the server existed, so verify its addresses.
     for name, wanted, actual in (
         ("node-ip", config.node_ip, machine.private_ipv4),
         ("node-external-ip", config.node_external_ip, machine.public_ipv4),
@@ -149,10 +148,10 @@ def k3s_config(kind: type[Config], disk: Disk, machine: Machine) -> Config:
         if wanted != actual:
             raise BootError(f"{CONFIG}: {name} is {wanted}, this machine's address is {actual}")
         if isinstance(config, ServerConfig) and wanted not in config.tls_san:
-            raise BootError(f"{CONFIG}: tls-san lacks {wanted}, by which clients will ask")
+            raise BootError(f"{CONFIG}: tls-san is missing {wanted}, which clients connect to")
     authority = disk.path(f"{TLS}/server-ca.crt").read_bytes()
     if hashlib.sha256(authority).hexdigest() not in config.token:
-        raise BootError(f"{CONFIG}: the token's hash is not that of {TLS}/server-ca.crt")
+        raise BootError(f"{CONFIG}: the token's hash does not match {TLS}/server-ca.crt")
     if config.protect_kernel_defaults:
         _check_kernel(disk)
     return config
@@ -166,7 +165,7 @@ def _check_kernel(disk: Disk) -> None:
         if given.get(key) != wanted:
             raise BootError(
                 f"{CONFIG}: with protect-kernel-defaults a kubelet does not start unless {key} is"
-                f" {wanted}, but /etc/sysctl.d says {given.get(key, 'nothing')}"
+                f" {wanted}, but /etc/sysctl.d sets {given.get(key, 'nothing')}"
             )
 
 
@@ -174,7 +173,7 @@ Model = TypeVar("Model", bound=BaseModel)
 
 
 def _read(model: type[Model], text: str, where: str) -> Model:
-    """Raises BootError with the place and the problem, never the text: it may hold a secret."""
+    """Parse and validate YAML. Raises BootError without quoting the text, which may be secret."""
     try:
         return model.model_validate(yaml.safe_load(text))
     except yaml.MarkedYAMLError as error:

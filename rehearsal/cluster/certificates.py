@@ -1,4 +1,4 @@
-"""Certificates. On a node K3s issues them at its start, from the CAs on the node's disk."""
+"""Issues certificates, as K3s does at startup from the CAs on a node's disk."""
 
 import ipaddress
 from collections.abc import Collection, Sequence
@@ -47,8 +47,10 @@ def sign(
     hosts: Sequence[str] = (),
     authority: x509.Certificate | None = None,
 ) -> x509.Certificate:
-    """`key` signs: it is the authority's, or belongs to `public_key` when there is none. `uses`: of
-    USES and EXTENDED_USES."""
+    """Sign a certificate for `public_key` with `key`. Without a CA it is self-signed.
+
+    `uses` contains names from USES and EXTENDED_USES.
+    """
     usage = x509.KeyUsage(**{name: name in uses for name in USES})
     basic = x509.BasicConstraints(ca="key_cert_sign" in uses, path_length=None)
     builder = (
@@ -84,8 +86,10 @@ def issue(
     hosts: Sequence[str] = (),
     server: bool = False,
 ) -> Pair:
-    """Writes a fresh P-256 leaf for `name` (CN), `groups` (O) and `hosts` (SANs); key mode 0600.
-    Everybody may be a client by it."""
+    """Write a new P-256 certificate for `name` (CN), `groups` (O) and `hosts` (SANs).
+
+    The key has mode 0600. Every certificate is valid for client authentication.
+    """
     authority = x509.load_pem_x509_certificate(ca.crt.read_bytes())
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.now(UTC)
@@ -109,7 +113,7 @@ def issue(
 
 
 def self_signed(name: str, *, ca: bool) -> tuple[bytes, bytes]:
-    """(certificate, key), both PEM."""
+    """Return a self-signed certificate and its key, both as PEM."""
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.now(UTC)
     certificate = sign(

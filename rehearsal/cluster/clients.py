@@ -1,4 +1,4 @@
-"""The rehearsal's HTTPS clients: of an API server, and of an etcd member (its JSON gateway).
+"""HTTPS clients for the Kubernetes API server and etcd's JSON gateway.
 
 Plain JSON instead of the official package: its typed models drop fields that they do not know, and
 its kubeconfig loader writes keys to /tmp.
@@ -26,11 +26,11 @@ APPLY: Final = "application/apply-patch+yaml"
 WATCH_SECONDS: Final = 240
 
 
-class Unreachable(Exception):  # noqa: N818 - a state of the other side, not an error of ours
-    """Nothing listens there, or not yet, or not what our CA vouches for."""
+class Unreachable(Exception):  # noqa: N818 - describes the peer's state
+    """The connection failed, or the peer's certificate is not trusted."""
 
 
-class Refused(Exception):  # noqa: N818 - the other side's answer
+class Refused(Exception):  # noqa: N818 - represents an HTTP response
     def __init__(self, status: int, message: str) -> None:
         super().__init__(message)
         self.status = status
@@ -38,7 +38,7 @@ class Refused(Exception):  # noqa: N818 - the other side's answer
 
 @dataclass(frozen=True)
 class Https:
-    """JSON over mutual TLS. One connection a call: peers come and go here."""
+    """A JSON client with mutual TLS. It reconnects for each call, because peers often restart."""
 
     host: str
     port: int
@@ -52,7 +52,7 @@ class Https:
         body: Any = None,
         content_type: str = "application/json",
     ) -> Any:
-        """The parsed answer (text when it is not JSON). Raises Unreachable or Refused."""
+        """Send a request and return its JSON or text response. Raises Unreachable or Refused."""
         payload = None if body is None else json.dumps(body).encode()
         headers = {"Content-Type": content_type}
         try:
@@ -78,18 +78,18 @@ class Https:
 
 def tls_context(ca: Pair, client: Pair) -> ssl.SSLContext:
     context = ssl.create_default_context(cafile=str(ca.crt))
-    # Python 3.13 asks of a CA what OpenSSL and Go do not (key identifiers); nodes use Go.
+    # Python 3.13 requires key identifiers in a CA. OpenSSL and Go, which nodes use, do not.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain(client.crt, client.key)
     return context
 
 
 class Api(Https):
-    """An API server."""
+    """A Kubernetes API client."""
 
     @classmethod
     def of(cls, kubeconfig: str) -> Self:
-        """What the kubeconfig's current context opens. Raises ValueError, without its content."""
+        """Create a client for the current context. Raises ValueError without quoting secrets."""
         try:
             config = yaml.safe_load(kubeconfig)
             context = _named(config["contexts"], config["current-context"])["context"]
@@ -99,7 +99,7 @@ class Api(Https):
                 cadata=base64.b64decode(cluster["certificate-authority-data"]).decode()
             )
             tls.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `tls_context`
-            # OpenSSL reads keys from files only. This one has no name.
+            # OpenSSL reads keys only from files, so use an anonymous one.
             with tempfile.TemporaryFile() as file:
                 for part in ("client-certificate-data", "client-key-data"):
                     file.write(base64.b64decode(user[part]) + b"\n")
@@ -110,7 +110,7 @@ class Api(Https):
             return cls(str(server.hostname), server.port or 443, tls, seconds=60)
         except (LookupError, StopIteration, TypeError, ValueError, yaml.YAMLError):
             raise ValueError(
-                "it needs a current context whose cluster and user hold their certificates and key"
+                "the kubeconfig needs a current context with embedded certificates and key"
             ) from None
 
     def ready(self) -> bool:
@@ -126,11 +126,11 @@ class Api(Https):
         self._unless(404, "DELETE", path)
 
     def create(self, path: str, body: dict[str, Any]) -> bool:
-        """False when it exists already."""
+        """Create the object. Return False if it already exists."""
         return self._unless(409, "POST", path, body) is not None
 
     def _unless(self, status: int, *request: Any) -> dict[str, Any] | None:
-        """The answer; None when it is a refusal with this status."""
+        """Return the response, or None if the request fails with this status."""
         try:
             answer: dict[str, Any] = self.call(*request)
             return answer
@@ -140,16 +140,16 @@ class Api(Https):
             return None
 
     def patch(self, path: str, body: dict[str, Any]) -> None:
-        """Strategic merge: conditions and addresses merge by type, as kubelets patch them."""
+        """Apply a strategic merge patch, which merges conditions and addresses by type."""
         self.call("PATCH", path, body, "application/strategic-merge-patch+json")
 
     def apply(self, path: str, body: dict[str, Any]) -> None:
-        """Server-side apply as K3s's deploy controller; never fights the program's own fields."""
+        """Apply server-side as K3s's deploy controller, without forcing field conflicts."""
         self.call("PATCH", f"{path}?fieldManager=k3s&force=false", body, APPLY)
 
 
 def now(form: str = "%Y-%m-%dT%H:%M:%SZ") -> str:
-    """As Kubernetes writes times."""
+    """Return the current time as a Kubernetes timestamp."""
     return datetime.now(UTC).strftime(form)
 
 
@@ -158,7 +158,7 @@ def _named(entries: list[dict[str, Any]], name: str) -> dict[str, Any]:
 
 
 class Watch:
-    """What changes after `version`, until the API server ends it, as it does every few minutes."""
+    """Streams events after `version` until the API server closes the watch, within minutes."""
 
     def __init__(self, api: Api, path: str, version: str) -> None:
         self._client = api.connect()
@@ -179,7 +179,7 @@ class Watch:
                 yield event
 
     def stop(self) -> None:
-        """Called from another thread."""
+        """Interrupt the watch from another thread."""
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
@@ -188,8 +188,10 @@ class Etcd(Https):
     """An etcd member's gateway: gRPC's messages as JSON, 64-bit numbers as strings."""
 
     def role(self) -> str:
-        """`voter` or `learner` of a cluster with a leader; else nothing. Until it has started it
-        takes connections and is silent."""
+        """Return `voter` or `learner`, or "" if the member is down or has no leader.
+
+        The timeout is short, because a starting member accepts connections without responding.
+        """
         quick = replace(self, seconds=2.0)
         try:
             quick.call("GET", "/health")
@@ -201,7 +203,7 @@ class Etcd(Https):
             return ""
 
     def members(self) -> list[dict[str, Any]]:
-        """Each has an ID and its peerURLs, and a name when it has started."""
-        # linearizable=false: a member without quorum still says what it knows.
+        """List the members. Each has an ID and peerURLs, and a name once it has started."""
+        # linearizable=false: a member without quorum still responds.
         answer = self.call("POST", "/v3/cluster/member/list", {"linearizable": False})
         return list(answer["members"])

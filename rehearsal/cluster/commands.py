@@ -1,7 +1,7 @@
-"""The command lines of one manager's programs, as K3s composes them from its configuration. Pure.
+"""Pure functions that build a manager's control plane command lines from its K3s config.
 
-K3s runs these as goroutines of one process; the flags are its own (pkg/daemons/control/server.go,
-pkg/etcd/etcd.go) but for what a node on a loopback address needs, each with its reason here.
+K3s runs these components in one process. The flags match K3s's (pkg/daemons/control/server.go,
+pkg/etcd/etcd.go), except for the commented changes that a node on loopback needs.
 """
 
 import base64
@@ -24,7 +24,7 @@ ETCD_DATA: Final = "/var/lib/rancher/k3s/server/db/etcd"
 
 @dataclass(frozen=True)
 class Layout:
-    """Where one manager is: its loopback address, its disk, its configuration."""
+    """A manager's loopback address, disk and configuration."""
 
     address: str
     disk: Disk
@@ -38,7 +38,10 @@ class Layout:
 
 
 def etcd(at: Layout, member: str, initial_cluster: Mapping[str, str], joining: bool) -> list[str]:
-    """`initial_cluster`: member name → peer URL, this one included; ignored once data is there."""
+    """Return the etcd command line.
+
+    `initial_cluster` maps all member names to peer URLs. etcd ignores it once it has data.
+    """
     client, peer = f"https://{at.address}:{ETCD_PORT}", at.peer_url()
     flags = {
         "name": member,
@@ -57,12 +60,12 @@ def etcd(at: Layout, member: str, initial_cluster: Mapping[str, str], joining: b
         "peer-key-file": at.tls("etcd/peer-server-client.key"),
         "peer-trusted-ca-file": at.tls("etcd/peer-ca.crt"),
         "peer-client-cert-auth": "true",
-        # K3s takes 500 and 5000 ms: a failover would take long here.
+        # K3s uses 500 and 5000 ms, which would make failover slow in tests.
         "heartbeat-interval": "200",
         "election-timeout": "2000",
         "log-level": "warn",
-        # A rehearsal loses power only together with the page cache; fsync of three members on
-        # one disk is what makes etcd slow on a laptop.
+        # A simulated power loss keeps the page cache, and three members syncing to one disk make
+        # etcd slow on a laptop.
         "unsafe-no-fsync": "true",
     }
     return _command("etcd", flags)
@@ -101,8 +104,8 @@ def api_server(at: Layout) -> list[str]:
         "etcd-cafile": at.tls("etcd/server-ca.crt"),
         "etcd-certfile": at.tls("etcd/client.crt"),
         "etcd-keyfile": at.tls("etcd/client.key"),
-        # A node's private address is on no interface here: `kubectl logs` must not leave this
-        # machine in search of it. The external one is loopback.
+        # Private node addresses are not on any local interface, so `kubectl logs` would connect
+        # outside this machine. External addresses are on loopback.
         "kubelet-preferred-address-types": "ExternalIP",
         "kubelet-certificate-authority": at.tls("server-ca.crt"),
         "kubelet-client-certificate": at.tls("client-kube-apiserver.crt"),
@@ -113,7 +116,7 @@ def api_server(at: Layout) -> list[str]:
     extra = []
     for argument in config.kube_apiserver_arg:
         name, _, value = argument.partition("=")
-        # Paths are the node's own, so they are looked for on its disk.
+        # Resolve absolute paths against the node's disk.
         extra.append(f"{name}={at.disk.path(value)}" if value.startswith("/") else argument)
     return _command("kube-apiserver", flags, extra, at.address)
 
@@ -131,7 +134,7 @@ def controller_manager(at: Layout) -> list[str]:
         "cluster-signing-key-file": at.tls("client-ca.key"),
         "use-service-account-credentials": "true",
         "profiling": "false",
-        # As K3s: routes and service load balancers are the cloud controller's.
+        # As in K3s, the cloud controller handles routes and service load balancers.
         "controllers": "*,tokencleaner,-service,-route,-cloud-node-lifecycle",
     }
     extra = config.kube_controller_manager_arg
@@ -153,8 +156,10 @@ def _kubeconfigs(at: Layout, client: str) -> dict[str, str]:
 def _command(
     program: str, flags: Mapping[str, str], extra: Sequence[str] = (), address: str = ""
 ) -> list[str]:
-    """`extra`: config.yaml's own arguments. Of two equal flags the last wins: so they win as in
-    K3s, but nothing listens elsewhere than on the node's loopback address."""
+    """Build a command line. As in K3s, `extra` from config.yaml overrides `flags`.
+
+    The bind address comes last, so that components listen only on the node's loopback address.
+    """
     arguments = [*(f"{flag}={value}" for flag, value in flags.items()), *extra]
     if address:
         arguments.append(f"bind-address={address}")
@@ -165,8 +170,11 @@ def _command(
 
 
 def encryption_config(config: ServerConfig) -> bytes:
-    """The same on every server. K3s makes a random key and shares it through its bootstrap data,
-    which the token encrypts; here the key is derived from the token, to the same effect."""
+    """Return the secrets encryption configuration, which is identical on all managers.
+
+    K3s shares a random key through bootstrap data encrypted with the token. Deriving the key from
+    the token has the same effect.
+    """
     key = hashlib.sha256(b"secrets-encryption:" + config.password.encode()).digest()
     keys = [{"name": "aescbckey", "secret": base64.b64encode(key).decode()}]
     providers = [{"aescbc": {"keys": keys}}, {"identity": {}}]
@@ -180,7 +188,7 @@ def encryption_config(config: ServerConfig) -> bytes:
 
 
 def kubeconfig(at: Layout, client: str) -> bytes:
-    """A kubeconfig (JSON is YAML) of this node's API server for the client certificate `client`."""
+    """Return a kubeconfig for this node's API server with the client certificate `client`."""
 
     def data(name: str) -> str:
         return base64.b64encode(at.disk.path(f"{TLS}/{name}").read_bytes()).decode()

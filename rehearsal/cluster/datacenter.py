@@ -1,4 +1,4 @@
-"""The `Datacenter` in which servers really live: running nodes by server id."""
+"""Runs the fake Hetzner servers as local K3s nodes."""
 
 import shutil
 import threading
@@ -15,14 +15,16 @@ from rehearsal.kubelet.addresses import Kubelets, Start
 
 
 class LocalDatacenter:
-    """Implements `rehearsal.clouds.machines.Datacenter`. Every call returns at once; work goes on
-    in threads. Which servers are on is the stand-in's knowledge: after a restart it starts them
-    again, and a node finds its disk as it was."""
+    """Implements `rehearsal.clouds.machines.Datacenter` with background threads.
+
+    The fake API stores which servers are on. After a restart it starts them again with their
+    existing disks.
+    """
 
     def __init__(self, home: Home) -> None:
         self._home = home
         self.programs: dict[str, Start] = {}
-        """What runs in place of an image, by its short name or by namespace/container."""
+        """Local substitutes for containers, by short image name or by namespace/container."""
         self._kubelets: dict[int, Kubelets] = {}
         self._lock = threading.RLock()
         self._nodes: dict[int, K3sNode] = {}
@@ -72,7 +74,7 @@ class LocalDatacenter:
         self._wipe(machine.id)
 
     def _power_off(self, server_id: int, then: Callable[[], None]) -> None:
-        """Tells the node to end. `then` runs when all of it has ended."""
+        """Stop the node in the background, and call `then` once its processes have exited."""
         with self._lock:
             node = self._nodes.pop(server_id, None)
             if node:
@@ -91,19 +93,19 @@ class LocalDatacenter:
         shutil.rmtree(self._home.nodes / str(server_id), ignore_errors=True)
 
     def nodes(self) -> list[K3sNode]:
-        """Those that are powered on."""
+        """Return the nodes that are powered on."""
         with self._lock:
             return list(self._nodes.values())
 
-    # --- what a node finds around it ---
+    # --- services for nodes ---
 
     def neighbours(self, node: K3sNode) -> list[K3sNode]:
-        """The other powered-on nodes of the same private network."""
+        """Return the other powered-on nodes of the same private network."""
         network = node.machine.network_id
         return [n for n in self.nodes() if n is not node and n.machine.network_id == network]
 
     def kubelets(self, node: K3sNode) -> Kubelets:
-        """Of its private network. Two clusters may use the same addresses, each in its own."""
+        """Return the state shared by the node's private network. Clusters may reuse addresses."""
         with self._lock:
             network = node.machine.network_id or 0
             if network not in self._kubelets:
@@ -111,13 +113,12 @@ class LocalDatacenter:
             return self._kubelets[network]
 
     def images_server(self) -> str:
-        """The registry whose images are run; "" where every container is pretended."""
+        """Return the real registry's address, or "" if all containers are simulated."""
         port = serve.place(self._home).registry
         return f"127.0.0.1:{port}" if port else ""
 
     def publish(self, node: K3sNode, kubeconfig: bytes) -> None:
-        """For the operator, as K3s writes /etc/rancher/k3s/k3s.yaml. Of several clusters it is the
-        first one's."""
+        """Write the operator's kubeconfig, like K3s's k3s.yaml. Only the first cluster does so."""
         file = self._home.kubeconfig
         with self._lock:
             first = min(other.machine.network_id or 0 for other in self._nodes.values())
@@ -127,11 +128,11 @@ class LocalDatacenter:
                 replace_file(file, kubeconfig.decode(), 0o600)
 
     def all_gone(self) -> bool:
-        """False while a server that was switched off or deleted is still ending."""
+        """Return whether all powered-off or deleted servers have finished stopping."""
         return not self._leaving
 
     def close(self) -> None:
-        """Ends every process and waits; the disks stay."""
+        """Stop all nodes and wait for them, keeping their disks."""
         with self._lock:
             self._closed = True
             for server_id in list(self._nodes):

@@ -1,5 +1,7 @@
-"""K3s's helm-controller, for the chart that the program changes. A new HelmChartConfig gets a Job,
-whose pod does the work (rehearsal/traffic/chart.py)."""
+"""Simulates K3s's helm-controller for the Traefik chart.
+
+Each change to the HelmChartConfig creates a Job that runs rehearsal/traffic/chart.py.
+"""
 
 from typing import Any, Final
 
@@ -12,14 +14,14 @@ IMAGE: Final = "rancher/klipper-helm"
 
 
 def reconcile(api: Api) -> None:
-    """Raises Unreachable or Refused."""
+    """Ensure a Job exists for the current HelmChartConfig. Raises Unreachable or Refused."""
     if config := api.get(CONFIG):
         generation = str(config["metadata"]["generation"])
         job = api.get(f"{JOBS}/{NAME}")
         if job and job["metadata"]["labels"]["generation"] != generation:
             api.delete(f"{JOBS}/{NAME}?propagationPolicy=Background")
             job = None
-        if not job:  # refused until the one before has gone
+        if not job:  # Creation has no effect until the previous Job is deleted.
             api.create(JOBS, _job(generation, config["spec"]))
 
 

@@ -1,9 +1,9 @@
-"""One server's life: boot, find or join the cluster, run, end. What K3s and its boot script do.
+"""Simulates K3s and its boot script on one server, from power-on to shutdown.
 
     user_data → disk → private address → configuration checked
-      etcd data on disk?   resume: neither found nor join (as K3s)
-      a living peer?       join it
-      the founder?         found, when nobody with etcd data is on its way up
+      etcd data on disk?   resume: neither bootstrap nor join (as in K3s)
+      a reachable peer?    join it
+      the bootstrap node?  create the cluster, unless a peer with etcd data is starting
       else                 wait
     → etcd → API server → Node object → controllers, kubelet
 
@@ -32,18 +32,18 @@ from rehearsal.kubelet.addresses import Kubelets
 from rehearsal.kubelet.agent import Kubelet
 from rehearsal.kubelet.pod import NodeFacts
 
-POLL: Final = 0.25  # seconds between two looks at something that will soon be there
+POLL: Final = 0.25  # polling interval in seconds
 HOUSEKEEPING: Final = 1.0
 CRITICAL: Final = ("cluster_cidr", "disable", "password", "secrets_encryption", "service_cidr")
-"""What K3s wants to be equal on all servers (docs.k3s.io/cli/server), of what is configured."""
+"""The settings we use that K3s requires to match on all servers (docs.k3s.io/cli/server)."""
 
 
-class PoweredOff(Exception):  # noqa: N818 - the way out of the boot, not an error
+class PoweredOff(Exception):  # noqa: N818 - control flow, not an error
     pass
 
 
 class Around(Protocol):
-    """What a node finds around it; rehearsal/cluster/datacenter.py has it."""
+    """The services that rehearsal/cluster/datacenter.py provides to a node."""
 
     def neighbours(self, node: K3sNode) -> list[K3sNode]: ...
     def kubelets(self, node: K3sNode) -> Kubelets: ...
@@ -53,8 +53,7 @@ class Around(Protocol):
 
 
 class K3sNode:
-    """One server that is powered on. `start` once; then `stop` for good. Whoever changes `machine`
-    changes its hardware."""
+    """A powered-on server, which can be started only once. Set `machine` to change its hardware."""
 
     def __init__(self, machine: Machine, folder: Path, logs: Path, around: Around) -> None:
         self.machine = machine
@@ -62,7 +61,7 @@ class K3sNode:
         self.disk = Disk(folder / "disk")
         self.config: AgentConfig | None = None
         self.layout: Layout | None = None
-        """Of a manager. Both are there once the configuration was found right."""
+        """Set only on managers. Like `config`, it is None until the configuration is validated."""
         self._logs = logs
         self._around = around
         self._said: set[str] = set()
@@ -72,7 +71,7 @@ class K3sNode:
         self._tls: dict[str, ssl.SSLContext] = {}
         self._thread = threading.Thread(target=self._live, name=f"node {machine.name}", daemon=True)
 
-    # --- from outside ---
+    # --- public interface ---
 
     def start(self) -> K3sNode:
         self._thread.start()
@@ -82,24 +81,24 @@ class K3sNode:
         self._stopping.set()
 
     def stop(self) -> None:
-        """Ends every process of the node and waits for that; the disk stays."""
+        """Stop the node's processes and wait for them, keeping the disk."""
         self.request_stop()
         self._thread.join()
 
     @property
     def address(self) -> str:
-        """Where everything of this node listens; empty without a public address."""
+        """The address that the node listens on, or "" if it has no public address."""
         return self.machine.public_ipv4 or ""
 
     def runs(self) -> bool:
-        """Whether a manager has come to the end of its boot."""
+        """Return whether the node has finished booting."""
         return self._kubelet is not None
 
     def has_etcd_data(self) -> bool:
         return self.disk.path(f"{ETCD_DATA}/member").is_dir()
 
     def api(self) -> Api | None:
-        """Its API server as system:masters, once the node has certificates."""
+        """Return a system:masters client for this node, or None until it has certificates."""
         context = self._tls.get("api")
         return Api(self.address, API_PORT, context) if context else None
 
@@ -111,13 +110,13 @@ class K3sNode:
         return Etcd(address or self.address, ETCD_PORT, self._tls["etcd"])
 
     def k3s_version(self) -> str:
-        """What user_data installs; the Node reports it."""
+        """Return the K3s version that user_data installs."""
         return boot.node_env(self.disk)["K3S_VERSION"]
 
-    # --- life ---
+    # --- lifecycle ---
 
     def say(self, line: str) -> None:
-        """On the console, once: much is waited for, and tried again."""
+        """Write a line to the console, skipping duplicates from retry loops."""
         if line not in self._said:
             self._said.add(line)
             with (self.folder / "console.log").open("a") as out:
@@ -131,7 +130,7 @@ class K3sNode:
             self._boot()
         except PoweredOff:
             pass
-        except Exception as error:  # a boot that breaks is a node that is down, not a dead server
+        except Exception as error:  # A failed boot takes down this node, not the daemon.
             kind = "" if isinstance(error, BootError) else f"{type(error).__name__}: "
             self.say(f"failed: {kind}{error}")
             self._end_processes()
@@ -145,13 +144,13 @@ class K3sNode:
             raise PoweredOff
 
     def _until_answered(self, work: Callable[[], None]) -> None:
-        """Tries again as long as somebody else does not answer, or refuses."""
+        """Retry `work` until it no longer raises Unreachable or Refused."""
         while True:
             try:
                 work()
                 return
             except (Unreachable, Refused) as error:
-                self.say(f"not yet: {error}")
+                self.say(f"retrying after error: {error}")
                 self._pause()
 
     def _boot(self) -> None:
@@ -168,11 +167,11 @@ class K3sNode:
     def _start_k3s(self) -> None:
         self.config = config = boot.k3s_config(ServerConfig, self.disk, self.machine)
         self.layout = Layout(self.address, self.disk, config)
-        # A server without power is silent at once; here its processes take a moment to end. One of
-        # them may hold this address, and an etcd of a cluster that is lost would talk to the new
-        # one: with the same addresses it has the same id.
+        # Unlike real servers, simulated ones take a moment to power off. One may still hold this
+        # address, and a lost cluster's etcd would talk to the new one, because equal addresses
+        # produce equal IDs.
         while not self._around.all_gone():
-            self.say("waiting for the servers that were switched off to be silent")
+            self.say("waiting for powered-off servers to finish stopping")
             self._pause()
         self._make_certificates()
         self._until_answered(self._enter_cluster)
@@ -187,12 +186,12 @@ class K3sNode:
 
     @property
     def _layout(self) -> Layout:
-        assert self.layout  # made when the configuration was read
+        assert self.layout
         return self.layout
 
     @property
     def _k3s(self) -> AgentConfig:
-        assert self.config  # as above
+        assert self.config
         return self.config
 
     def pair(self, name: str) -> Pair:
@@ -235,8 +234,10 @@ class K3sNode:
     # --- the cluster ---
 
     def _enter_cluster(self) -> None:
-        """Resumes, joins or founds; etcd runs and votes afterwards. Raises Unreachable or Refused when
-        a peer went away meanwhile."""
+        """Resume, join or bootstrap the cluster, and wait until etcd is a voting member.
+
+        Raises Unreachable or Refused if a peer goes down meanwhile.
+        """
         # K3s names its members <node>-<8 hex digits>, too.
         member = f"{self._k3s.node_name}-{self.machine.id:08x}"
         cluster = {member: self._layout.peer_url()}
@@ -244,52 +245,55 @@ class K3sNode:
             self.say("etcd data on disk: resuming")
             self._run_etcd(member, cluster)
         elif peer := self._find_peer():
-            self.say(f"{peer.machine.name} answers: joining")
+            self.say(f"{peer.machine.name} is reachable: joining")
             self._check_with(peer)
             self._run_etcd(member, cluster | self._become_learner(peer), joins=True)
         else:
-            self.say("no peer answers and this is the founder: founding")
+            self.say("no peer is reachable and this is the bootstrap node: creating the cluster")
             self._run_etcd(member, cluster)
 
     def _find_peer(self) -> K3sNode | None:
-        """A peer whose API server answers with this cluster's CA; None: found a cluster."""
+        """Wait for a ready peer with this cluster's CA. Return None if this node must bootstrap."""
         while True:
             neighbours = self._peers()
             for neighbour in neighbours:
-                # Without a configuration it has not come that far: who answers on its address is
-                # a predecessor that is still ending.
+                # If the peer has no configuration yet, any response comes from the previous server
+                # at that address, which is still stopping.
                 api = Api(neighbour.address, API_PORT, self._tls["api"], seconds=2)
                 if neighbour.layout and api.ready():
                     return neighbour
-            # A member on its way up (the whole cluster was off) is waited for: founding now would
-            # make a second cluster beside the first.
+            # After a full outage, wait for restarting members. Bootstrapping now would create a
+            # second cluster.
             resuming = [n.machine.name for n in neighbours if n.has_etcd_data()]
             if self._layout.config.cluster_init and not resuming:
                 return None
-            whom = ", ".join(resuming) or "the founder or another server"
-            self.say(f"waiting for {whom} to answer")
+            whom = ", ".join(resuming) or "the bootstrap node or another server"
+            self.say(f"waiting for {whom} to respond")
             self._pause()
 
     def _peers(self) -> list[K3sNode]:
-        """The neighbours that `node.sh` asks. It knows no others."""
-        addresses = boot.node_env(self.disk).get("PEERS", "").split()  # A node by hand has none.
+        """Return the nodes listed in PEERS, the only ones that `node.sh` contacts."""
+        # A manually installed node has no PEERS.
+        addresses = boot.node_env(self.disk).get("PEERS", "").split()
         neighbours = self._around.neighbours(self)
         return [node for node in neighbours if node.machine.private_ipv4 in addresses]
 
     def _check_with(self, peer: K3sNode) -> None:
-        """What K3s's supervisor on the peer would refuse."""
+        """Raise BootError if K3s on the peer would reject this node's configuration."""
         for key in CRITICAL:
             if getattr(peer.config, key) != getattr(self.config, key):
                 raise BootError(
-                    f"{peer.machine.name} refuses this node: its {key} is another one (K3s:"
+                    f"{peer.machine.name} rejected this node: its {key} differs (K3s:"
                     " critical configuration value mismatch between servers)"
                 )
 
     # --- etcd ---
 
     def _become_learner(self, peer: K3sNode) -> dict[str, str]:
-        """The other members' peer URLs by name. etcd takes one learner at a time: two joining nodes
-        take turns, as with K3s."""
+        """Join etcd as a learner, and return the other members' peer URLs by name.
+
+        etcd accepts one learner at a time, so joining nodes take turns, as in K3s.
+        """
         name, url = self._k3s.node_name, self._layout.peer_url()
         etcd = self.etcd(peer.address)
         if any(_is_of(name, member) for member in etcd.members()):
@@ -300,18 +304,18 @@ class K3sNode:
         }
 
     def _run_etcd(self, member: str, cluster: Mapping[str, str], *, joins: bool = False) -> None:
-        """Returns when it votes.
+        """Start etcd and wait until it is a voting member.
 
-        A new member gets its cluster's data as a snapshot, and then opens its connections anew.
-        The word by which it introduces itself is under way just then, is lost with the old ones,
-        and comes again after 5 s + 2 election time-outs: 9 s here, 15 s with K3s's. One that was
-        started again has the snapshot, and introduces itself at once."""
+        A new member reconnects after it receives its snapshot. That drops its in-flight publish
+        request, which etcd retries after 5 s plus two election timeouts (9 s here, 15 s in K3s).
+        Restarting the member once it has the snapshot avoids the delay.
+        """
         command = commands.etcd(self._layout, member, cluster, joins)
         process = self._run("etcd", command)
         while (role := self.etcd().role()) != "voter":
             if "permanently removed" in process.reason():
                 raise BootError("etcd: this member was removed from the cluster while it was off")
-            self.say(process.reason() or "waiting for etcd to vote in a cluster with a quorum")
+            self.say(process.reason() or "waiting for etcd to become a voter and reach quorum")
             if role == "learner":
                 self._ask_for_vote()
             elif joins and self._has_snapshot():
@@ -321,7 +325,7 @@ class K3sNode:
             self._pause()
 
     def _ask_for_vote(self) -> None:
-        """Any voter passes the word to the leader. Refused until this learner is in sync."""
+        """Request promotion to voter through any peer. etcd rejects it until we are in sync."""
         for neighbour in self._around.neighbours(self):
             etcd = self.etcd(neighbour.address)
             with contextlib.suppress(Unreachable, Refused):
@@ -341,9 +345,9 @@ class K3sNode:
             self._pause()
 
     def _register(self) -> None:
-        """The Node object and the packaged components: there before K3s calls itself up."""
+        """Create the Node and the packaged components, as K3s does before it reports ready."""
         api, config, agent = self.api(), self._k3s, self.layout is None
-        assert api  # the certificates are there
+        assert api
         if not agent and api.get(objects.LAST_PACKAGED) is None:
             objects.install_packaged(api)
         api.create("/api/v1/nodes", objects.node(config, agent=agent))
@@ -364,10 +368,13 @@ class K3sNode:
         self._kubelet = kubelet.start(self.pair("serving-kubelet"), self.pair("client-ca").crt)
 
     def _keep_house(self) -> None:
-        """Plays K3s's own controllers. K3s has one of each in a cluster, which moves when its own
-        node is removed; here the first node has them, and every one looks after the others."""
+        """Simulate K3s's built-in controllers.
+
+        K3s runs one instance of each per cluster, with failover. Here the first manager runs them,
+        except that every manager removes the etcd members of other, deleted Nodes.
+        """
         api = self.api()
-        assert api  # the node is up
+        assert api
         while True:
             self._pause(HOUSEKEEPING)
             with contextlib.suppress(Unreachable, Refused):
@@ -380,9 +387,9 @@ class K3sNode:
         return [node for node in self._around.neighbours(self) if node.layout]
 
     def _drop_departed_members(self) -> None:
-        """A deleted Node stays until its member has left etcd."""
+        """Remove each deleted Node's etcd member, then clear the Node's finalizer."""
         api, etcd = self.api(), self.etcd()
-        assert api  # the node is up
+        assert api
         for node in (api.get("/api/v1/nodes") or {"items": []})["items"]:
             name = node["metadata"]["name"]
             if name != self.machine.name and "deletionTimestamp" in node["metadata"]:
@@ -406,8 +413,7 @@ class K3sNode:
         return process.start()
 
     def _end_processes(self) -> None:
-        """All at once but etcd, which the others still write to while they end. Pods first: a node
-        without power has none."""
+        """Stop the pods, then the control plane, and finally etcd, which the others write to."""
         if self._kubelet:
             self._kubelet.stop()
             self._kubelet = None

@@ -1,5 +1,7 @@
-"""Kubernetes objects that K3s itself makes: the Node, the packaged components. Pure
-but for `install_packaged`."""
+"""The objects that K3s creates: Nodes and packaged components.
+
+All functions except `install_packaged` are pure.
+"""
 
 import re
 import uuid
@@ -11,7 +13,7 @@ from rehearsal.cluster.clients import Api, now
 from rehearsal.kubelet.router import DNS
 
 USABLE_MEMORY: Final = 0.95
-"""Of a server's nominal memory, what Linux reports: the kernel keeps some (8 GB: 7.6 GiB)."""
+"""The fraction of nominal memory that Linux reports as usable (7.6 GiB of 8 GB)."""
 
 Object = dict[str, Any]
 
@@ -20,10 +22,10 @@ Object = dict[str, Any]
 
 
 def node(config: AgentConfig, *, agent: bool) -> Object:
-    """As kubelet and K3s's cloud controller register a server with embedded etcd, or an agent.
+    """Return the Node that K3s registers for a manager with embedded etcd or for an agent.
 
-    K3s gives no `node-role.kubernetes.io/master` any more (k3s-io/k3s issue 11117), and its
-    cloud controller knows neither region nor zone.
+    K3s no longer sets `node-role.kubernetes.io/master` (k3s-io/k3s issue 11117), and its cloud
+    controller sets no region or zone.
     """
     labels = {
         "kubernetes.io/arch": "amd64",
@@ -46,8 +48,10 @@ def node(config: AgentConfig, *, agent: bool) -> Object:
 
 
 def node_status(machine: Machine, config: AgentConfig, version: str, *, agent: bool) -> Object:
-    """`version`: K3s's, as the kubelet says it (v1.34.6+k3s1). The kubelet adds its
-    conditions and its port."""
+    """Return the initial Node status for a K3s `version` such as v1.34.6+k3s1.
+
+    The kubelet adds its conditions and port later.
+    """
     cores, mebibytes = machine.cores * 1000, int(machine.memory_gb * 1024 * USABLE_MEMORY)
     capacity = {
         "cpu": f"{cores}m",
@@ -55,7 +59,7 @@ def node_status(machine: Machine, config: AgentConfig, version: str, *, agent: b
         "pods": "110",
         "ephemeral-storage": f"{machine.disk_gb}G",
     }
-    # Without what the kubelet keeps for the system, and what evictions keep free.
+    # Subtract system reservations and eviction thresholds.
     reserved = " ".join(config.kubelet_arg)
     cores -= sum(map(int, re.findall(r"cpu=(\d+)m", reserved)))
     mebibytes -= sum(map(int, re.findall(r"memory(?:=|\.available<)(\d+)Mi", reserved)))
@@ -83,7 +87,7 @@ def node_status(machine: Machine, config: AgentConfig, version: str, *, agent: b
 
 
 def _voter_condition() -> Object:
-    """K3s's word on this member; source: k3s-io/k3s pkg/etcd/etcd.go (EtcdIsVoter)."""
+    """Return the EtcdIsVoter condition that K3s sets (k3s-io/k3s, pkg/etcd/etcd.go)."""
     since = now()
     return {
         "type": "EtcdIsVoter",
@@ -99,19 +103,18 @@ def _voter_condition() -> Object:
 
 _DEPLOYMENTS: Final = "/apis/apps/v1/namespaces/kube-system/deployments"
 LAST_PACKAGED: Final = f"{_DEPLOYMENTS}/coredns"
-"""Who finds it knows that all that `install_packaged` makes is there."""
+"""The last object that `install_packaged` creates. If it exists, installation is complete."""
 
 
 def install_packaged(api: Api) -> None:
-    """What K3s leaves in a cluster, as far as the program uses it: the definition of
-    HelmChartConfig, and CoreDNS."""
+    """Install the K3s components that the program uses: the HelmChartConfig CRD and CoreDNS."""
     api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", _helm_chart_config())
     api.create("/api/v1/namespaces/kube-system/services", _dns_service())
     api.create(_DEPLOYMENTS, _coredns())
 
 
 def _helm_chart_config() -> Object:
-    """With the fields that the program uses (docs.k3s.io/add-ons/helm). Others are refused."""
+    """Return the CRD, with only the fields that the program uses (docs.k3s.io/add-ons/helm)."""
     policy = {"type": "string", "enum": ["abort", "reinstall", "retry"], "default": "reinstall"}
     fields = {"valuesContent": {"type": "string"}, "failurePolicy": policy}
     schema = {"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}}
@@ -134,7 +137,7 @@ def _dns_service() -> Object:
 
 
 def _coredns() -> Object:
-    """What matters of K3s's manifest: no number of replicas, and never two on one node."""
+    """Return a minimal version of K3s's CoreDNS Deployment: replicas unset, spread over nodes."""
     labels = {"k8s-app": "kube-dns"}
     spread = {
         "maxSkew": 1,

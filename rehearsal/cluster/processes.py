@@ -1,4 +1,4 @@
-"""Programs that are kept running until they are stopped."""
+"""Supervises long-running processes."""
 
 import contextlib
 import os
@@ -18,15 +18,14 @@ from rehearsal.tools.system import dying_with_parent
 
 START_SECONDS: Final = 180.0
 TERM_SECONDS: Final = 5.0
-"""How long a program may take to end by itself; an API server drains for longer than we wait."""
+"""The grace period before SIGKILL. It is shorter than an API server takes to drain."""
 LOG_LIMIT: Final = 32 * 1024**2
 FIRST_BACKOFF: Final = 0.5
 LAST_BACKOFF: Final = 10.0
 
 
 class Supervised:
-    """One program that is to run until `stop`: started in a thread of its own, restarted with
-    back-off when it ends. `reason()` says how it last ended."""
+    """A process that a background thread restarts with backoff until `stop` is called."""
 
     def __init__(
         self,
@@ -48,7 +47,7 @@ class Supervised:
         self._lock = threading.Lock()
         self._process: subprocess.Popen[bytes] | None = None
         self._ended = ""
-        # The kernel ends the program with the *thread* that started it: this one lives as long.
+        # The kernel kills the process when its parent *thread* exits, so that thread must last.
         self._thread = threading.Thread(target=self._keep, name=name, daemon=True)
 
     def start(self) -> Self:
@@ -57,27 +56,27 @@ class Supervised:
 
     @property
     def pid(self) -> int | None:
-        """None while it does not run."""
+        """The process ID, or None if the process is not running."""
         process = self._process
         return process.pid if process and process.poll() is None else None
 
     def reason(self) -> str:
-        """How it last ended, with its last words; empty while it never did."""
+        """Return the last exit status and log line, or "" if the process has never exited."""
         return self._ended
 
     def wait_until(self, ready: Callable[[], bool]) -> Self:
-        """Raises RehearsalError when the program ends before it is ready."""
+        """Wait until `ready()` is true. Raises RehearsalError on exit or timeout."""
         limit = time.monotonic() + START_SECONDS
         while not ready():
             if self.reason() or time.monotonic() > limit:
                 self.stop()
                 why = self.reason() or f"{self.name} was not ready in time"
-                raise RehearsalError(f"{why}\n  fix: see {self._log}, then run again")
+                raise RehearsalError(f"{why}\n  fix: see {self._log}, then rerun the command")
             time.sleep(0.05)
         return self
 
     def request_stop(self) -> None:
-        """Begins the end of it; `stop` waits for it."""
+        """Send SIGTERM without waiting for the process to exit."""
         self._stopping.set()
         self._send(signal.SIGTERM)
 
@@ -88,7 +87,7 @@ class Supervised:
         self._thread.join()
 
     def _send(self, number: signal.Signals) -> None:
-        """To the program and all that it started: it leads a session of its own."""
+        """Send a signal to the whole process group."""
         with self._lock, contextlib.suppress(ProcessLookupError):
             if self.pid:
                 os.killpg(self.pid, number)
@@ -99,8 +98,8 @@ class Supervised:
             status = self._run()
             if self._stopping.is_set():
                 return
-            self._ended = f"{self.name} ended ({status}): {last_log_lines(self._log)}"
-            self._on_restart(f"{self._ended}; started again in {backoff:g} s")
+            self._ended = f"{self.name} exited ({status}): {last_log_lines(self._log)}"
+            self._on_restart(f"{self._ended}; restarting in {backoff:g} s")
             self._stopping.wait(backoff)
             backoff = min(backoff * 2, LAST_BACKOFF)
 
@@ -128,7 +127,7 @@ class Supervised:
 
 
 def listens(port: int) -> bool:
-    """True when a program has this port of 127.0.0.1."""
+    """Return whether a process listens on this port of 127.0.0.1."""
     with socket.socket() as probe:
         return probe.connect_ex(("127.0.0.1", port)) == 0
 
@@ -136,13 +135,13 @@ def listens(port: int) -> bool:
 def refuse_taken(*ports: int) -> None:
     for port in filter(listens, ports):
         raise RehearsalError(
-            f"port {port} on 127.0.0.1, which this rehearsal uses, is taken\n"
-            f"  fix: end what listens there (`ss -ltnp 'sport = :{port}'` names it)"
+            f"port {port} on 127.0.0.1, which this rehearsal needs, is already in use\n"
+            f"  fix: stop the process that uses it (`ss -ltnp 'sport = :{port}'` shows it)"
         )
 
 
 def answers(host: str, port: int, path: str) -> bool:
-    """Whether a plain GET succeeds there."""
+    """Return whether an HTTP GET of the path succeeds."""
     try:
         # Without `verify`, httpx would read all root certificates for each request.
         answer = httpx.get(f"http://{host}:{port}{path}", timeout=2, verify=False, trust_env=False)
@@ -152,7 +151,7 @@ def answers(host: str, port: int, path: str) -> bool:
 
 
 def last_log_lines(log: Path) -> str:
-    """The last line of a log that says something."""
+    """Return the last non-blank line of a log."""
     try:
         with log.open("rb") as file:
             file.seek(max(0, log.stat().st_size - 8192))
@@ -160,4 +159,4 @@ def last_log_lines(log: Path) -> str:
     except OSError:
         return "no log"
     telling = [line.strip() for line in lines if line.strip()]
-    return telling[-1][:300] if telling else "it said nothing"
+    return telling[-1][:300] if telling else "the log is empty"

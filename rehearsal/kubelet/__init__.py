@@ -1,16 +1,16 @@
-"""Each node's pods. They are pretended: ready at once, or failing when they are told to.
+"""Simulates each node's pods, which become ready immediately unless a fault is injected.
 
 agent.py       one node's kubelet: it watches, and keeps a thread per pod
-pod.py         one pretended pod's life, and what the API is told of it
-failures.py    what is wrong with an image
-invocation.py  what a program gets that runs in a container's place
-addresses.py   which programs there are, and where they listen
-logs.py        containerLogs, as the API server asks for them
+pod.py         a simulated pod's lifecycle and status
+failures.py    the faults that can be injected into an image
+invocation.py  the command, environment and volumes of a container's local substitute
+addresses.py   the local substitutes and their addresses
+logs.py        the kubelet's containerLogs endpoint
 
-With IMAGES=1 the application's, Redis' and CoreDNS' are real:
+With IMAGES=1 the application, Redis and CoreDNS containers are real:
 
 real.py        kubelet, containerd, kube-proxy and the policy controller, in namespaces of their own
-network.py     such a namespace
-relay.py       the ways out of it, and in
+network.py     a node's network namespace
+relay.py       HTTP relays into and out of that namespace
 router.py      the network between the nodes, and the database outside of it
 """

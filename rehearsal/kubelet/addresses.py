@@ -1,4 +1,4 @@
-"""What the nodes' pods share: where their processes are, and what runs in an image's place."""
+"""State shared by a cluster's kubelets: pod addresses and local substitutes for images."""
 
 import re
 import socket
@@ -13,8 +13,11 @@ Address = tuple[str, int]
 
 @dataclass(frozen=True)
 class Known:
-    """A pod. `answers`: the status with which the pods' network (rehearsal/traffic/pods.py) answers
-    in its place; 0: a process answers, and `ports` says where each port of the pod listens."""
+    """Routing information for a pod.
+
+    `answers` is the HTTP status that rehearsal/traffic/pods.py returns for a simulated pod. If it
+    is 0, a process handles requests, and `ports` maps the pod's ports to local addresses.
+    """
 
     name: str
     image: str  # its digest
@@ -24,10 +27,9 @@ class Known:
 
 @dataclass(frozen=True)
 class Container:
-    """What a container is given. The folders that are mounted in it are folders of this machine,
-    and their paths stand in its arguments and variables instead of those in the container."""
+    """A container's resolved command and environment, with mount paths rewritten to local paths."""
 
-    command: list[str]  # empty: the image's own, which nobody knows here
+    command: list[str]  # empty for the image's entrypoint, which is unknown here
     arguments: list[str]
     environment: dict[str, str]
     address: str  # the pod's
@@ -38,8 +40,11 @@ class Container:
 
 @dataclass(frozen=True)
 class Program:
-    """What runs on this machine in a container's place. `environment`: what it gets besides the
-    container's variables; `ports`: the container's → where it listens."""
+    """A local process that substitutes for a container.
+
+    `environment` adds to the container's variables. `ports` maps container ports to local
+    addresses.
+    """
 
     command: list[str]
     environment: Mapping[str, str] = field(default_factory=dict)
@@ -51,22 +56,25 @@ Start = Callable[[Container, "Kubelets"], Program]
 
 @dataclass(eq=False)
 class Kubelets:
-    """What the nodes of one private network share. `programs`: by `image_name`."""
+    """State shared by the nodes of one private network. `programs` is keyed by `image_name`."""
 
     home: Home
     programs: Mapping[str, Start] = field(default_factory=dict)
     pods: dict[str, Known] = field(default_factory=dict)
-    """By address. One that has ended stays until another one gets its address, since Traefik asks
-    it until it has heard of its end; those of a node without power are gone at once."""
+    """Pods by IP address.
+
+    A terminated pod is kept until its address is reused, because Traefik routes to it until its
+    endpoints update. Pods on a powered-off node are removed immediately.
+    """
     router: Router = field(default_factory=Router)
 
     def at(self, address: str, port: int) -> Address | None:
-        """Where that port of a pod's process listens."""
+        """Return the local address of a pod's port, or None if no process serves it."""
         pod = self.pods.get(address)
         return pod.ports.get(port) if pod else None
 
     def connect(self, node: str, address: str, port: int) -> socket.socket | None:
-        """Connect from a node, by its private address, to a pod. None: nothing leads there."""
+        """Connect to a pod from the node with this private IP. Return None if there is no route."""
         if at := self.at(address, port):
             return socket.create_connection(at)
         network = self.router.nodes.get(node)

@@ -1,7 +1,7 @@
-"""One node's kubelet: it watches the pods that are bound to the node, and gives each a thread.
+"""A simulated kubelet, which watches its node's pods and runs each in a thread.
 
-It speaks as the node itself (system:node:<name>), so that the Node authorizer and NodeRestriction
-are in force for it. With IMAGES=1 a real kubelet beside it has the application's pods.
+It authenticates as system:node:<name>, so the Node authorizer and NodeRestriction apply. With
+IMAGES=1, a real kubelet on the same node runs the application's pods.
 """
 
 import contextlib
@@ -26,12 +26,16 @@ from rehearsal.kubelet.real import REAL, RealKubelet
 
 Json = dict[str, Any]
 
-AGAIN: Final = 0.5  # seconds until an API server that hung up is asked again
-BEAT_SECONDS: Final = 10.0  # as a kubelet renews its lease; after 40 the node is NotReady
+AGAIN: Final = 0.5  # seconds before retrying a failed API request
+BEAT_SECONDS: Final = 10.0  # lease renewal interval; the node is NotReady after 40 s
 
 
 class Kubelet:
-    """`registry`: whose images are run ("" for none). `admin`: a client that may label pods."""
+    """Runs one node's pods.
+
+    `registry` returns the address of the real registry, or "". `admin` returns a client that may
+    label pods.
+    """
 
     def __init__(
         self, node: NodeFacts, registry: Callable[[], str], admin: Callable[[], Api | None]
@@ -74,13 +78,13 @@ class Kubelet:
         return self._node.api
 
     def turn_to(self, api: Api) -> None:
-        """Another API server, since the one before is gone."""
+        """Fail over to another API server."""
         self._node.api = api
         if self._watching:
             self._watching.stop()
 
     def stop(self) -> None:
-        """The node loses its power, and everything on it."""
+        """Stop the kubelet and all its pods immediately, as in a power loss."""
         self._off.set()
         if self._watching:
             self._watching.stop()
@@ -110,7 +114,7 @@ class Kubelet:
                 conditions.append({"type": kind, "status": "False", "reason": why, **at})
             spec = {"holderIdentity": name, "leaseDurationSeconds": 40}
             spec["renewTime"] = now("%Y-%m-%dT%H:%M:%S.%fZ")
-            with contextlib.suppress(Unreachable, Refused):  # tried again soon enough
+            with contextlib.suppress(Unreachable, Refused):  # The next iteration retries.
                 if not self.api.create(leases, {"metadata": {"name": name}, "spec": spec}):
                     self.api.patch(f"{leases}/{name}", {"spec": spec})
                 self._tell({"conditions": conditions})
@@ -124,7 +128,7 @@ class Kubelet:
     def _live(self) -> None:
         begun = False
         while not self._off.is_set():
-            # A connection is closed under its reader when the node loses its power.
+            # Powering off the node closes the connection during a read.
             with contextlib.suppress(
                 Unreachable, Refused, OSError, httpx.HTTPError, ValueError, AttributeError
             ):
@@ -136,16 +140,16 @@ class Kubelet:
             self._off.wait(AGAIN)
 
     def _begin(self) -> None:
-        """Tells where logs are, and waits for the addresses of the node's pods."""
-        assert self._logs  # `start` has made it
+        """Publish the kubelet's port and read the pod CIDR. Raises Unreachable until it is set."""
+        assert self._logs
         port = self._containers.port if self._containers else self._logs.port
         self._tell({"daemonEndpoints": {"kubeletEndpoint": {"Port": port}}})
         node = self.api.get(f"/api/v1/nodes/{self._node.name}") or {}
         if not (cidr := node.get("spec", {}).get("podCIDR")):
             raise Unreachable("the node has no podCIDR yet")
         hosts = [str(host) for host in ipaddress.IPv4Network(cidr).hosts()]
-        # One after the other, as CNI's host-local: an address comes again late. Real containers
-        # have the first half.
+        # Allocate round-robin, like CNI's host-local, to delay reuse. Real containers use the first
+        # half of the range.
         self._addresses = cycle(hosts[len(hosts) // 2 :])
         if self._containers:
             self._containers.start(cidr, hosts[len(hosts) // 2 - 1])
@@ -162,16 +166,16 @@ class Kubelet:
         for uid in self._pods.keys() - pods.keys():
             self._forget(uid)
         for folder in (self._node.folder / "pods").glob("*"):
-            if folder.name not in pods:  # it went while the node was off
+            if folder.name not in pods:  # it was deleted while the node was off
                 shutil.rmtree(folder, ignore_errors=True)
-        # What ran keeps its address, so nobody else may get it first.
+        # Handle pods that already have an IP first, so that no new pod takes it.
         for pod in sorted(pods.values(), key=lambda pod: "podIP" not in pod.get("status", {})):
             self._see(pod)
         return str(node["metadata"]["resourceVersion"])
 
     def _watch(self, version: str) -> None:
         self._watching = Watch(self.api, self._path, version)
-        if self._off.is_set():  # while it connected
+        if self._off.is_set():  # powered off while connecting
             self._watching.stop()
         for event in self._watching:
             if self._off.is_set():
@@ -200,9 +204,9 @@ class Kubelet:
         return real is not None and all(real.provide(one["image"], namespace) for one in containers)
 
     def _hand_over(self, pod: Json) -> None:
-        """To the real kubelet. After an error the pods are listed again."""
+        """Label the pod for the real kubelet. After an error, the caller lists the pods again."""
         admin, about = self._admin(), pod["metadata"]
-        assert admin  # the node is up
+        assert admin
         labels = {"metadata": {"labels": {REAL: "true"}}}
         admin.patch(path_of(about["namespace"], about["name"]), labels)
 
@@ -219,6 +223,6 @@ class Kubelet:
         return next(address for address in self._addresses if address not in in_use)
 
     def _find(self, namespace: str, name: str) -> Pod | None:
-        """A pretended pod."""
+        """Return the simulated pod with this name, if any."""
         path = path_of(namespace, name)
         return next((pod for pod in list(self._pods.values()) if pod.path == path), None)

@@ -1,7 +1,7 @@
-"""The standard streams of a program in a container's place, as containerd keeps them.
+"""Handles the standard streams of a container's local substitute, as containerd would.
 
-The log gets whole lines, each after its time. Whoever is attached gets each byte at once, and
-nothing of what was written before.
+The log receives complete, timestamped lines. Attached clients receive new output immediately,
+without any history.
 """
 
 import contextlib
@@ -17,7 +17,7 @@ PIECE: Final = 1 << 16
 
 
 def stamped(text: bytes) -> bytes:
-    """Its lines, as a log has them."""
+    """Prefix each line with a timestamp, as in a container log."""
     at = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%S.%f}000Z ".encode()
     return b"".join(at + line for line in text.replace(b"\r\n", b"\n").splitlines(keepends=True))
 
@@ -37,23 +37,23 @@ class Console:
         if not container.get("stdin"):
             self.input.close()
         self.streams = {"stdin": stdin, "stdout": theirs, "stderr": theirs}
-        """For the program."""
+        """The file descriptors to pass to the process."""
         self._thread = threading.Thread(target=self._copy, daemon=True)
 
     def begin(self) -> None:
-        """When the program has started."""
+        """Start copying output. Call this after the process has started."""
         for descriptor in {*self.streams.values()}:
             os.close(descriptor)
         self._thread.start()
 
     def end(self) -> None:
-        """When the program has ended. Returns when the log is complete."""
+        """Wait until the log is complete. Call this after the process has exited."""
         self._has_ended = True
         self._thread.join()
         self.input.close()
 
     def attach(self) -> int:
-        """A descriptor from which the output is read, from now on."""
+        """Return a file descriptor that receives all further output."""
         reader, writer = os.pipe()
         with self._lock:
             if self._log.closed:
@@ -77,7 +77,7 @@ class Console:
                 os.close(descriptor)
 
     def _read(self) -> bytes:
-        """Empty at the end. What the program has started may keep the stream open."""
+        """Read output. Return b"" once the process exits, even if children keep the stream open."""
         poll = select.poll()
         poll.register(self._output)
         while not poll.poll(200):
@@ -85,5 +85,5 @@ class Console:
                 return b""
         try:
             return os.read(self._output, PIECE)
-        except OSError:  # That is how a terminal ends.
+        except OSError:  # A terminal reports EOF as an error.
             return b""

@@ -1,8 +1,8 @@
-"""`kubectl exec` and `attach` to a pretended pod: the command runs on this machine.
+"""Implements `kubectl exec` and `attach` for simulated pods. Commands run locally.
 
-The API server asks a kubelet by SPDY/3.1, of which this is as much as one command needs
-(chromium.org/spdy/spdy-protocol/spdy-protocol-draft3-1). Its client opens the streams always in the
-same order, so nobody here reads their compressed headers (client-go, tools/remotecommand).
+The API server talks to kubelets over SPDY/3.1, of which this is a minimal subset
+(chromium.org/spdy/spdy-protocol/spdy-protocol-draft3-1). The client always opens streams in the
+same order (client-go, tools/remotecommand), so their compressed headers are not parsed.
 """
 
 import contextlib
@@ -33,7 +33,7 @@ LAST: Final = 1  # the flag of a stream's last frame
 def run(
     client: socket.socket, command: Sequence[str], environment: Mapping[str, str], *, stdin: bool
 ) -> None:
-    """Returns when the command has ended and its output is sent."""
+    """Run a command and stream its input and output until it exits."""
     process = subprocess.Popen(
         command, env=environment,
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
@@ -44,7 +44,7 @@ def run(
 
 
 def attach(client: socket.socket, console: Console, asked: Mapping[str, str]) -> None:
-    """Returns when the container has ended."""
+    """Attach the client to the container's console until the container exits."""
     streams = {"input": "stdin", "output": "stdout", "error": "stderr", "tty": "resize"}
     names = ["error", *(name for option, name in streams.items() if option in asked)]
     with open(console.attach(), "rb", 0) as output:
@@ -58,7 +58,7 @@ def _connect(
     outputs: dict[Any, str],
     exit_code: Callable[[], int],
 ) -> None:
-    """One thread reads and writes the connection: two at once would break OpenSSL."""
+    """Relay the streams over SPDY. Only one thread may use the OpenSSL connection."""
     client.sendall(UPGRADE)
     typed: SimpleQueue[bytes] = SimpleQueue()
     threading.Thread(target=_type, args=(stdin, typed), daemon=True).start()
@@ -66,7 +66,7 @@ def _connect(
     headers = zlib.compressobj()
 
     def hear() -> None:
-        """One frame."""
+        """Read and handle one frame."""
         first, second = struct.unpack("!II", _receive(client, 8))
         data = _receive(client, second & 0xFFFFFF)
         if first == 0x80030000 | PING:
@@ -107,7 +107,7 @@ def _connect(
 
 
 def _type(stdin: Any, typed: SimpleQueue[bytes]) -> None:
-    """Into the command, which may read slowly."""
+    """Copy queued input to the command's stdin, which may block."""
     with contextlib.suppress(OSError, ValueError), stdin:
         while data := typed.get():
             stdin.write(data)
@@ -125,7 +125,7 @@ def _receive(client: socket.socket, size: int) -> bytes:
 
 
 def _status(code: int) -> dict[str, object]:
-    """As `kubectl` reads the exit code."""
+    """Return the Status object from which `kubectl` reads the exit code."""
     if not code:
         return {"metadata": {}, "status": "Success"}
     return {

@@ -1,7 +1,7 @@
-"""What is wrong with a pretended image. It follows from the commit, so a rollback ends it.
+"""Faults of simulated images. A fault belongs to a commit, so a rollback removes it.
 
-A service crashes when its source has `panic(`. A line `// rehearsal: slow 90` plays any of KINDS.
-The `docker` of rehearsal/images.py writes that down for the image's digest.
+A service crashes if its source contains `panic(`. A line such as `// rehearsal: slow 90` selects
+one of KINDS. The fake `docker` in rehearsal/images.py records the fault by image digest.
 """
 
 from collections.abc import Mapping
@@ -11,14 +11,14 @@ from typing import Final
 from rehearsal.home import Home
 
 KINDS: Final[Mapping[str, str]] = {
-    "ok": "it works",
-    "pull-fails": "the registry has no such image",
-    "crashes": "it ends with exit code 1 soon after each start",
-    "exits": "it is ready, and exits with code 1 after SECONDS",
-    "never-ready": "its readiness probe answers 503 for ever",
-    "answers-500": "its health check and its first page work, and all else answers 500",
-    "slow": "its startup probe fails for SECONDS, and a Job of it takes as long",
-    "job-fails": "a Job of it, such as its migration, ends with exit code 1",
+    "ok": "the service works normally",
+    "pull-fails": "the image cannot be pulled",
+    "crashes": "the container exits with code 1 soon after each start",
+    "exits": "the container becomes ready, then exits with code 1 after SECONDS",
+    "never-ready": "the readiness probe always returns 503",
+    "answers-500": "every path except the health check and the home page returns 500",
+    "slow": "the startup probe fails for SECONDS, and each Job takes that long",
+    "job-fails": "the service's Jobs, such as its migration, exit with code 1",
 }
 
 

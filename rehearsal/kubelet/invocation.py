@@ -1,4 +1,4 @@
-"""What a container is given: its command, its variables, and the files that are mounted."""
+"""Resolves a container's command, environment variables and mounted files."""
 
 import re
 from collections.abc import Callable, Mapping
@@ -9,12 +9,15 @@ from rehearsal.kubelet.addresses import Container
 
 Json = dict[str, Any]
 Data = Callable[[str, str], dict[str, bytes]]
-"""Kind (ConfigMap or Secret) and name → what is in it. Raises LookupError."""
+"""Returns the data of a ConfigMap or Secret, given its kind and name. Raises LookupError."""
 
 
 def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Container:
-    """`spec`: the container's; `folder`: the pod's. There its volumes are, and a file of the
-    container's name with its last words. Raises LookupError when something is missing."""
+    """Resolve the container `spec` and write its volumes to the pod's `folder`.
+
+    The termination log is a file there, named after the container. Raises LookupError if a
+    referenced object or key is missing.
+    """
     # Kubernetes adds such variables for each Service, and the runtime the pod's name.
     known = {"KUBERNETES_PORT": "tcp://10.43.0.1:443", "HOSTNAME": pod["metadata"]["name"]}
 
@@ -55,13 +58,13 @@ def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Cont
 
 
 def localize(text: str, paths: Mapping[str, str]) -> str:
-    """The text with this machine's paths in place of the container's."""
+    """Replace container paths in the text with local paths."""
     inside = "|".join(re.escape(path) for path in sorted(paths, key=len, reverse=True))
     return re.sub(rf"({inside})(?![\w.-])", lambda match: paths[match[0]], text)
 
 
 def _named(source: Json, data: Data) -> tuple[Json, dict[str, bytes]]:
-    """The ConfigMap or Secret that a volume or a variable names, and what is in it."""
+    """Return the ConfigMap or Secret reference in a volume or variable, and its data."""
     for field, wanted in source.items():
         for kind in ("ConfigMap", "Secret"):
             if field.lower().startswith(kind.lower()):

@@ -1,4 +1,4 @@
-"""containerLogs: what `kubectl logs` asks the API server for, and it a node.
+"""The kubelet's containerLogs endpoint, which the API server calls for `kubectl logs`.
 
 GET /containerLogs/<namespace>/<pod>/<container>?follow=true&tailLines=10&previous=true, as in
 k8s.io/kubernetes, pkg/kubelet/server/server.go.
@@ -19,7 +19,7 @@ from werkzeug.wrappers import Request, Response
 from rehearsal.kubelet import exec
 from rehearsal.kubelet.pod import Pod
 
-POLL: Final = 0.2  # seconds between two looks at a log that is followed
+POLL: Final = 0.2  # polling interval in seconds
 KNOWN: Final = {
     *("follow", "previous", "timestamps"),
     *("tailLines", "limitBytes", "sinceSeconds", "sinceTime"),
@@ -27,7 +27,7 @@ KNOWN: Final = {
 
 
 def serving(find: Callable[[str, str], Pod | None]) -> Any:
-    """The WSGI application. `find`: a pod by its namespace and name."""
+    """Return the WSGI application. `find` looks up a pod by namespace and name."""
 
     @Request.application
     def answer(request: Request) -> Response:
@@ -40,16 +40,16 @@ def serving(find: Callable[[str, str], Pod | None]) -> Any:
                     "input" in request.args,
                 )
                 exec.run(request.environ["werkzeug.socket"], words, asked.environment, stdin=stdin)
-                raise ConnectionAbortedError  # it was answered, in another protocol
+                raise ConnectionAbortedError  # The response was already sent over SPDY.
             case ["", "attach", namespace, name, _] if (asked := find(namespace, name)) and (
                 asked.console
             ):
                 exec.attach(request.environ["werkzeug.socket"], asked.console, request.args)
                 raise ConnectionAbortedError
             case _:
-                return Response("a pretended container has nothing but a log", 404)
+                return Response("simulated containers do not support this request", 404)
         if unknown := request.args.keys() - KNOWN:
-            return Response(f"a rehearsal does not know {', '.join(unknown)}", 400)
+            return Response(f"the rehearsal does not support {', '.join(unknown)}", 400)
         previous = request.args.get("previous") == "true"
         if pod is None or not pod.log(container, previous=previous)[0].is_file():
             return Response("there is no such log (yet)", 400)
@@ -76,14 +76,14 @@ def _chosen(lines: Iterable[bytes], options: Mapping[str, str]) -> Iterator[byte
 def _read(
     log: Callable[[], tuple[Path, bool]], tail: int | None, client: socket.socket | None
 ) -> Iterator[bytes]:
-    """`client`: who follows it, until the container or the client has gone."""
+    """Yield log lines. With `client`, follow until it disconnects or the container exits."""
     with log()[0].open("rb") as file:
         lines: Iterable[bytes] = file if tail is None else deque(file, tail)
-        yield b""  # who follows a silent container hears at once that there is a log
+        yield b""  # Send the headers immediately, even if the log is empty.
         while True:
-            _, grows = log()  # asked before reading: what it wrote last is read then
+            _, grows = log()  # Check before reading, so that the final lines are included.
             yield from lines
-            # The client says nothing more, so when there is something to read it has gone.
+            # The client sends no more data, so a readable socket means that it disconnected.
             if not (client and grows) or any(select.select([client], [], [], POLL)):
                 return
             lines = file

@@ -1,6 +1,6 @@
-"""A network of its own for one node's containers: Linux' network namespace.
+"""A Linux network namespace for one node's containers.
 
-Nothing of it is seen on this machine, so no address can be taken, and it goes with its last user.
+Its addresses cannot conflict with the host's, and the kernel removes it once it is unused.
 """
 
 import contextlib
@@ -24,7 +24,7 @@ _CLONE_NEWNET: Final = 0x40000000
 
 
 class NetworkNamespace:
-    """With nothing but its own loopback. Takes root."""
+    """A new network namespace with only a loopback interface. Requires root."""
 
     def __init__(self) -> None:
         def make() -> int:
@@ -36,11 +36,11 @@ class NetworkNamespace:
 
     @property
     def path(self) -> str:
-        """For `nsenter`."""
+        """The namespace's path, for `nsenter`."""
         return f"/proc/{os.getpid()}/fd/{self._file}"
 
     def inside(self, work: Callable[[], Result]) -> Result:
-        """What `work` returns; a socket that it makes stays in this network."""
+        """Call `work` in the namespace and return its result. New sockets stay there."""
 
         def go() -> Result:
             _check(_LIBC.setns(self._file, _CLONE_NEWNET))
@@ -61,7 +61,7 @@ class NetworkNamespace:
 
 
 def _apart(work: Callable[[], Result]) -> Result:
-    """In a thread that ends with it: which network it is in is each thread's own."""
+    """Call `work` in a temporary thread, because network namespaces are per thread."""
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(work).result()
 
@@ -96,7 +96,7 @@ def forwarding(
 
 
 def splice(first: socket.socket, other: socket.socket) -> None:
-    """Passes data both ways, until both have ended."""
+    """Copy data in both directions until both sockets reach EOF."""
     back = threading.Thread(target=_pass, args=(other, first), daemon=True)
     back.start()
     _pass(first, other)
@@ -104,7 +104,7 @@ def splice(first: socket.socket, other: socket.socket) -> None:
 
 
 def _pass(source: socket.socket, target: socket.socket) -> None:
-    """All that comes from `source`, and then its end."""
+    """Copy all data from `source` to `target`, then forward the EOF."""
     with contextlib.suppress(OSError):
         while data := source.recv(1 << 16):
             target.sendall(data)

@@ -1,7 +1,8 @@
-"""One pretended pod, in a thread of its own. Nothing runs, and it is Ready at once, unless its
-image has a failure (failures.py), or a program here (`Kubelets.programs`).
+"""Simulates one pod in its own thread.
 
-Its init containers run one after the other, and then its main one. Sidecars are only reported.
+The pod runs nothing and is Ready immediately, unless its image has a fault (failures.py) or a local
+substitute (`Kubelets.programs`). Init containers run in order, then the main container. Sidecars
+only appear in the status.
 """
 
 import base64
@@ -31,21 +32,21 @@ from rehearsal.tools.system import dying_with_parent
 
 Json = dict[str, Any]
 
-BACK_OFF: Final = (1, 10, 20, 40, 80, 160)  # seconds before each restart, as a kubelet's; then 300
-CRASH_SECONDS: Final = 0.5  # how long one lives that was told to crash
-LOOK: Final = 0.2  # seconds between two looks at a process
-RETRY: Final = 0.3  # seconds until an API server that did not answer is asked again
-GONE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)  # no such pod; another by its name
+BACK_OFF: Final = (1, 10, 20, 40, 80, 160)  # restart delays in seconds; 300 thereafter
+CRASH_SECONDS: Final = 0.5  # how long a crashing container runs
+LOOK: Final = 0.2  # polling interval in seconds
+RETRY: Final = 0.3  # seconds before retrying a failed API request
+GONE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)  # the pod was deleted or replaced
 _SAYS_503: Final = "probe failed: HTTP probe failed with statuscode: 503"
 
 
-class _Terminates(Exception):  # noqa: N818 - the way out of a pod's life, not an error
+class _Terminates(Exception):  # noqa: N818 - control flow, not an error
     pass
 
 
 @dataclass
 class NodeFacts:
-    """Where a pod is: its node, as far as pods know it. `api` changes when a manager is lost."""
+    """The node properties that pods need. `api` changes when a manager is lost."""
 
     name: str
     address: str  # on this machine
@@ -109,12 +110,12 @@ class Pod:
         self._process: subprocess.Popen[bytes] | None = None
         self.console: Console | None = None
         self.environment = {"PATH": os.environ.get("PATH", os.defpath)}
-        """Of the program in its place."""
+        """The environment of the container's local substitute."""
         self._paths: Mapping[str, str] = {}
         name = f"pod {about['name']}"
         self._thread = threading.Thread(target=self._live, name=name, daemon=True)
 
-    # --- from outside ---
+    # --- public interface ---
 
     def start(self) -> Self:
         self._thread.start()
@@ -125,7 +126,7 @@ class Pod:
         self._changed.set()
 
     def vanish(self) -> None:
-        """Nobody waits for it: it is not in the API any more, or its node has no power."""
+        """Stop without a grace period, because the pod object is gone or the node is off."""
         self._gone = True
         self._changed.set()
 
@@ -133,24 +134,24 @@ class Pod:
         self._thread.join()
 
     def command(self, words: list[str]) -> list[str]:
-        """A command of `kubectl exec`, with this machine's paths."""
-        if not self._paths:  # no program runs in its place
+        """Rewrite the paths in a `kubectl exec` command to local paths."""
+        if not self._paths:  # The container has no local substitute.
             self._paths = given(
                 self.pod, self._main.spec, self.address, self._data, self.folder
             ).paths
         return [localize(word, self._paths) for word in words]
 
     def log(self, name: str, *, previous: bool) -> tuple[Path, bool]:
-        """Of that container; and whether it grows."""
+        """Return the container's log file and whether it is still being written."""
         container = next(
             other for other in (*self._beside, *self._first) if other.spec["name"] == name
         )
-        # While it waits for its next start, "this" instance is the one that has ended.
+        # During a restart backoff, the current instance is the one that has exited.
         before = previous and "waiting" not in container.state
         runs = "running" in container.state and not self._gone
         return self._log(container, container.restarts - before), runs
 
-    # --- its life ---
+    # --- lifecycle ---
 
     def _live(self) -> None:
         with contextlib.suppress(_Terminates):
@@ -176,7 +177,7 @@ class Pod:
         self._wait()
 
     def _until_done(self, container: _Container, failure: ImageFault) -> int:
-        """Its exit code, when it is not to be started again."""
+        """Run the container according to its restart policy and return the final exit code."""
         again = self.pod["spec"].get("restartPolicy", "Always")
         for pause in chain(BACK_OFF, repeat(300)):
             began = now()
@@ -185,7 +186,7 @@ class Pod:
             ended |= {"startedAt": began, "finishedAt": now()}
             if (last_log_lines := self.folder / container.spec["name"]).is_file():
                 ended["message"] = last_log_lines.read_text()
-            # An init container that has done its work is called ready.
+            # Kubernetes reports a completed init container as ready.
             done = not code and container is not self._main
             container.becomes({"terminated": ended}, ready=done)
             if done or again == "Never" or (again == "OnFailure" and not code):
@@ -199,7 +200,7 @@ class Pod:
         return code
 
     def _run(self, container: _Container, failure: ImageFault) -> int:
-        """Until it ends; returns its exit code."""
+        """Run the container once and return its exit code."""
         programs = self._node.kubelets.programs
         by_name = programs.get(f"{self.pod['metadata']['namespace']}/{container.spec['name']}")
         start = by_name or programs.get(image_name(container.spec["image"]))
@@ -214,8 +215,8 @@ class Pod:
         container.becomes(runs)
         if not program:
             return self._pretend(container, failure, runs)
-        assert self._process  # of the program
-        # Ready from when its probe passes for the first time.
+        assert self._process
+        # The container stays ready once its probe has passed.
         probe = container.spec.get("readinessProbe") or {}
         if "httpGet" in probe:
             named = {
@@ -232,14 +233,14 @@ class Pod:
             container.becomes(runs, started=True, ready=ready)
             self._wait(LOOK)
         self._process = None
-        assert self.console  # of the program
+        assert self.console
         self.console.end()
         return code if code >= 0 else 128 - code
 
     def _pretend(self, container: _Container, failure: ImageFault, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
-        pretended = b"this container is pretended, so it writes no log and runs nothing"
-        log.write_bytes(stamped(pretended + b" (real ones: make rehearse IMAGES=1)\n"))
+        pretended = b"this container is simulated, so it writes no log and runs nothing"
+        log.write_bytes(stamped(pretended + b" (for real containers: make rehearse IMAGES=1)\n"))
         is_job = self.pod["spec"].get("restartPolicy", "Always") != "Always"
         match failure.kind:
             case "job-fails" if is_job:
@@ -277,14 +278,14 @@ class Pod:
         return 0
 
     def _started(self, container: _Container, start: Start) -> Program:
-        """The program in its place, which runs."""
+        """Start the container's local substitute, retrying until its configuration is available."""
         while True:
             try:
                 asked = given(self.pod, container.spec, self.address, self._data, self.folder)
                 program = start(asked, self._node.kubelets)
                 break
             except (LookupError, Unreachable, Refused) as error:
-                # The Node authorizer, too, hears of a pod a moment after us.
+                # The Node authorizer may also learn of the pod slightly later than the kubelet.
                 container.waits("CreateContainerConfigError", str(error))
                 self._wait(RETRY)
         kubelets = self._node.kubelets
@@ -303,14 +304,13 @@ class Pod:
         return program
 
     def _succeeds(self, action: Json, seconds: float) -> bool:
-        """Runs the command of a probe or of a hook."""
+        """Run a probe or hook command and return whether it succeeded."""
         command = ["timeout", "--signal=KILL", str(seconds), *self.command(action["command"])]
         done = subprocess.run(command, env=self.environment, capture_output=True, check=False)
         return done.returncode == 0
 
     def _end(self) -> None:
-        """Its preStop hook, SIGTERM, and SIGKILL after its grace period; at once when nobody waits
-        for it."""
+        """Terminate the pod: preStop hook, SIGTERM, then SIGKILL after any grace period."""
         grace = 0.0 if self._gone else float(self.pod["metadata"]["deletionGracePeriodSeconds"])
         if process := self._process:
             limit = time.monotonic() + grace
@@ -325,10 +325,10 @@ class Pod:
                 time.sleep(LOOK)
             _signal(process, signal.SIGKILL)
             process.wait()
-            assert self.console  # of the program
+            assert self.console
             self.console.end()
         if self._phase not in ("Succeeded", "Failed"):
-            self._phase = "Succeeded"  # its Job waits for a last word
+            self._phase = "Succeeded"  # The Job controller waits for a terminal phase.
         self._main.ready = False
         once = {"gracePeriodSeconds": 0, "preconditions": {"uid": self.pod["metadata"]["uid"]}}
         while not self._gone:
@@ -339,7 +339,7 @@ class Pod:
             self._changed.wait(RETRY)
 
     def _wait(self, seconds: float = math.inf) -> None:
-        """Tells the API how it is, and lets so much time pass. Raises _Ends when it is to go."""
+        """Report the status and sleep. Raises _Terminates when the pod must stop."""
         until = time.monotonic() + seconds
         while True:
             self._changed.clear()
@@ -351,16 +351,18 @@ class Pod:
                 return
             self._changed.wait(min(left, timeout))
 
-    # --- what is told of it ---
+    # --- status and events ---
 
     def _report(self) -> bool:
-        """Writes its PodStatus, unless the API has it so already; False when nobody answers.
-        Another may have written since: the node controller calls the pods of a silent node unready.
+        """Update the PodStatus if it differs. Return False if the request fails.
+
+        Also checks the live status, because the node controller marks pods on an unreachable node
+        as not ready.
         """
         ready = self._main.ready
         if self._since[0] != ready or not self._since[1]:
             self._since = ready, now()
-        # None where there is nothing to say: a patch would keep what was said before.
+        # Use None to clear a field. A patch that omits it would keep the old value.
         why = None if ready else f"containers with unready status: [{self._main.spec['name']}]"
         condition = {
             "type": "Ready", "status": str(ready), "lastTransitionTime": self._since[1],
@@ -391,7 +393,7 @@ class Pod:
         return True
 
     def _tell(self, kind: str, reason: str, message: str) -> None:
-        """An event."""
+        """Record a Kubernetes Event for the pod."""
         about, at = self.pod["metadata"], now()
         whose = {key: about[key] for key in ("name", "namespace", "uid")}
         event = {
@@ -410,7 +412,7 @@ class Pod:
         return self.folder / f"{container.spec['name']}.{attempt}.log"
 
     def _data(self, kind: str, name: str) -> dict[str, bytes]:
-        """Of a ConfigMap or Secret beside it. Raises LookupError."""
+        """Return the data of a ConfigMap or Secret in the pod's namespace. Raises LookupError."""
         namespace = self.pod["metadata"]["namespace"]
         source = self._node.api.get(f"/api/v1/namespaces/{namespace}/{kind.lower()}s/{name}")
         if source is None:
@@ -420,7 +422,7 @@ class Pod:
 
 
 def _image_id(image: str, home: Home) -> str:
-    """With the digest, which the made-up registry knows of a tag (rehearsal/images.py)."""
+    """Return the image reference with a digest, resolving tags in the fake registry."""
     name, _, tag = image.partition("@")[0].rpartition(":")
     known = home.clouds / "images" / image_name(image) / tag
     made_up = f"sha256:{hashlib.sha256(image.encode()).hexdigest()}"
@@ -432,6 +434,6 @@ def path_of(namespace: str, name: str) -> str:
 
 
 def _signal(process: subprocess.Popen[bytes], number: signal.Signals) -> None:
-    """To all that it has started, too."""
+    """Send a signal to the whole process group."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, number)

@@ -1,8 +1,8 @@
-"""With IMAGES=1: real containers on a node, by kubelet, containerd and runc.
+"""Runs real containers on a node with kubelet, containerd and runc (IMAGES=1).
 
-All of it is in namespaces of its own, so the kernel ends it with its first process: containers,
-mounts and interfaces. Relays lead out of its network: to the API server, to the registry, and
-in again for `kubectl logs` and `exec`.
+They run in separate Linux namespaces, so the kernel removes containers, mounts and interfaces when
+the first process exits. Relays connect out to the API server and the registry, and in for `kubectl
+logs` and `exec`.
 
 The real kubelet has the pods whose image is in the rehearsal's registry, has a local substitute
 (registry/base.py), or can be pulled without credentials. The simulated kubelet has the rest.
@@ -35,16 +35,16 @@ from rehearsal.registry.buildkit import APART, path
 from rehearsal.tools import binaries
 
 REAL: Final = "honeydue.test/real"
-"""The label of the pods that the real kubelet has."""
+"""The label of the pods that the real kubelet runs."""
 Admin = Callable[[], Api | None]
 Others = Callable[[str, str], int]
-"""Namespace and name of a pretended pod → the port where its log is; 0: it is not pretended."""
+"""Returns the log server's port for a pod's namespace and name, or 0 if the pod is real."""
 API_PORT: Final = 6443
 KUBELET_PORT: Final = 10250
 _APPLICATION: Final = "honeydue"  # its namespace
 _HERE: Final = "127.0.0.1"
 
-# What kubelet would change on the whole machine, it finds changed.
+# Bind-mount the expected sysctl values, so that the kubelet need not change them on the host.
 START: Final = """\
 mount -t tmpfs none /run && mount -t tmpfs none /var/log && mkdir /run/kernel || exit
 # The path of a socket is limited to 107 bytes, and the home's may be long.
@@ -77,7 +77,7 @@ root = {root}
 KUBELET: Final = {
     "apiVersion": "kubelet.config.k8s.io/v1beta1",
     "kind": "KubeletConfiguration",
-    # Nobody reaches it but our relay, which asks for the certificate.
+    # Only our relay can reach the kubelet, and the relay verifies client certificates.
     "authentication": {"anonymous": {"enabled": True}, "webhook": {"enabled": False}},
     "authorization": {"mode": "AlwaysAllow"},
     "registerNode": False,
@@ -85,7 +85,7 @@ KUBELET: Final = {
     "protectKernelDefaults": True,
     "failSwapOn": False,
     "failCgroupV1": False,
-    "evictionHard": {},  # this machine's disk may be as full as it is
+    "evictionHard": {},  # Never evict pods because the host's disk is full.
     "clusterDNS": [router.DNS],
     "clusterDomain": "cluster.local",
     "imageGCHighThresholdPercent": 100,  # An imported image cannot be pulled again.
@@ -105,15 +105,18 @@ KUBECONFIG: Final = {
 
 
 def _full_name(image: str) -> str:
-    """Return containerd's name for it: with the registry, and with a digest instead of a tag."""
+    """Return containerd's name for an image: add the registry, and drop a tag before a digest."""
     name = re.sub(r":[^:/]+@", "@", image)
     name = name if re.match(r"[^/]+[.:][^/]+/", name) else f"docker.io/{name}"
     return re.sub(r"^docker\.io/(?=[^/]+$)", "docker.io/library/", name)
 
 
 class RealKubelet:
-    """`registry`: where it listens; `tls`: how the API server asks for logs; `admin`: the
-    client whose rights kube-proxy, the policy controller and CoreDNS get."""
+    """Runs a real kubelet that pulls from the address `registry`.
+
+    `tls` secures log requests from the API server. kube-proxy, the policy controller and CoreDNS
+    use the credentials of `admin`.
+    """
 
     def __init__(
         self, node: NodeFacts, registry: str, tls: ssl.SSLContext, others: Others, admin: Admin
@@ -148,8 +151,8 @@ class RealKubelet:
         )
 
     def start(self, cidr: str, last: str) -> None:
-        """`cidr`: the node's pods'; `last`: the last address that it gives to containers."""
-        self._clear()  # a lost node leaves them
+        """Start the kubelet, assigning pod IPs from `cidr` up to the address `last`."""
+        self._clear()  # Remove cgroups left by a lost node.
         for group in self._groups():
             group.mkdir(exist_ok=True)
         root, name = self._folder / "containerd", self._node.name
@@ -208,7 +211,7 @@ class RealKubelet:
         return True
 
     def _pull(self, image: str) -> bool:
-        """The node has no internet access, but `ctr` downloads from this machine's network."""
+        """Try to pull the image. `ctr` uses the host network, as nodes have no internet access."""
         if image in self._unavailable or image_name(image) in self._node.kubelets.programs:
             return False
         if not self._ctr("images", "pull", _full_name(image)):
@@ -216,7 +219,7 @@ class RealKubelet:
         return image not in self._unavailable
 
     def _ctr(self, *words: str) -> bool:
-        assert self._process  # It was started.
+        assert self._process
         address = f"--address=/proc/{self._process.pid}/root/run/containerd/containerd.sock"
         command = ["ctr", address, "--namespace=k8s.io", "--timeout=10m", *words]
         return not subprocess.run(command, capture_output=True, check=False).returncode
@@ -235,7 +238,7 @@ class RealKubelet:
         return f"honeydue-{hashlib.sha256(str(self._folder).encode()).hexdigest()[:12]}"
 
     def _groups(self) -> list[Path]:
-        """It, in each of the kernel's hierarchies: one, or with cgroup v1 a dozen."""
+        """Return the node's cgroup path in each hierarchy (several with cgroup v1)."""
         top = Path("/sys/fs/cgroup")
         tops = [top] if (top / "cgroup.procs").exists() else list(top.iterdir())
         return [top / self._group for top in tops if not top.is_symlink()]
@@ -246,10 +249,13 @@ class RealKubelet:
                 with contextlib.suppress(OSError):
                     os.rmdir(folder)
 
-    # --- the ways out and in ---
+    # --- relay routes ---
 
     def _to_api(self, line: str) -> tuple[str, socket.socket, ssl.SSLContext]:
-        """The Node's status stays ours: it tells of K3s, and of a server at Hetzner."""
+        """Route a kubelet request to the API server, limiting pod lists to real pods.
+
+        Node status updates become dry runs, so the Node keeps describing K3s on a Hetzner server.
+        """
         status = f" /api/v1/nodes/{self._node.name}/status"
         if line.startswith("PATCH"):
             line = re.sub(rf"{status}\??", f"{status}?dryRun=All&", line)
@@ -267,6 +273,6 @@ class RealKubelet:
         asked = re.match(r"\w+ /\w+/([^/]+)/([^/]+)/", line)
         if asked and (port := self._others(asked[1], asked[2])):
             return line, socket.create_connection((_HERE, port)), None
-        tls = ssl.create_default_context()  # it makes a certificate for itself
+        tls = ssl.create_default_context()  # The kubelet's certificate is self-signed.
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         return line, self._network.connect(_HERE, KUBELET_PORT), tls

@@ -1,4 +1,4 @@
-"""HTTP requests led on to where they can be answered, one a connection."""
+"""An HTTP relay that forwards one request per connection."""
 
 import asyncio
 import contextlib
@@ -9,15 +9,15 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Final
 
 Route = Callable[[str], tuple[str, socket.socket, ssl.SSLContext | None]]
-"""The request's first line → what it is to be, and an open connection to who answers it."""
+"""Maps a request line to the rewritten line, an upstream connection and its TLS context."""
 Entrance = tuple[socket.socket, Route, ssl.SSLContext | None]
-"""A socket that listens, where it leads, and how it is asked if not in the clear."""
+"""A listening socket, its route, and its TLS context (None for plaintext)."""
 Lead = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 PIECE: Final = 1 << 16
 
 
 class Relay:
-    """Begins at once."""
+    """Relays requests in a background thread, which starts on construction."""
 
     def __init__(self, entrances: Sequence[Entrance]) -> None:
         self._runner = asyncio.Runner()
@@ -44,13 +44,13 @@ class Relay:
 
 def _leading(route: Route) -> Lead:
     async def lead(asked: asyncio.StreamReader, answer: asyncio.StreamWriter) -> None:
-        # Who asked is told of a failure by the end of the connection.
+        # The client sees a failure as a closed connection.
         with contextlib.suppress(OSError, EOFError), contextlib.closing(answer):
             head = (await asked.readuntil(b"\r\n\r\n")).decode("latin-1")
             first, _, rest = head.partition("\r\n")
             first, to, tls = await asyncio.to_thread(route, first)
             if "\r\nupgrade:" not in rest.lower():
-                rest = f"Connection: close\r\n{rest}"  # the next one may lead elsewhere
+                rest = f"Connection: close\r\n{rest}"  # The next request may have another route.
             name = to.getpeername()[0] if tls else None
             reader, ask = await asyncio.open_connection(sock=to, ssl=tls, server_hostname=name)
             with contextlib.closing(ask):

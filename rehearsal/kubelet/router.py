@@ -25,7 +25,7 @@ DNS: Final = "10.43.0.10"
 INTERNET: Final = "192.0.2.10"
 """Every host name outside the cluster resolves to this address."""
 API_SERVER: Final = "10.10.1.1"
-"""The endpoint of the Service `kubernetes`. It is no pod's own node, so policies apply."""
+"""The endpoint of the Service `kubernetes`. It is not a node's address, so policies apply."""
 DATABASE_PORTS: Final = (5432, 6432)
 NODE_LOCAL: Final = "169.254.0.1"
 """Each node has this address, at which kube-proxy and CoreDNS find the API server."""
@@ -59,7 +59,7 @@ _NEEDED_BY_POLICIES: Final = {
 
 @cache
 def missing_for_policies() -> str:
-    """Return the first kernel module that kube-router would lack, or ""."""
+    """Return the first kernel module that kube-router needs but is missing, or ""."""
     with contextlib.closing(NetworkNamespace()) as network:
         for module, trial in _NEEDED_BY_POLICIES.items():
             try:
@@ -70,20 +70,20 @@ def missing_for_policies() -> str:
 
 
 class Router:
-    """It exists from the first node that is attached until the last one is detached."""
+    """Routes between nodes. Its namespace exists while at least one node is attached."""
 
     _network: NetworkNamespace
 
     def __init__(self) -> None:
         self.nodes: dict[str, NetworkNamespace] = {}
-        """By their private addresses."""
+        """The nodes' namespaces, by private IP address."""
         self.apis: dict[str, Api] = {}
         """The API server that each node uses."""
         self._lock = threading.Lock()
         self._running = contextlib.ExitStack()
 
     def attach(self, home: Home, node: NetworkNamespace, address: str, cidr: str) -> None:
-        """`address`: the node's private one. `cidr`: its share of the pods' addresses."""
+        """Connect a node with the private IP `address` and the pod range `cidr`."""
         with self._lock:
             if not self.nodes:
                 self._start(home)
@@ -113,7 +113,7 @@ class Router:
         targets |= {(INTERNET, 443): edge, (API_SERVER, 6443): api_server}
         self._network = self._running.enter_context(contextlib.closing(NetworkNamespace()))
         self._network.run("echo 1 > /proc/sys/net/ipv4/ip_forward")
-        self._network.run(f"ip route add blackhole {PODS}")  # A lost node is silent.
+        self._network.run(f"ip route add blackhole {PODS}")  # Drop packets for lost nodes.
         for address in (_GATEWAY, INTERNET, API_SERVER):
             self._network.run(f"ip address add {address} dev lo")
         for listener, connect in targets.items():

@@ -1,7 +1,7 @@
-"""A production that was set up by hand, to be moved as docs/moving-in.md says.
+"""Simulates a manually installed cluster, for practising the move in docs/moving-in.md.
 
-Its K3s is one server with a real API server and a real Traefik, which answers by http only. From
-now on the sample application really runs, in both clusters (processes.py).
+It has one node with a real API server and a real Traefik that serves only HTTP. Once it exists, the
+sample application runs as real processes in both clusters (processes.py).
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 OBJECTS: Final = [Path(__file__).with_name(name) for name in ("system.yaml", "production.yaml")]
 ZONE: Final = "honeydue.test"
 OLD_DATABASE: Final = "honeydue_prod"  # as in production.yaml
-NETWORK: Final = 2**31 - 1  # and number of its server: Hetzner's stand-in counts from 1
+NETWORK: Final = 2**31 - 1  # Also the server's ID. It is far above the fake Hetzner's IDs.
 AUTHORITIES: Final = (
     *("server-ca", "client-ca", "request-header-ca", "etcd/peer-ca", "etcd/server-ca"),
 )
@@ -66,7 +66,7 @@ class OldProduction:
             self.start()
 
     def run_the_application(self) -> None:
-        """In every pod that starts from now on, of whichever cluster."""
+        """Run the sample application in all pods that start from now on, in either cluster."""
         self.folder.mkdir(parents=True, exist_ok=True)
         self._programs = self._programs or Programs(self.folder, self._cluster, self._redis)
 
@@ -94,7 +94,7 @@ class OldProduction:
             self._programs.stop()
 
     def wait(self) -> None:
-        """Until it answers users, and has a reminder for tomorrow."""
+        """Wait until the old cluster serves requests, and schedule a reminder for tomorrow."""
         while not self._has_all_objects():
             time.sleep(1)
         for method, host, path in (("GET", "admin", "/"), ("POST", "app", "/api/reminders?in=24h")):
@@ -111,7 +111,7 @@ class OldProduction:
             return 0
 
     def _has_all_objects(self) -> bool:
-        """Makes them, once its API server answers."""
+        """Apply the manifests if the API server is ready, and return whether that succeeded."""
         node = next((n for n in self._cluster.nodes() if n.machine.id == NETWORK), None)
         if not node or not node.runs() or not node.layout:
             return False
@@ -143,7 +143,7 @@ class OldProduction:
                 state["records"][id_] = normalise(given, ZONE) | about
 
     def _machine(self) -> Machine:
-        """With user_data that is K3s's own files, as somebody would write them there by hand."""
+        """Return the old server, whose user_data holds the files of a manual K3s installation."""
         saved = self.folder / "user-data"
         address, private = self._address, "10.0.0.2"
         if not saved.exists():
@@ -172,11 +172,11 @@ class OldProduction:
 
 def next_steps(kubeconfig: str) -> str:
     return f"""
-The old production runs. Now move it, as docs/moving-in.md says:
+The old production is running. Move it as described in docs/moving-in.md:
 
   eval "$(.venv/bin/python -m rehearsal env)"
   ops init --from {kubeconfig}
-      It asks for the checkout of web: {Path(kubeconfig).with_name("web")}
+      When prompted for the checkout of web, enter: {Path(kubeconfig).with_name("web")}
   pulumi up
   ops move
   python -m rehearsal lose old

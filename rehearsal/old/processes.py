@@ -1,4 +1,4 @@
-"""What runs in place of the application's images, in the old cluster and in the new one."""
+"""Local substitutes for the application's images, in both the old and the new cluster."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ BINARIES: Final = {
 
 
 class Programs:
-    """Begins at once. Workers and jobs write their logs to `sent` in the folder."""
+    """Registers the application's processes. Workers and jobs log to `sent` in the folder."""
 
     def __init__(self, folder: Path, datacenter: LocalDatacenter, redis: RedisPods) -> None:
         self._folder, self._datacenter, self._redis = folder, datacenter, redis
@@ -43,7 +43,7 @@ class Programs:
             listener.stop()
 
     def _service(self, name: str, container: Container, kubelets: Kubelets) -> Program:
-        """As honeyDue's images do, it takes the files in SECRETS_DIR for variables."""
+        """Return a service's process. Files in SECRETS_DIR become variables, as in honeyDue."""
         port, sent = _free_port(), str(self._folder / "sent")
         folder = container.environment.get("SECRETS_DIR")
         files = {file.name: file.read_text() for file in Path(folder).glob("*")} if folder else {}
@@ -71,7 +71,7 @@ class Programs:
         return self._redis.way(kubelets, f"{address[1]}.{own}")
 
     def _new_proxy(self, kubelets: Kubelets, own: str) -> str:
-        """Passes a request for a Service to one of its pods. Returns its URL."""
+        """Start a proxy that forwards Service requests to a pod, and return its URL."""
 
         @Request.application
         def forward(request: Request) -> Response:

@@ -1,10 +1,10 @@
-"""Pulumi's plugins for the rehearsal, where the official ones cannot be had.
+"""Fake Pulumi providers, used when the official ones are unavailable.
 
-server.py      the protocol, the same for all of them
-provider.py    what it asks a plugin, which is a table of resource types; says how to add one
+server.py implements the plugin protocol. provider.py defines the base classes and explains how to
+add a resource type.
 """
 
 from typing import Final
 
 PACKAGES: Final = ("hcloud", "cloudflare", "docker", "kubernetes", "tls", "random", "command")
-"""Each is a module here, with a class like HcloudProvider."""
+"""The faked packages. Each has a module here with a class such as HcloudProvider."""

@@ -1,8 +1,8 @@
-"""The `cloudflare` plugin: what production has at Cloudflare, through its official client.
+"""The fake `cloudflare` provider, built on the official API client.
 
-What replaces follows terraform-provider-cloudflare, which the official plugin wraps. As with that
-one, deleting a setting changes nothing in the zone, and what was deleted elsewhere cannot be
-deleted until `pulumi refresh`.
+Replacement rules follow terraform-provider-cloudflare, which the official provider wraps. As there,
+deleting a setting leaves the zone unchanged, and deleting an externally removed resource fails
+until `pulumi refresh`.
 """
 
 from collections.abc import Mapping
@@ -25,13 +25,13 @@ from rehearsal.plugins.rest import camel, endpoint, snake
 class CloudflareApi:
     def __init__(self, token: str) -> None:
         url = endpoint("CLOUDFLARE_BASE_URL")
-        # A create whose answer is lost would be asked for again, also after Pulumi was killed.
+        # Retries would repeat a create whose response was lost, even after Pulumi was killed.
         self._client = cloudflare.Cloudflare(api_token=token, base_url=url, max_retries=0)
         # This process has the environment of the shell that started the rehearsal, not Pulumi's.
         self._client.api_email = self._client.api_key = None
 
     def ask(self, method: str, path: str, body: Properties | None = None) -> Any:
-        """The result of one request, in Pulumi's names."""
+        """Send a request and return its result with Pulumi's property names."""
         given = {} if body is None else {"body": snake(body)}
         try:
             answer = getattr(self._client, method)(path, cast_to=httpx.Response, **given)
@@ -42,8 +42,7 @@ class CloudflareApi:
 
 @dataclass(frozen=True)
 class CloudflareObject(Resource):
-    """What is made, changed and deleted. `path` is its collection in the API; the inputs that it
-    names are no fields of the requests."""
+    """A resource in the API collection `path`. Inputs used in the path are omitted from bodies."""
 
     path: str
 
@@ -59,7 +58,7 @@ class CloudflareObject(Resource):
 
     def read(self, api: CloudflareApi, step: Step) -> Properties:
         record = dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))
-        for rule in record.get("rules", ()):  # Cloudflare's own additions are no change
+        for rule in record.get("rules", ()):  # Server-generated fields are not drift.
             del rule["version"], rule["lastUpdated"]
         return record
 
@@ -73,7 +72,7 @@ class CloudflareObject(Resource):
 
 
 class Setting(CloudflareObject):
-    """What every zone has: it is changed, and never made or deleted."""
+    """A zone setting, which can be updated but never created or deleted."""
 
     def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
         record = api.ask("patch", self.at(step.new), self.body(step.new))
@@ -121,7 +120,7 @@ class CloudflareProvider(Provider):
         self.api = CloudflareApi(inputs["apiToken"])
 
     def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
-        """Only earlier versions of the program ask this, in the test of an upgrade."""
+        """Handle getIpRanges, which only older versions of the program call in upgrade tests."""
         if token != "cloudflare:index/getIpRanges:getIpRanges":
             return super().invoke(token, args)
         return dict(self.api.ask("get", "/ips"))

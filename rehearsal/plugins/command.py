@@ -1,10 +1,10 @@
-"""The `command` plugin: programs that run on this machine while production is made.
+"""The fake `command` provider, which runs local commands during a deployment.
 
-A changed trigger makes a new command, any other change runs `create` again in place. An error shows
-the last lines of stderr, never the command, which may hold a secret.
+A changed trigger replaces the resource, and any other change reruns `create` in place. Errors show
+the end of stderr but never the command, which may contain a secret.
 """
 
-# ruff: noqa: ARG002 - every resource is asked the same, and few need it all
+# ruff: noqa: ARG002 - all resources share the same method signatures
 
 import os
 import re
@@ -17,8 +17,11 @@ from rehearsal.plugins.provider import Properties, Provider, ProviderError, Reso
 
 LAST_LINES: Final = 10
 LONGEST_SLEEP: Final = 3
-"""Seconds. The program sleeps for half a minute until all of Cloudflare's machines know a change.
-Here there is one, which looks every 0.3 s, and a Traefik that looks every two."""
+"""The limit for `sleep` commands, in seconds.
+
+The program waits 30 s for changes to propagate through Cloudflare. Here the proxy sees them within
+0.3 s, and Traefik within 2 s.
+"""
 
 
 class Command(Resource):
@@ -44,7 +47,7 @@ def _run(command: str, inputs: Properties, step: Step) -> Properties:
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        start_new_session=True,  # so that everything it started can be ended with it
+        start_new_session=True,  # so that its children can be stopped with it
     )
     output = None
     while output is None:

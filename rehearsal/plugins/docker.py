@@ -1,6 +1,6 @@
-"""The `docker` plugin: the digest of an image, all that production asks for.
+"""The fake `docker` provider, which only looks up image digests.
 
-As the official one, it does nothing without a Docker daemon that answers.
+Like the official provider, it requires a reachable Docker daemon.
 """
 
 import json
@@ -26,13 +26,13 @@ class DockerProvider(Provider):
         theirs = environment()
         if not _answers(self._host or theirs.get("DOCKER_HOST", SOCKET)):
             raise ProviderError("failed to connect to any docker daemon")
-        # Not of this process, which runs since before `make rehearse IMAGES=1` began a registry.
+        # Use Pulumi's environment, since this process may predate the real registry (IMAGES=1).
         self._registry = theirs["HONEYDUE_REGISTRY"]
 
     def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
         if token != "docker:index/getRegistryImage:getRegistryImage":
             return super().invoke(token, args)
-        # Of NAME@sha256:… the official plugin makes a wrong address, too.
+        # The official provider also builds an invalid URL from NAME@sha256:….
         server, _, rest = args["name"].partition("/")
         repository, _, tag = rest.partition(":")
         reference = tag.rpartition("@")[2] or "latest"
@@ -52,7 +52,7 @@ class DockerProvider(Provider):
 
 
 def _answers(host: str) -> bool:
-    """`host`: tcp://127.0.0.1:2375, or unix:///var/run/docker.sock."""
+    """Return whether the Docker daemon at a tcp:// or unix:// address is reachable."""
     kind, _, place = host.partition("://")
     try:
         if kind == "tcp":

@@ -1,9 +1,9 @@
-"""The `hcloud` plugin: what production has at Hetzner, through Hetzner's official client.
+"""The fake `hcloud` provider, built on Hetzner's official API client.
 
-Requests, their order and what replaces follow terraform-provider-hcloud, which the official plugin
-wraps. As with that one, a create whose answer is lost leaves nothing in the state, a server that
-was deleted elsewhere cannot be deleted until `pulumi refresh`, and delete protection is not lifted
-for a deletion.
+Requests, their order and replacement rules follow terraform-provider-hcloud, which the official
+provider wraps. As there, a create whose response is lost leaves nothing in the state, deleting an
+externally removed server fails until `pulumi refresh`, and delete protection is never lifted
+automatically.
 """
 
 from dataclasses import dataclass
@@ -44,7 +44,7 @@ class HetznerApi:
         self.wait(self.ask("POST", f"{path}/actions/{action}", body))
 
     def wait(self, answer: Record) -> None:
-        """Until every action in the answer is done."""
+        """Wait until every action in the response has finished."""
         started = answer.get("action"), *answer.get("actions", ()), *answer.get("next_actions", ())
         for action in filter(None, started):
             BoundAction(self._client.actions, action).wait_until_finished()
@@ -52,24 +52,24 @@ class HetznerApi:
 
 @dataclass(frozen=True)
 class HetznerObject(Resource):
-    """What has an id, a name and labels. `path` is its collection in the API."""
+    """A resource with an ID, a name and labels, in the API collection `path`."""
 
     path: str
 
     def body(self, inputs: Properties) -> Record:
-        """The request that makes it."""
+        """Return the body of the create request."""
         fields = {name: inputs[name] for name in inputs if not name.endswith("Protection")}
         return dict(snake(fields))
 
     def finish(self, api: HetznerApi, at: str, old: Properties, new: Properties) -> None:
-        """What the API has actions for. `old` is empty when it was just made."""
+        """Apply the changes that require API actions. `old` is empty for a new resource."""
         guards = [name for name in self.changes if name.endswith("Protection")]
         if any(bool(old.get(name)) != bool(new.get(name)) for name in guards):
             body = {name.removesuffix("Protection"): bool(new.get(name)) for name in guards}
             api.act(at, "change_protection", body)
 
     def properties(self, record: Record) -> Properties:
-        """The API's record in Pulumi's names."""
+        """Convert an API object to Pulumi properties."""
         named = {"location", "server_type", "image"} & record.keys()
         names = {name: record[name]["name"] for name in named}
         guards = {f"{what}_protection": on for what, on in record.get("protection", {}).items()}
@@ -142,8 +142,10 @@ class Server(HetznerObject):
     def finish(self, api: HetznerApi, at: str, old: Properties, new: Properties) -> None:
         for name in ("serverType", "firewallIds", "publicNets", "placementGroupId"):
             if old and old[name] != new[name]:
-                raise ProviderError(f"the rehearsal's plugin does not change a server's {name}")
-        # It has booted by now: a server's private network comes after its public addresses.
+                raise ProviderError(
+                    f"the rehearsal's fake provider cannot change a server's {name}"
+                )
+        # The private network is attached after the server has booted with its public addresses.
         for network in new["networks"]:
             if network not in old.get("networks", []):
                 place = {"ip": network["ip"], "alias_ips": network["aliasIps"]}
@@ -167,7 +169,7 @@ class Server(HetznerObject):
 
 
 class Subnet(Resource):
-    """A part of its network; its id is `<network id>-<ip range>`."""
+    """A network's subnet; its id is `<network id>-<ip range>`."""
 
     def create(self, api: HetznerApi, step: Step) -> tuple[str, Properties]:
         network, fields = step.new["networkId"], ("type", "ipRange", "networkZone")

@@ -1,8 +1,8 @@
-"""The kubernetes plugin: server-side apply on the real API server, as the official plugin does it.
+"""The fake `kubernetes` provider. Like the official one, it uses server-side apply.
 
-It plays the kinds and the settings that the program uses: an object that exists already is taken
-over, and a Secret that is not immutable is changed in place. It waits only for Deployments, and
-leaves fields alone that kubectl has added. tests/kubernetes/test_plugins.py runs both plugins.
+It supports the kinds and options that the program uses: existing objects are adopted, and mutable
+Secrets are updated in place. It waits only for Deployments and preserves fields added by kubectl.
+tests/kubernetes/test_plugins.py tests both providers.
 """
 
 import json
@@ -25,8 +25,8 @@ from rehearsal.plugins.provider import (
     secret,
 )
 
-# Kind → what cannot be changed in place (pulumi-kubernetes, provider/pkg/provider/diff.go). That
-# ConfigMaps and Secrets are replaced is the official plugin's own choice: their readers restart.
+# Fields that force a replacement, by kind (pulumi-kubernetes, provider/pkg/provider/diff.go). The
+# official provider replaces ConfigMaps and Secrets so that their consumers restart.
 REPLACES: Final[Mapping[str, tuple[str, ...]]] = {
     "ConfigMap": ("data", "binaryData"),
     "Deployment": ("spec.selector",),
@@ -34,15 +34,17 @@ REPLACES: Final[Mapping[str, tuple[str, ...]]] = {
     "Secret": ("type", "data", "stringData"),
     "Service": ("spec.clusterIP",),
 }
-WAIT_SECONDS: Final = 600.0  # to be ready, or deleted, unless the program says otherwise
+WAIT_SECONDS: Final = 600.0  # default timeout for readiness and deletion
 LOOK_SECONDS: Final = 0.2
 REVISION: Final = "deployment.kubernetes.io/revision"
 CONTROLLER: Final = "its controller"
 
 
 class KubernetesProvider(Provider):
-    """Whether the cluster answers is found out once, here, as the official plugin does it. So the
-    program's provider must wait until the cluster is ready."""
+    """Checks connectivity only once, when configured, as the official provider does.
+
+    The program must therefore create its provider after the cluster is ready.
+    """
 
     replaced_with = frozenset({"clusterIdentifier"})
 
@@ -61,7 +63,7 @@ class KubernetesProvider(Provider):
         return {}
 
     def replaces(self, step: Step) -> tuple[list[str], bool]:
-        """By the inputs alone: `read` puts into them what was changed in the cluster."""
+        """Decide on replacement from the inputs alone, into which `read` merges any drift."""
         kind = step.type.rpartition(":")[2]
         fields = REPLACES.get(kind, ())
         if kind == "Secret" and not step.new.get("immutable"):
@@ -84,7 +86,7 @@ class KubernetesProvider(Provider):
             raise NotFoundError(f"{step.id} is not in the cluster")
         try:
             meant = self._apply(path, step.old, is_preview=True)
-        except Refused:  # what is there cannot become ours any more: show all that differs
+        except Refused:  # The inputs can no longer be applied, so report every difference.
             meant = step.old
         inputs = as_live(step.old, meant, live)
         return inputs, _with_inputs(live, inputs)
@@ -101,7 +103,8 @@ class KubernetesProvider(Provider):
     def delete(self, step: Step) -> None:
         path = path_of(step.type, step.id)
         live = self._reach().get(path)
-        if live is None or step.type.endswith("Patch"):  # a patch leaves what it has set
+        # Deleting a patch does not revert its fields.
+        if live is None or step.type.endswith("Patch"):
             return
         self._reach().call("DELETE", path, {"propagationPolicy": "Foreground"})
         until = time.monotonic() + (step.timeout or WAIT_SECONDS)
@@ -121,7 +124,7 @@ class KubernetesProvider(Provider):
         return self._api
 
     def _apply(self, path: str, inputs: Properties, *, is_preview: bool = False) -> Properties:
-        """Where somebody else owns a field that differs, the API server refuses, unless forced."""
+        """Apply server-side. Field ownership conflicts fail unless patchForce is set."""
         query = {
             "fieldManager": _mark(inputs, "patchFieldManager") or "pulumi-kubernetes",
             "force": _mark(inputs, "patchForce") or "false",
@@ -130,30 +133,30 @@ class KubernetesProvider(Provider):
         return dict(self._reach().call("PATCH", f"{path}?{urlencode(query)}", inputs, APPLY))
 
     def _try(self, step: Step) -> None:
-        """In a preview the API server checks what `up` would send, if all of it is known."""
+        """Validate the object with a server-side dry run, if all its inputs are known."""
         if self._api is None or UNKNOWN in json.dumps(step.new):
             return
         try:
             self._apply(path_of(step.type, id_of(step.new)), step.new, is_preview=True)
         except Refused as refusal:
-            # What is there now may be deleted first, and what is missing be made by then.
+            # During `up`, a conflicting object may be deleted or a missing one created first.
             later = refusal.status in {404, 409} or "field is immutable" in str(refusal)
             if step.id or not later:
                 raise
 
     def _put(self, step: Step) -> Properties:
-        """Applies it, and waits until it is ready."""
+        """Apply the object and wait until it is ready."""
         path, live, began = path_of(step.type, id_of(step.new)), None, time.monotonic()
         while live is None:
             try:
                 live = self._apply(path, step.new)
-            except Refused as refusal:  # 404 also while the definition of its kind is just made
+            except Refused as refusal:  # A newly created CRD briefly returns 404.
                 if refusal.status != 404 or time.monotonic() > began + 30:
                     raise
                 time.sleep(LOOK_SECONDS)
         until = time.monotonic() + (step.timeout or WAIT_SECONDS)
         while (waits_for := _waits_for(live)) and not (step.id and self._is_overlooked(live)):
-            if step.cancelled() and step.id:  # The official plugin records nothing of it.
+            if step.cancelled() and step.id:  # The official provider records no state here.
                 raise ProviderError("Resource operation was cancelled")
             if time.monotonic() > until or step.cancelled():
                 reason = f"it is not ready: it waits for {waits_for}"
@@ -164,8 +167,11 @@ class KubernetesProvider(Provider):
         return live
 
     def _is_overlooked(self, deployment: Properties) -> bool:
-        """The official plugin takes a ReplicaSet without replicas for ready. So it mostly does not
-        wait for a `Recreate`, nor for a ReplicaSet that comes back."""
+        """Return whether the official provider would skip waiting for this rollout.
+
+        It treats a ReplicaSet without replicas as ready, so it usually does not wait for a
+        `Recreate` rollout or a reused ReplicaSet.
+        """
         if deployment["spec"]["strategy"]["type"] == "Recreate":
             return True
         metadata = deployment["metadata"]
@@ -180,12 +186,12 @@ class KubernetesProvider(Provider):
 
 
 def _with_inputs(live: Properties, inputs: Properties) -> Properties:
-    """The official plugin keeps the inputs among the outputs. We do not know which are secret."""
+    """Add the inputs to the outputs, as the official provider does. Any of them may be secret."""
     return {**live, "__inputs": secret(inputs)}
 
 
 def _waits_for(live: Properties) -> str:
-    """Says why a Deployment is not rolled out."""
+    """Return what a Deployment's rollout is waiting for, or "" if it is complete."""
     if live["kind"] != "Deployment" or _mark(live, "skipAwait") == "true":
         return ""
     status, wanted = live.get("status") or {}, live["spec"]["replicas"]
@@ -199,13 +205,13 @@ def _waits_for(live: Properties) -> str:
 
 
 def id_of(inputs: Properties) -> str:
-    """`<namespace>/<name>`, or `<name>` of what is in no namespace."""
+    """Return `<namespace>/<name>`, or `<name>` for a cluster-scoped object."""
     metadata = inputs["metadata"]
     return "/".join(str(metadata[key]) for key in ("namespace", "name") if metadata.get(key))
 
 
 def path_of(type_: str, id_: str) -> str:
-    """The object's address in the API."""
+    """Return the object's API path."""
     version, _, kind = type_.removeprefix("kubernetes:").removeprefix("core/").rpartition(":")
     plural = re.sub("y$", "ie", re.sub("s$", "se", kind.removesuffix("Patch").lower())) + "s"
     namespace, _, name = id_.rpartition("/")
@@ -221,14 +227,15 @@ def _at(inputs: Properties, path: str) -> Any:
 
 
 def _mark(item: Properties, name: str) -> str | None:
-    """What an annotation of Pulumi's says."""
+    """Return the value of the annotation `pulumi.com/<name>`."""
     return (item["metadata"].get("annotations") or {}).get(f"pulumi.com/{name}")
 
 
 def as_live(inputs: Any, meant: Any, live: Any) -> Any:
-    """The inputs, with what the cluster has where that differs from them.
+    """Return the inputs, with drifted values replaced by their live values.
 
-    `meant`: what the API server makes of the inputs. So "1000m" is "1", and no default a change.
+    `meant` is the inputs as normalised by the API server, so that defaults and equivalent values
+    ("1000m" and "1") do not count as drift.
     """
     if meant == live:
         return inputs

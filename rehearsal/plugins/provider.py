@@ -1,4 +1,4 @@
-"""A plugin is a table of resource types; kubernetes, which knows any type, is the exception.
+"""Base classes for fake providers. All except kubernetes list their resource types.
 
 To add a type, add a line to `resources` at the end of its package's module:
 
@@ -6,14 +6,14 @@ To add a type, add a line to `resources` at the end of its package's module:
         "/zones/{zoneId}/argo/tiered_caching", changes={"value"}, replaces={"zoneId"}
     ),
 
-When it is like no other, add a small class with `create`, `read`, `update` and `delete` first.
-`changes` are the inputs that can be changed in place, `replaces` those that need a new resource; an
-input in neither is refused. `outputs` are what the program reads besides its own inputs.
+If no existing class fits, add one with `create`, `read`, `update` and `delete`. Inputs in `changes`
+are updated in place, those in `replaces` force a replacement, and all others are rejected.
+`outputs` lists the additional properties that the program reads.
 
 Values are plain Python. Secrets come unwrapped, and the engine marks them again.
 """
 
-# ruff: noqa: ARG002 - every resource is asked the same, and few need it all
+# ruff: noqa: ARG002 - all resources share the same method signatures
 
 from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass
@@ -33,16 +33,15 @@ def secret(value: Any) -> Properties:
 
 
 class ProviderError(Exception):
-    """Why something failed, in one sentence for the operator."""
+    """A provider failure, with a one-sentence message for the operator."""
 
 
 class NotFoundError(ProviderError):
-    """The vendor does not have it."""
+    """The resource does not exist in the API."""
 
 
 class PartialCreateError(ProviderError):
-    """The resource exists all the same (a Deployment that does not become ready): the engine keeps
-    it in the state."""
+    """The resource was created but did not become ready. The engine keeps it in the state."""
 
     def __init__(self, reason: object, id: str, outputs: Properties) -> None:
         super().__init__(str(reason))
@@ -52,8 +51,10 @@ class PartialCreateError(ProviderError):
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
-    """What is asked about one resource. `old` and `outputs`: its inputs and outputs in the state;
-    `new`: its inputs in the program."""
+    """An engine request for one resource.
+
+    `old` and `outputs` are its inputs and outputs in the state. `new` is its inputs in the program.
+    """
 
     type: str
     urn: str
@@ -65,9 +66,9 @@ class Step:
     timeout: float | None
     """Seconds; None without `custom_timeouts`."""
     cancelled: Callable[[], bool]
-    """Turns True at Ctrl-C: a long wait then raises."""
+    """Returns True after Ctrl-C, so that long waits can abort."""
     environment: Callable[[], Mapping[str, str]]
-    """Of the `pulumi` that asks. The official plugins inherit it; ours run already."""
+    """Returns the calling CLI's environment, which an official provider would inherit."""
 
     @property
     def changed(self) -> list[str]:
@@ -78,60 +79,59 @@ class Step:
 
 @dataclass(frozen=True, kw_only=True)
 class Resource:
-    """One resource type. `api` is what its plugin talks to the vendor with; what a method returns
-    may hold more than inputs and `outputs`, as the vendor's answers do."""
+    """One resource type. Methods receive the provider's API client and may return extra fields."""
 
     changes: Set[str] = frozenset()
     replaces: Set[str] = frozenset()
     outputs: Set[str] = frozenset()
     deletes_first: bool = False
-    """Replaced under the same name, the old one is deleted first, as the official plugin does."""
+    """Whether to delete before replacing under the same name, as the official provider does."""
 
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
-        """Its id and outputs."""
+        """Create the resource and return its ID and outputs."""
         raise NotImplementedError
 
     def read(self, api: Any, step: Step) -> Properties:
-        """What it is now. Raises NotFoundError."""
+        """Return the resource's live properties. Raises NotFoundError."""
         return step.outputs
 
     def update(self, api: Any, step: Step) -> Properties:
         raise NotImplementedError
 
     def delete(self, api: Any, step: Step) -> None:
-        """Without a vendor there is nothing to delete."""
+        """Delete the resource. Does nothing by default, for resources that exist only in state."""
 
     def kept(self, inputs: Properties, actual: Properties) -> Properties:
-        """A vendor tells more than the state should hold: much of it changes by itself."""
+        """Keep only inputs and declared outputs, because many other API fields are volatile."""
         return {name: actual[name] for name in actual if name in inputs or name in self.outputs}
 
 
 class Provider:
-    """One provider resource of the program, made with its inputs. These may be UNKNOWN; then it is
-    asked nothing. Methods run in threads, several at once, and raise ProviderError or what the
-    vendor's client does."""
+    """A configured provider instance. It receives no calls while its inputs are UNKNOWN.
+
+    Methods run concurrently in threads, and raise ProviderError or the API client's exceptions.
+    """
 
     resources: ClassVar[Mapping[str, Resource]] = {}
-    """By the last part of their types."""
+    """The supported resources, by the last segment of their type token."""
     replaced_with: ClassVar[Set[str]] = frozenset()
-    """The provider's own inputs with which all its resources are replaced."""
+    """The provider inputs that replace all of its resources when they change."""
     api: Any = None
 
     def __init__(self, inputs: Properties) -> None:
-        """Raises what is wrong with a configuration that cannot work."""
+        """Configure the provider. Raise an exception if the configuration is invalid."""
 
     def connect(self, environment: Callable[[], Mapping[str, str]]) -> None:
-        """Before anything else is asked. `environment`: of the `pulumi` that asks."""
+        """Prepare for the first request. `environment` returns the calling CLI's variables."""
 
     def check(self, step: Step) -> dict[str, str]:
-        """What is wrong with the inputs: their names, and why."""
+        """Return an error message for each invalid input, by name."""
         resource = self._resource(step.type)
         unknown = sorted(step.new.keys() - resource.changes - resource.replaces)
         return dict.fromkeys(unknown, _missing_in(step.type))
 
     def replaces(self, step: Step) -> tuple[list[str], bool]:
-        """The inputs for which there must be a new resource, and whether the old one is deleted
-        before that is made."""
+        """Return the inputs that force a replacement, and whether to delete before replacing."""
         resource = self._resource(step.type)
         changed = [name for name in step.changed if name in resource.replaces]
         return changed, resource.deletes_first and "name" not in step.changed
@@ -144,7 +144,7 @@ class Provider:
         return id_, step.new | resource.kept(step.new, actual)
 
     def read(self, step: Step) -> tuple[Properties, Properties]:
-        """Inputs and outputs as the vendor has them now. Raises NotFoundError."""
+        """Return the live inputs and outputs. Raises NotFoundError."""
         resource = self._resource(step.type)
         actual = resource.kept(step.old, resource.read(self.api, step))
         inputs = {name: actual.get(name, value) for name, value in step.old.items()}
@@ -161,7 +161,7 @@ class Provider:
         self._resource(step.type).delete(self.api, step)
 
     def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
-        """Answers a function (`docker:index/getRegistryImage:getRegistryImage`)."""
+        """Call a provider function, such as `docker:index/getRegistryImage:getRegistryImage`."""
         raise ProviderError(f"{token} {_missing_in(token)}")
 
     def _resource(self, type_: str) -> Resource:
@@ -173,4 +173,4 @@ class Provider:
 
 def _missing_in(token: str) -> str:
     module = f"rehearsal/plugins/{token.partition(':')[0]}.py"
-    return f"is not in the rehearsal's plugin; add it in {module} (provider.py beside it says how)"
+    return f"is not supported by the fake provider; add it in {module} (see provider.py there)"

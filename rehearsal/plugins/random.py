@@ -1,6 +1,6 @@
-"""The `random` plugin: passwords of letters and digits, all that production asks for."""
+"""The fake `random` provider, which only generates alphanumeric passwords."""
 
-# ruff: noqa: ARG002 - every resource is asked the same, and few need it all
+# ruff: noqa: ARG002 - all resources share the same method signatures
 
 import secrets
 import string

@@ -1,4 +1,4 @@
-"""What the two vendors' REST APIs have in common."""
+"""Helpers shared by the fake Hetzner and Cloudflare providers."""
 
 import os
 from collections.abc import Callable, Mapping
@@ -11,28 +11,30 @@ from rehearsal.plugins.provider import ProviderError
 
 
 def endpoint(variable: str) -> str:
-    """A stand-in's address: with a real token in its settings, a rehearsal must not reach the real
-    vendor. Raises ProviderError."""
+    """Return the fake API's URL from the variable. Raises ProviderError unless it is local.
+
+    A rehearsal must never reach the real API, even if its settings contain a real token.
+    """
     url = os.environ.get(variable, "")
     if urlsplit(url).hostname != "127.0.0.1":
         raise ProviderError(
-            f"{variable} is {url or 'not set'}, but the rehearsal's plugins talk to 127.0.0.1 "
+            f"{variable} is {url or 'not set'}, but the rehearsal's providers connect to 127.0.0.1 "
             "only; start them with the environment of `python -m rehearsal env`"
         )
     return url.rstrip("/")
 
 
 LISTS: Final = {"includes": "include"}
-"""Pulumi's names of these lists, and the API's."""
+"""List properties with different names: Pulumi's name → the API's name."""
 
 
 def snake(value: Any) -> Any:
-    """Names as the APIs write them: `publicKey` becomes `public_key`."""
+    """Convert keys to the APIs' style: `publicKey` becomes `public_key`."""
     return _renamed(value, lambda name: LISTS.get(name) or to_snake(name))
 
 
 def camel(value: Any) -> Any:
-    """Names as Pulumi writes them: `public_key` becomes `publicKey`."""
+    """Convert keys to Pulumi's style: `public_key` becomes `publicKey`."""
     names = {theirs: ours for ours, theirs in LISTS.items()}
     return _renamed(value, lambda name: names.get(name) or to_camel(name))
 

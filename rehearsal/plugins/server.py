@@ -47,7 +47,7 @@ class Configured:
     def step(
         self, request: Any, old: str = "old_inputs", outputs: str = "olds", new: str = "news"
     ) -> Step:
-        """`old`, `outputs` and `new` are the names of the request's fields, if it has them."""
+        """Build a Step from the optional request fields named by `old`, `outputs` and `new`."""
         return Step(
             type=request.type,
             urn=request.urn,
@@ -62,12 +62,12 @@ class Configured:
         )
 
     def environment(self) -> dict[str, str]:
-        """Of the `pulumi` that asks."""
+        """Return the environment of the calling `pulumi` process."""
         return environment_of(int(self._engine.rpartition(":")[2]))
 
 
 def environment_of(port: int) -> dict[str, str]:
-    """The environment of the process that listens on this port of loopback."""
+    """Return the environment of the process that listens on this loopback port."""
     connections = [line.split() for line in Path("/proc/net/tcp").read_text().splitlines()]
     inodes = {
         f"socket:[{connection[9]}]"
@@ -75,7 +75,7 @@ def environment_of(port: int) -> dict[str, str]:
         if connection[1] == f"0100007F:{port:04X}"
     }
     for file in Path("/proc").glob("[0-9]*/fd/*"):
-        with suppress(OSError):  # it has ended, or is somebody else's
+        with suppress(OSError):  # The process has exited or belongs to another user.
             if str(file.readlink()) in inodes:
                 variables = (file.parents[1] / "environ").read_text().split("\0")
                 return dict(variable.split("=", 1) for variable in variables if "=" in variable)
@@ -85,9 +85,10 @@ def environment_of(port: int) -> dict[str, str]:
 def _of_resource(
     handler: Callable[[Plugin, Any, Configured], _Answer],
 ) -> Callable[[Plugin, Any, Any], _Answer]:
-    """Gives the handler the provider resource that is meant, and answers an error as the protocol
-    wants it: of a resource that exists all the same the engine is told id and outputs, and keeps it
-    in the state."""
+    """Wrap a handler to pass it the connection's provider and convert errors to gRPC statuses.
+
+    A partial create reports the ID and outputs, so that the engine keeps the resource in the state.
+    """
 
     @functools.wraps(handler)
     def answer(plugin: Plugin, request: Any, context: Any) -> _Answer:
@@ -101,7 +102,7 @@ def _of_resource(
             trailer = ("grpc-status-details-bin", status.SerializeToString())
             context.set_trailing_metadata((trailer,))
             context.abort(grpc.StatusCode.UNKNOWN, str(error))
-        except Exception as error:  # a vendor's client says best itself what the vendor refused
+        except Exception as error:  # Pass on the API client's own message.
             context.abort(grpc.StatusCode.UNKNOWN, f"{error}")
         raise AssertionError("never reached: abort raises")
 
@@ -125,17 +126,20 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
         self.server.stop(grace=10).wait()
 
     def configured(self, context: Any) -> Configured:
-        """A connection that was idle for half an hour comes back from another port. It is then the
-        newest provider resource: this program has one of each package."""
+        """Return the provider instance for this connection.
+
+        After 30 idle minutes, the engine reconnects from another port. Fall back to the newest
+        instance then, since the program has only one per package.
+        """
         return self._configured.get(context.peer()) or self._newest
 
     def Handshake(self, request: Any, context: Any) -> Any:
         self._configured[context.peer()] = Configured(request.engine_address)
-        # Without secrets: the engine marks outputs again whose inputs were secret.
+        # Declare no secret support. The engine then marks outputs as secret if their inputs were.
         return provider_pb2.ProviderHandshakeResponse()
 
     def Attach(self, request: Any, context: Any) -> Any:
-        return Empty()  # the handshake has said it all
+        return Empty()  # Handshake already provided the engine's address.
 
     def GetPluginInfo(self, request: Any, context: Any) -> Any:
         return plugin_pb2.PluginInfo(version=version(f"pulumi-{self._package}"))
@@ -180,7 +184,7 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
         try:
             step = configured.step(request, old="inputs", outputs="properties")
             inputs, outputs = configured.provider.read(step)
-        except NotFoundError:  # an answer without an id
+        except NotFoundError:  # A response without an ID means that the resource is gone.
             return provider_pb2.ReadResponse()
         return provider_pb2.ReadResponse(
             id=request.id, inputs=_struct(inputs), properties=_struct(outputs)
@@ -208,7 +212,7 @@ def _checked(request: Any, wrong: Mapping[str, str]) -> Any:
 
 
 def _diff(step: Step, replaces: list[str], deletes_first: bool = False) -> Any:
-    """Without `detailedDiff`, the engine would show the whole of each changed input."""
+    """Build a diff response. Without `detailedDiff`, the engine shows changed inputs in full."""
     some, none = provider_pb2.DiffResponse.DIFF_SOME, provider_pb2.DiffResponse.DIFF_NONE
     details = {}
     for path, kind in _differences(step.old, step.new):
@@ -265,7 +269,7 @@ def _struct(properties: Properties) -> Struct:
 
 
 def start(package: str, port: int = 0) -> tuple[Plugin, int]:
-    """The running plugin, and its port on loopback."""
+    """Start a provider's server and return it with its loopback port."""
     plugin = Plugin(package)
     port = plugin.server.add_insecure_port(f"127.0.0.1:{port}")
     plugin.server.start()

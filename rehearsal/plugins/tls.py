@@ -1,10 +1,10 @@
-"""The `tls` plugin: real keys and certificates, of the kinds that production has.
+"""The fake `tls` provider, which generates real keys and certificates.
 
 Encodings and extensions are those of terraform-provider-tls, which the official plugin wraps: K3s
 and its API servers read them.
 """
 
-# ruff: noqa: ARG002 - every resource is asked the same, and few need it all
+# ruff: noqa: ARG002 - all resources share the same method signatures
 
 import secrets
 from datetime import UTC, datetime, timedelta
@@ -60,7 +60,7 @@ class SelfSignedCert(Resource):
 
 
 class LocallySignedCert(Resource):
-    """Signed by such an authority."""
+    """A certificate signed by a local CA."""
 
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
         request = x509.load_pem_x509_csr(step.new["certRequestPem"].encode())

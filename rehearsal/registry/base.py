@@ -1,7 +1,7 @@
-"""Base images where no public registry can be reached: made of what this machine has.
+"""Builds base images from local files, so that no public registry is needed.
 
-`go`, with the machine's own Go and a static busybox, stands in for golang:alpine when the
-application is built. Each node imports four more: the pods' sandbox, Redis, Python and CoreDNS.
+The `go` image, with the local Go and a static busybox, replaces golang:alpine in application
+builds. Each node imports four more images: the pod sandbox, Redis, Python and CoreDNS.
 """
 
 import hashlib
@@ -70,7 +70,7 @@ COPY --chmod=755 root /
 RUN ["/bin/busybox", "--install", "-s", "/bin"]
 ENV LD_LIBRARY_PATH=/lib
 """
-# Compressed lightly: it goes over loopback only, while someone waits.
+# Use fast compression, since the image only travels over loopback.
 _PACKED: Final = (
     "rewrite-timestamp=true,oci-mediatypes=true,"
     "compression=zstd,compression-level=1,force-compression=true"
@@ -78,9 +78,10 @@ _PACKED: Final = (
 
 
 def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
-    """The reference, with digest, of the `go` image in the registry; pushed if it is not there.
+    """Return the `go` image's reference with its digest, building and pushing it if missing.
 
-    `scratch`: a folder for the build's context, emptied again."""
+    `scratch` holds the temporary build context.
+    """
     busybox, go = _busybox(), go_root(EXAMPLE)
     version = (go / "VERSION").read_text().split()[0].removeprefix("go")
     recipe = hashlib.sha256(
@@ -98,7 +99,7 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
             builder.build(["--provenance=false", *epoch, "--output", output, folder], server)
         digest = builder.digest(image)
     if digest is None:
-        raise RehearsalError(f"{server} took {image}, and does not have it")
+        raise RehearsalError(f"{image} was pushed, but is missing from {server}")
     return f"{image}@{digest}"
 
 
@@ -108,7 +109,7 @@ def node_images(home: Home) -> Path:
 
 
 def make_node_images(builder: BuildKit, home: Home) -> None:
-    """Make those that are missing."""
+    """Build any missing image archives for the nodes."""
     folder = node_images(home)
     folder.mkdir(parents=True, exist_ok=True)
     redis = [binaries.SERVERS.bin / f"redis-{name}" for name in ("server", "cli", "check-aof")]
@@ -175,11 +176,11 @@ def _fill(folder: Path, go: Path, busybox: Path) -> None:
 
 
 def _busybox() -> Path:
-    """A static busybox: the base image has no C library for any other."""
+    """Find a statically linked busybox, because the base image has no C library."""
     busybox = shutil.which("busybox")
     if busybox and b"/ld-" not in Path(busybox).read_bytes()[: 1 << 12]:  # no program interpreter
         return Path(busybox)
     raise RehearsalError(
-        "the base image needs a shell that stands alone, and there is no static busybox\n"
+        "the base image needs a statically linked busybox, and none is installed\n"
         "  fix: apt-get install -y busybox-static"
     )

@@ -1,12 +1,12 @@
-"""The builder: a real buildkitd (root, runc), and buildx's remote driver to it.
+"""Runs a real buildkitd (as root, with runc) and connects buildx's remote driver to it.
 
     buildkit/                          its root: layers, cache; and buildkitd.toml
     buildx/                            BUILDX_CONFIG: the one builder `honeydue-builder`
     /run/honeydue-<hash>/buildkitd.sock
                                        outside the home: a socket's path is limited to 107 bytes
 
-It has its own processes and mounts, so the kernel ends build steps and mounts with it. A registry
-on loopback is spoken to by plain http without being told (containerd's MatchLocalhost).
+It has its own PID and mount namespaces, so build steps and mounts are removed when it exits. It
+automatically uses plain HTTP for a loopback registry (containerd's MatchLocalhost).
 """
 
 import base64
@@ -26,7 +26,7 @@ from rehearsal.tools.binaries import BUILDKITD, REGISTRY
 
 BUILDER: Final = "honeydue-builder"
 APART: Final = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
-"""Runs a command whose children and mounts end with it."""
+"""A command prefix that removes the command's children and mounts when it exits."""
 _SYSTEM_PATHS: Final = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 TOML: Final = """\
 root = {root}
@@ -51,13 +51,13 @@ root = {root}
 
 
 class BuildKit:
-    """One buildkitd of one home, and the buildx builder that leads to it."""
+    """A rehearsal's buildkitd and the buildx builder that points to it."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
 
     def start(self, log: Path) -> Supervised:
-        """Returns when it answers."""
+        """Start buildkitd, wait until it is ready, and register the builder."""
         root, socket_file = self._folder / "buildkit", socket_of(self._folder)
         socket_file.parent.mkdir(mode=0o700, exist_ok=True)
         root.mkdir(parents=True, exist_ok=True)
@@ -80,11 +80,11 @@ class BuildKit:
         return process
 
     def build(self, arguments: Sequence[str], server: str = "") -> None:
-        """Runs `buildx build`, which may push to that registry."""
+        """Run `buildx build` with credentials for the registry `server`."""
         self._buildx(["build", "--builder", BUILDER, "--progress=plain", *arguments], server)
 
     def digest(self, image: str) -> str | None:
-        """None when the registry has no such tag."""
+        """Return the image's digest, or None if the registry has no such tag."""
         words = ["imagetools", "inspect", image, "--format", "{{json .Manifest.Digest}}"]
         try:
             return str(json.loads(self._buildx(words, image.partition("/")[0])))
@@ -94,7 +94,7 @@ class BuildKit:
             raise
 
     def _buildx(self, arguments: Sequence[str], server: str = "") -> str:
-        """Returns its output. It is logged in to that registry."""
+        """Run buildx with credentials for the registry `server` and return its output."""
         credentials = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
         environment = {
             "PATH": path(),
@@ -116,13 +116,13 @@ class BuildKit:
 
 
 def socket_of(folder: Path) -> Path:
-    """The home's socket: the same one at each start, since the builder's name leads to it."""
+    """Return buildkitd's socket path. It must be stable, because the builder refers to it."""
     name = hashlib.sha256(str(folder.resolve()).encode()).hexdigest()[:12]
     return Path("/run") / f"honeydue-{name}" / "buildkitd.sock"
 
 
 def path() -> str:
-    """With the folders where Debian puts runc, which not every root looks into."""
+    """Return PATH plus the sbin directories, where Debian installs runc."""
     return os.pathsep.join([os.environ.get("PATH", os.defpath), *_SYSTEM_PATHS])
 
 

@@ -1,9 +1,8 @@
-"""The registry of a rehearsal without IMAGES=1: it has made-up digests, and no images.
+"""A fake registry that stores only digests, for rehearsals without IMAGES=1.
 
-The `docker` of rehearsal/images.py writes them: <folder>/honeydue-api/237c6b8 holds a digest.
-
-A Docker daemon answers at the same port, and can do nothing: Pulumi's docker plugin asks whether
-one is there, also when it only reads from a registry.
+The fake `docker` in rehearsal/images.py writes each digest to a file such as
+<folder>/honeydue-api/237c6b8. The same port responds to Docker daemon pings, because Pulumi's
+docker provider requires a daemon even to read from a registry.
 """
 
 from __future__ import annotations
@@ -22,10 +21,10 @@ if TYPE_CHECKING:
 
 
 class FakeRegistry:
-    """As much of it as production asks for, by the paths of the distribution specification."""
+    """Implements the subset of the OCI distribution API that the program uses."""
 
     def __init__(self, folder: Path, *, takes_passwords: bool = False) -> None:
-        """`takes_passwords`: also without the token login, as Gitea does and most others do not."""
+        """With `takes_passwords`, also accept basic auth, as Gitea does and most others do not."""
         self._takes_passwords = takes_passwords
         self._folder = folder
 
@@ -64,5 +63,5 @@ class FakeRegistry:
         return Response(status=404)
 
     def _tags(self, image: str) -> dict[str, str]:
-        """Tag → digest."""
+        """Return the image's digests by tag."""
         return {file.name: file.read_text() for file in self._folder.glob(f"{image}/*")}

@@ -1,11 +1,10 @@
-"""The registry: a real Gitea on loopback, with one user whose password stands in
-Pulumi.rehearsal.yaml.
+"""Runs a real Gitea registry on loopback, with the user from Pulumi.rehearsal.yaml.
 
-    gitea/            its work folder: database, packages
-    gitea/app.ini     written anew at each start
+    gitea/            the working directory: database and packages
+    gitea/app.ini     regenerated on each start
 
-It asks everyone to sign in, also for public packages: otherwise a wrong pull secret would go
-unnoticed. It sends nothing to anyone: no mail, no check for updates, no avatars from elsewhere.
+Even public packages require a login, so that an invalid pull secret is detected. Mail, update
+checks and external avatars are disabled.
 """
 
 import contextlib
@@ -24,7 +23,7 @@ from rehearsal.tools.binaries import REGISTRY
 USER: Final = "admin"
 PASSWORD: Final = "rehearsal-registry"
 PULL_TOKEN: Final = "0123456789abcdef0123456789abcdef01234567"
-"""A token of the same user, with read:package alone."""
+"""A token for USER with only the read:package scope."""
 INI: Final = """\
 WORK_PATH = {folder}
 RUN_MODE = prod
@@ -75,15 +74,15 @@ LEVEL = Warn
 
 
 def start(folder: Path, port: int, log: Path) -> Supervised:
-    """Returns when it answers on 127.0.0.1:<port>."""
+    """Start Gitea and wait until it responds on 127.0.0.1:<port>."""
     refuse_taken(port)
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "app.ini").write_text(INI.format(folder=folder, port=port))
     gitea = [str(REGISTRY.bin / "gitea"), "--config", str(folder / "app.ini")]
-    # Nothing of ours: Gitea reads variables, and git reads the operator's configuration.
+    # Use a clean environment: Gitea reads variables, and git reads the operator's configuration.
     environment = {"HOME": str(folder), "PATH": os.environ["PATH"], "USER": "root"}
     if not (folder / "made").exists():
-        shutil.rmtree(folder / "data", ignore_errors=True)  # a killed run may have left half of it
+        shutil.rmtree(folder / "data", ignore_errors=True)  # possibly left by a killed run
         who = ["--username", USER, "--password", PASSWORD, "--email", f"{USER}@honeydue.test"]
         create = ["admin", "user", "create", "--admin", "--must-change-password=false", *who]
         for words in (["migrate"], create):
@@ -99,8 +98,10 @@ def start(folder: Path, port: int, log: Path) -> Supervised:
 
 
 def _make_pull_token(file: Path) -> None:
-    """Gitea's own command would make one up, and Pulumi.rehearsal.yaml has to know it
-    (models/auth/access_token.go)."""
+    """Insert the pull token into Gitea's database (models/auth/access_token.go).
+
+    Gitea's CLI only generates random tokens, but Pulumi.rehearsal.yaml needs a fixed one.
+    """
     hash_ = hashlib.pbkdf2_hmac("sha256", PULL_TOKEN.encode(), b"salt", 10_000, 50).hex()
     row = (1, "nodes", hash_, "salt", PULL_TOKEN[-8:], "read:package", 1, 1)
     with contextlib.closing(sqlite3.connect(file)) as database:

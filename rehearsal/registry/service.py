@@ -1,4 +1,4 @@
-"""The registry and the builder of one home. Their files are in <home>/registry."""
+"""A rehearsal's registry and builder. Their files are in <home>/registry."""
 
 import os
 import shutil
@@ -24,7 +24,7 @@ class Forge:
         self._starting = threading.Lock()
 
     def start(self) -> None:
-        """Returns when both answer."""
+        """Start Gitea and buildkitd, and wait until both are ready."""
         folder, logs = self._home.registry, self._home.logs
         with self._starting:
             if "gitea" not in self._running:
@@ -35,35 +35,34 @@ class Forge:
                 self._running["buildkitd"] = self.builder.start(logs / "buildkitd.log")
 
     def stop(self) -> None:
-        """Images, tokens and layers stay."""
+        """Stop Gitea and buildkitd, keeping images, tokens and layers."""
         while self._running:
             self._running.popitem()[1].stop()
         shutil.rmtree(buildkit.socket_of(self._home.registry).parent, ignore_errors=True)
 
     @cached_property
     def build_args(self) -> dict[str, str]:
-        """The base images of the sample's Dockerfile. Makes those that are missing."""
+        """The build arguments that select the sample's base images, which are built if missing."""
         base.make_node_images(self.builder, self._home)
         image = base.go_image(self.builder, self.server, self._home.registry / "scratch")
         return {"GO_IMAGE": image, "RUNTIME_IMAGE": "scratch"}
 
 
 def why_not() -> str:
-    """Why this machine can have no registry and no containers, and what fixes it; empty when it
-    can."""
+    """Return why this machine cannot run real images, with a fix, or "" if it can."""
     if os.geteuid() != 0:
         return (
-            "images are built and run in containers here, which needs root\n"
+            "building and running real images needs root\n"
             "  fix: sudo make rehearse IMAGES=1; or rehearse without images"
         )
     if absent := system.missing(["images"]):
         return (
-            "what builds images and runs containers is not installed here\n"
+            "the tools for building images and running containers are not installed\n"
             f"  fix: apt-get install -y --no-install-recommends {' '.join(absent)}"
         )
     if subprocess.run([*buildkit.APART, "true"], capture_output=True, check=False).returncode:
         return (
-            "images are built and run in containers here, and this root may not mount\n"
+            "building and running real images needs permission to mount file systems\n"
             "  fix: run on the machine itself, or in a container started with --privileged"
         )
     return ""

@@ -1,1 +1,1 @@
-"""The programs that a rehearsal runs: from their makers, else conda-forge or Debian, else built."""
+"""Installs the rehearsal's tools from upstream releases, conda-forge, Debian or source."""

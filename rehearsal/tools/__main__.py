@@ -1,4 +1,4 @@
-"""`python -m rehearsal.tools [images]`: makes the programs, so that no test waits for them."""
+"""`python -m rehearsal.tools [images]`: install the tools, so that no test waits for them."""
 
 import sys
 
@@ -8,7 +8,7 @@ from rehearsal.terminal import waiting
 from rehearsal.tools import binaries, pulumi
 
 try:
-    with waiting("The programs of the tests are fetched or built (once)"):
+    with waiting("Downloading or building the test tools (first run only)"):
         more = binaries.IMAGES if "images" in sys.argv else ()
         home = Home.current()
         pulumi.install(home, *binaries.PRODUCTION, binaries.WORKFLOWS, *more)

@@ -1,7 +1,8 @@
-"""Every real program of a rehearsal, with its version and where it comes from.
+"""The version and source of every tool that a rehearsal runs.
 
-In this order: its maker's release, for Pulumi and Kubernetes; conda-forge, or Debian (system.py);
-a build from its Go module. `make update` writes conda.lock and releases.sha256 from this file.
+Sources, in order of preference: the upstream release (Pulumi and Kubernetes); conda-forge or Debian
+(system.py); a build from the Go module. `make update` generates conda.lock and releases.sha256 from
+this file.
 """
 
 import os
@@ -13,7 +14,7 @@ from rehearsal.tools.download import Download
 from rehearsal.tools.go import GO, WRAPPERS, GoProgram, numbers
 
 PULUMI_VERSION: Final = "v3.277.0"  # From 3.280 on, it needs a newer SDK than requirements.txt has.
-# These three are those of production's K3s.
+# These three versions match production's K3s.
 KUBERNETES_VERSION: Final = "v1.36.5"
 ETCD_VERSION: Final = "v3.6.12"
 TRAEFIK_VERSION: Final = "3.7.15"
@@ -43,14 +44,14 @@ PULUMI: Final = GoProgram(
     "github.com/pulumi/pulumi/pkg/v3/cmd/pulumi",
     ldflags=f"-X github.com/pulumi/pulumi/sdk/v3/go/common/version.Version={PULUMI_VERSION}",
     release=PULUMI_RELEASE,
-    tags=("disable_grpc_modules", "grpcnotrace"),  # Google's own, which leave out 146 packages
+    tags=("disable_grpc_modules", "grpcnotrace"),  # Upstream tags that omit 146 packages.
     scripts=(("github.com/pulumi/pulumi/sdk/v3", "python/cmd/pulumi-language-python-exec"),),
 )
 PLUGIN_MODULE: Final = "github.com/pulumi/pulumi-kubernetes/provider/v4"
 KUBERNETES_PLUGIN: Final = GoProgram(
     "pulumi-resource-kubernetes",
     WRAPPERS / "kubernetes",
-    # Pulumi warns in every run of a plugin that is older than its SDK. go.mod has the true version.
+    # Pulumi warns on every run if a plugin is older than its SDK. go.mod has the real version.
     ldflags=f"-X {PLUGIN_MODULE}/pkg/version.Version={metadata.version('pulumi-kubernetes')}",
     tags=PULUMI.tags,
 )
@@ -75,7 +76,7 @@ SERVERS: Final = Packages(
     ),
 )
 PRODUCTION: Final = (KUBERNETES, SERVERS)
-"""The programs of every rehearsal, besides Pulumi."""
+"""The tools that every rehearsal needs, besides Pulumi."""
 
 REGISTRY: Final = Packages(
     "registry", ("gitea>=1.25", "docker-buildx>=0.26"), ("gitea", "docker-buildx")
@@ -92,29 +93,29 @@ DNS: Final = Packages(
 )
 POLICIES: Final = GoProgram("kube-router", WRAPPERS / "policies")
 IMAGES: Final = (REGISTRY, BUILDKITD, DNS, POLICIES)
-"""Those of `make rehearse IMAGES=1`."""
+"""The additional tools for `make rehearse IMAGES=1`."""
 
 WORKFLOWS: Final = Packages("workflows", ("act", "actionlint"), ("act", "actionlint"))
 PYTHON: Final = Packages("python", ("python=3.14",), ("python3.14",))
-"""Those of the tests."""
+"""WORKFLOWS and PYTHON are used only by tests."""
 
 OF_CONDA: Final = (KUBERNETES, SERVERS, REGISTRY, DNS, WORKFLOWS, GO, PYTHON)
 RELEASES: Final = (PULUMI_RELEASE, *KUBERNETES.releases, *DNS.releases)
 
 
 def path() -> str:
-    """This machine's PATH, with the rehearsal's programs before its own."""
+    """Return PATH with the rehearsal's tools first."""
     folders = [*(str(part.bin) for part in PRODUCTION), *os.get_exec_path()]
     return os.pathsep.join(dict.fromkeys(folders))
 
 
 def traefik_drops_queries() -> bool:
-    """Before 3.7.3, Traefik cannot leave queries out of its access log."""
+    """Return whether Traefik can omit query strings from its access log (since 3.7.3)."""
     return numbers(SERVERS.version("traefik")) >= [3, 7, 3]
 
 
 def other_versions() -> str:
-    """A line for the operator. Empty when the versions are production's."""
+    """Return a notice listing versions that differ from production, or "" if none do."""
     versions = (
         ("Kubernetes", KUBERNETES.version("kubernetes-server"), KUBERNETES_VERSION[1:]),
         ("etcd", KUBERNETES.version("etcd"), ETCD_VERSION[1:]),
@@ -125,4 +126,4 @@ def other_versions() -> str:
         for name, rehearsed, real in versions
         if rehearsed not in ("", real)
     ]
-    return f"Other versions than production's run here: {', '.join(others)}." if others else ""
+    return f"These versions differ from production: {', '.join(others)}." if others else ""

@@ -1,10 +1,9 @@
-"""Where programs are kept that had to be downloaded or built.
+"""The cache of downloaded and built tools.
 
-They live outside the repository (`rehearsal.home.cache_folder()`), one folder per program, named by
-a hash of everything that decides what is in it. So a clean clone finds what another one made, and a
-changed version never meets an old binary. A folder counts once it has the file `.made`; it is
-filled where it stays, because conda's packages have their own path in them. Meanwhile its `.lock`
-lets a second run wait for the first one's work.
+It lives outside the repository (`rehearsal.home.cache_folder()`). Each entry's directory is named
+by a hash of its inputs, so clones share entries and a new version never reuses an old binary. The
+file `.made` marks an entry as complete. Entries are filled in place, because conda packages embed
+their path. A `.lock` file makes concurrent runs wait.
 """
 
 import errno
@@ -24,24 +23,24 @@ NO_SPACE: Final = (
     " folder with more space"
 )
 STEPS: Final[dict[str, str]] = {}
-"""The name of a part that this process makes → how far it is."""
+"""The progress of each cache entry that this process is building, by name."""
 
 
 @dataclass(frozen=True)
 class Part:
-    """One folder of the cache."""
+    """One entry in the tool cache."""
 
     name: str
 
     @property
     def folder(self) -> Path:
-        """Where it is, or will be."""
+        """The entry's directory, which may not exist yet."""
         key = hashlib.sha256(f"{self.recipe()} {platform.machine()}".encode()).hexdigest()
         return cache_folder() / f"{self.name}-{key[:12]}"
 
     @property
     def bin(self) -> Path:
-        """The folder with its programs, and with nothing else."""
+        """The directory that contains only the entry's executables."""
         return self.folder / "bin"
 
     @property
@@ -49,21 +48,21 @@ class Part:
         return (self.folder / ".made").exists()
 
     def recipe(self) -> str:
-        """Everything that decides what is in the folder."""
+        """Return the inputs from which the cache key is computed."""
         return repr(self)
 
     def fill(self) -> None:
-        """Downloads or builds it. Its folder has only an empty `bin`."""
+        """Download or build the entry. Its directory initially contains only an empty `bin`."""
         raise NotImplementedError
 
 
 def make(*parts: Part) -> None:
-    """Makes the missing ones, all at once: one compiles while another downloads."""
+    """Install missing entries concurrently, so that one compiles while another downloads."""
     try:
         with ThreadPoolExecutor(len(parts) or 1) as pool:
             list(pool.map(_make, [part for part in parts if not part.is_made]))
     except OSError as error:
-        fix = NO_SPACE if error.errno == errno.ENOSPC else "correct that, then run this again"
+        fix = NO_SPACE if error.errno == errno.ENOSPC else "correct the error and retry"
         where = error.filename or cache_folder()
         raise RehearsalError(f"{where}: {error.strerror}\n  fix: {fix}") from error
 
@@ -73,7 +72,7 @@ def _make(part: Part) -> None:
     with part.folder.with_suffix(".lock").open("a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not part.is_made:
-            # A run was killed. What it has downloaded or compiled is in other caches.
+            # Clean up after a killed run. Its downloads and compiled packages are cached elsewhere.
             shutil.rmtree(part.folder, ignore_errors=True)
             part.bin.mkdir(parents=True)
             part.fill()
@@ -81,7 +80,7 @@ def _make(part: Part) -> None:
 
 
 def progress() -> str:
-    """Name the parts that are being made at this moment, with how far each is."""
+    """Describe the entries that are currently being installed, with their progress."""
     making = []
     for file in sorted(cache_folder().glob("*.lock")):
         with file.open() as lock:

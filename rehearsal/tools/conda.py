@@ -1,4 +1,4 @@
-"""Programs from conda-forge, installed by the conda project's own library.
+"""Installs tools from conda-forge with the conda project's own library.
 
 On x86 they come from conda.lock, each file with its checksum. On Arm their versions are solved.
 """
@@ -21,24 +21,24 @@ if TYPE_CHECKING:
 
 LOCK: Final = Path(__file__).with_name("conda.lock")
 CHANNEL: Final = "conda-forge"
-_SYSTEM: Final = {"__glibc": "2.28", "__linux": "5.4", "__unix": "0"}  # the oldest that will do
+_SYSTEM: Final = {"__glibc": "2.28", "__linux": "5.4", "__unix": "0"}  # oldest supported
 
 
 @dataclass(frozen=True)
 class Packages(Part):
-    """`specs`: as `conda install` takes them. `programs`: those of them that are wanted."""
+    """A conda environment. `specs` are as for `conda install`; `programs` are linked into `bin`."""
 
     specs: tuple[str, ...]
     programs: tuple[str, ...]
     releases: tuple[Download, ...] = ()
-    """The makers' own, which come first. On Arm nothing else will do then."""
+    """Upstream releases, which are preferred to conda. On Arm they have no fallback."""
 
     def recipe(self) -> str:
         return repr(self) + "".join(self._locked())
 
     @property
     def is_made(self) -> bool:
-        """The links in `bin` lead nowhere when the cache was moved, or partly deleted."""
+        """Whether the entry is complete. Moving or partly deleting the cache breaks its links."""
         return super().is_made and all((self.bin / name).exists() for name in self.programs)
 
     def fill(self) -> None:
@@ -51,8 +51,9 @@ class Packages(Part):
         if unreachable and not is_x86:
             url, _ = unreachable.urls(platform.machine())
             raise RehearsalError(
-                f"{self.name} for Arm comes only from its makers, and {url} cannot be reached\n"
-                "  fix: check the network, then run this again"
+                f"{self.name} for Arm is available only from upstream, and {url} cannot be"
+                " reached\n"
+                "  fix: check the network, then rerun the command"
             )
         try:
             records = (
@@ -62,7 +63,7 @@ class Packages(Part):
         except Exception as error:  # The library's errors have no common class.
             raise RehearsalError(
                 f"{self.name} cannot be installed from {CHANNEL}: {error}\n"
-                "  fix: check the network, then run this again (what came is kept). If it stays,"
+                "  fix: check the network, then retry (downloads are cached). If it persists,"
                 f" delete {cache_folder() / 'conda'}"
             ) from None
         for program in self.programs:
@@ -72,7 +73,7 @@ class Packages(Part):
             (self.bin / program).symlink_to(min(files, key=lambda file: file.parent.name != "bin"))
 
     def version(self, package: str) -> str:
-        """Of a package that is installed. Empty when the maker's release is."""
+        """Return the installed package's version, or "" if the upstream release is used."""
         files = (self.folder / "packages" / "conda-meta").glob(f"{package}-[0-9]*.json")
         return next((file.name.split("-")[-2] for file in files), "")
 
@@ -82,7 +83,7 @@ class Packages(Part):
 
 
 def write_lock(parts: Sequence[Packages]) -> None:
-    """With the newest files that fit their specs."""
+    """Write conda.lock with the latest packages that satisfy the specs."""
     text = (
         "# `make update` writes this from binaries.py: the files of conda-forge, with checksums.\n"
     )
@@ -91,8 +92,8 @@ def write_lock(parts: Sequence[Packages]) -> None:
             records = _solve(part.specs, "linux-64")
         except Exception as error:  # The library's errors have no common class.
             raise RehearsalError(
-                f"{CHANNEL} gives no packages for {part.name}: {error}\n"
-                "  fix: check the network, then run this again"
+                f"{CHANNEL} returned no packages for {part.name}: {error}\n"
+                "  fix: check the network, then rerun the command"
             ) from None
         lines = [f"{r.subdir}/{r.file_name} {(r.sha256 or b'').hex()}\n" for r in records]
         text += f"\n[{part.name}]\n{''.join(sorted(lines))}"

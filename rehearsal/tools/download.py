@@ -1,4 +1,4 @@
-"""Programs as their makers release them."""
+"""Downloads and verifies upstream release archives."""
 
 import hashlib
 import platform
@@ -13,8 +13,7 @@ from typing import Final
 from rehearsal.home import RehearsalError
 
 PINNED: Final = Path(__file__).with_name("releases.sha256")
-"""`make update` writes it: lines of a checksum and an address. For any other address, the maker's
-own list counts."""
+"""Checksums and URLs pinned by `make update`. Other URLs are checked against upstream's list."""
 MACHINES: Final = ("x86_64", "aarch64")
 _CHECKSUM: Final = re.compile(r"(?m)^([0-9a-f]{64})\b[ *]*(?:\./)?(\S*)")
 """A line as `sha256sum` writes it."""
@@ -22,35 +21,37 @@ _CHECKSUM: Final = re.compile(r"(?m)^([0-9a-f]{64})\b[ *]*(?:\./)?(\S*)")
 
 @dataclass(frozen=True)
 class Download:
-    """An archive for Linux. Its addresses have `{arch}`: arm64, or `x86`."""
+    """A Linux release archive. `{arch}` in its URLs becomes arm64 or the value of `x86`."""
 
     archive: str
     checksums: str  # SHA-256
-    members: tuple[str, ...]  # the files in it that are wanted
+    members: tuple[str, ...]  # the files to extract
     x86: str = "amd64"
 
     def urls(self, machine: str) -> tuple[str, str]:
-        """Of the archive, and of its maker's checksums."""
+        """Return the URLs of the archive and of the upstream checksum list."""
         arch = "arm64" if machine == "aarch64" else self.x86
         return self.archive.format(arch=arch), self.checksums.format(arch=arch)
 
     def published_checksum(self, machine: str) -> str | None:
-        """None when its maker's list cannot be had, or a proxy sends a page in its place.
-        Empty when the list lacks this archive."""
+        """Return the archive's upstream checksum, or "" if the list does not include it.
+
+        Return None if the list is unreachable or a proxy returns another page instead.
+        """
         url, checksums = self.urls(machine)
         text = _curl(checksums).stdout.decode(errors="replace")
         lines = _CHECKSUM.findall(text)
         if not lines:
             return None
-        # The checksum of a single file may stand without its name.
+        # A list with a single checksum may omit the file name.
         return next((digest for digest, name in lines if url.endswith(name)), "")
 
     def is_reachable(self) -> bool:
-        """Whether its maker's site answers this machine."""
+        """Return whether the upstream site is reachable."""
         return self.published_checksum(platform.machine()) is not None
 
     def fetch(self, folder: Path) -> None:
-        """Puts its members into the folder. Raises RehearsalError for a missing or wrong file."""
+        """Extract `members` into the folder. Raises RehearsalError if the download is invalid."""
         url, _ = self.urls(platform.machine())
         pin = pinned().get(url)
         expected = pin or self.published_checksum(platform.machine())
@@ -59,15 +60,17 @@ class Download:
             if (result := _curl(url, "--output", str(archive))).returncode:
                 raise RehearsalError(
                     f"{url} could not be downloaded: {result.stderr.decode().strip()}\n"
-                    "  fix: check the network, then run this again"
+                    "  fix: check the network, then rerun the command"
                 )
             with archive.open("rb") as file:
                 digest = hashlib.file_digest(file, "sha256").hexdigest()
             if digest != expected:
-                source = PINNED.name if pin else "its maker's list"
+                source = PINNED.name if pin else "the upstream checksum list"
                 raise RehearsalError(
-                    f"{url} has the checksum {digest}, and {source} says {expected or 'nothing'}\n"
-                    "  fix: run this again. If it stays, somebody changes your downloads"
+                    f"{url} has the checksum {digest}, but {source} specifies"
+                    f" {expected or 'none'}\n"
+                    "  fix: retry. If the mismatch persists, the download may have been tampered"
+                    " with"
                 )
             subprocess.run(["tar", "-xf", archive, "-C", scratch], check=True)
             for member in self.members:
@@ -77,21 +80,21 @@ class Download:
 
 
 def pinned() -> dict[str, str]:
-    """The address of an archive → its SHA-256. Raises RehearsalError for a line that is no pin."""
+    """Return the pinned SHA-256 checksums by URL. Raises RehearsalError for an invalid line."""
     pins = {}
     for number, line in enumerate(PINNED.read_text().splitlines(), 1):
         if pin := re.fullmatch(r"([0-9a-f]{64}) +(\S+)", line.strip()):
             pins[pin[2]] = pin[1]
         elif line.strip() and not line.startswith("#"):
             raise RehearsalError(
-                f"line {number} of {PINNED} is not a SHA-256 checksum followed by an address\n"
+                f"line {number} of {PINNED} is not a SHA-256 checksum followed by a URL\n"
                 "  fix: correct that line, or delete it and run: make update"
             )
     return pins
 
 
 def _curl(url: str, *options: str) -> subprocess.CompletedProcess[bytes]:
-    """The timeout outlasts a slow DNS look-up, which must not cost minutes of compiling."""
+    """Run curl. The timeout allows for slow DNS, since a failure costs minutes of compiling."""
     if not shutil.which("curl"):
         raise RehearsalError("curl is not installed\n  fix: sudo apt-get install curl")
     command = ["curl", "--fail", "--silent", "--show-error", "--location", *options, url]

@@ -1,4 +1,4 @@
-"""Programs that are built from their Go modules, where no release of them can be had."""
+"""Builds tools from their Go modules when no release can be downloaded."""
 
 import os
 import re
@@ -18,34 +18,34 @@ from rehearsal.tools.download import Download
 from rehearsal.tools.system import dying_with_parent
 
 GO: Final = Packages("go", ("go-nocgo>=1.26",), ("go",))
-"""For a machine that has none, such as the Mac's container."""
+"""The Go toolchain for machines without one, such as the container on macOS."""
 WRAPPERS: Final = Path(__file__).with_name("wrappers")
 COMPILER_FLAGS: Final = (
-    # No data for debuggers. Only Go's own library is inlined, which saves a quarter of a build.
+    # Omit debug info. Inlining only the standard library cuts the build time by a quarter.
     "-gcflags=all=-dwarf=false -l",
     "-gcflags=std=-dwarf=false",
     # Several compilers run at once. Threads inside of each would only compete with them.
     "-toolexec=env GOMAXPROCS=1",
 )
-NO_NETWORK: Final = "check the network and `go env GOPROXY`, then run again (what came is kept)"
+NO_NETWORK: Final = "check the network and `go env GOPROXY`, then retry (downloads are cached)"
 FIXES: Final = {
     "no space left on device": NO_SPACE,
     "dial tcp|no such host|connection refused|i/o timeout|proxyconnect": NO_NETWORK,
 }
-"""Words of a failed `go build` → the fix."""
+"""The suggested fix for each pattern in the output of a failed `go build`."""
 
 
 @dataclass(frozen=True)
 class GoProgram(Part):
-    """`package` is built in the `wrapper` module, whose go.mod pins every version."""
+    """A tool built from `package` in the `wrapper` module, whose go.mod pins every version."""
 
-    wrapper: Path = field(repr=False)  # its files count, and not where the checkout is
+    wrapper: Path = field(repr=False)  # The cache key uses its content, not its path.
     package: str = "."
     ldflags: str = ""
-    release: Download | None = None  # its maker's, which is tried first
+    release: Download | None = None  # the upstream release, which is tried first
     tags: tuple[str, ...] = ()
     scripts: tuple[tuple[str, str], ...] = ()
-    """Module and path of those that belong to the program, as in its release."""
+    """The module and path of each script that the upstream release ships with the binary."""
 
     @property
     def path(self) -> Path:
@@ -59,9 +59,9 @@ class GoProgram(Part):
         if self.release and self.release.is_reachable():
             self.release.fetch(self.bin)
             return
-        why = "cannot be downloaded here, and is" if self.release else "is"
+        why = "cannot be downloaded and will be" if self.release else "will be"
         print(
-            f"{self.name} {why} built from its Go module. That takes minutes, once.",
+            f"{self.name} {why} built from its Go module. This takes minutes (first run only).",
             file=sys.stderr,
         )
         options = [f"-ldflags=-s -w {self.ldflags}", f"-tags={','.join(self.tags)}"]
@@ -89,12 +89,12 @@ class GoProgram(Part):
         if go.returncode:
             last = "".join(f"    {line}" for line in messages[-8:])
             known = (fix for words, fix in FIXES.items() if re.search(words, "".join(messages)))
-            fix = next(known, "correct that, then run again")
+            fix = next(known, "correct the error and retry")
             raise RehearsalError(f"{self.name}: the build failed\n{last}  fix: {fix}")
         return output.strip()
 
     def _follow(self, lines: Iterable[str]) -> list[str]:
-        """Count the modules and the packages that Go names. Return its other lines."""
+        """Count Go's progress lines for modules and packages, and return all other lines."""
         counts: Counter[str] = Counter()
         others = []
         for line in lines:
@@ -111,7 +111,7 @@ class GoProgram(Part):
 
 
 def find_go(module: Path) -> str:
-    """One that is new enough for this module: the machine's own, or else conda-forge's."""
+    """Return a Go binary new enough for the module: the system's, or else conda-forge's."""
     needed = re.findall(r"(?m)^go (\S+)", (module / "go.mod").read_text())[0]
     if (own := shutil.which("go")) and _version(own) >= numbers(needed):
         return own
@@ -119,13 +119,13 @@ def find_go(module: Path) -> str:
     if _version(str(GO.bin / "go")) >= numbers(needed):
         return str(GO.bin / "go")
     raise RehearsalError(
-        f"{module.name} has to be built here, and that needs Go {needed} or newer\n"
-        "  fix: install Go as https://go.dev/doc/install says, then run this again"
+        f"building {module.name} requires Go {needed} or newer\n"
+        "  fix: install Go (https://go.dev/doc/install), then rerun the command"
     )
 
 
 def go_root(module: Path) -> Path:
-    """The folder of that Go."""
+    """Return the GOROOT of the toolchain that builds this module."""
     return Path(_ask(find_go(module), "GOROOT"))
 
 
@@ -134,7 +134,7 @@ def numbers(version: str) -> list[int]:
 
 
 def download_modules(source: Path, folder: Path) -> None:
-    """Makes `folder` a module cache with all that the module in `source` needs."""
+    """Download the dependencies of the module in `source` into the module cache `folder`."""
     variables = _environment() | {"GOMODCACHE": str(folder), "GOFLAGS": "-modcacherw"}
     subprocess.run([find_go(source), "mod", "download"], cwd=source, env=variables, check=True)
 
@@ -153,7 +153,7 @@ def _ask(go: str, variable: str) -> str:
 
 def _environment() -> dict[str, str]:
     return os.environ | {
-        "GOTOOLCHAIN": "local",  # a wrapper's `go` line must not fetch another toolchain in silence
+        "GOTOOLCHAIN": "local",  # Never silently download another toolchain.
         "GOFLAGS": "-mod=readonly -buildvcs=false",
         "GOWORK": "off",
         "CGO_ENABLED": "0",

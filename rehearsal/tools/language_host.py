@@ -24,11 +24,11 @@ from pulumi.runtime.proto import language_pb2, language_pb2_grpc, plugin_pb2
 
 SCRIPT, ENGINE = sys.argv[1], sys.argv[-1]
 LARGEST_MESSAGE: Final = 400 << 20  # bytes, the engine's own limit
-ALREADY_EXPLAINED: Final = 32  # the script's exit code for an error that it has shown
+ALREADY_EXPLAINED: Final = 32  # the script's exit code for an error that it already printed
 
 
 def choose_python(info: Any) -> str:
-    """Choose as the official host does (pulumi/pulumi, sdk/python/toolchain/pip.go)."""
+    """Choose Python as the official host does (pulumi/pulumi, sdk/python/toolchain/pip.go)."""
     if "virtualenv" in info.options:
         return os.path.join(info.root_directory, info.options["virtualenv"], "bin", "python")
     return os.environ.get("PULUMI_PYTHON_CMD") or "python3"
@@ -43,7 +43,7 @@ class Host(language_pb2_grpc.LanguageRuntimeServicer):
         return plugin_pb2.PluginInfo()
 
     def GetRequiredPackages(self, request: Any, context: Any) -> Any:
-        """The engine finds the plugins by itself, when the program registers their providers."""
+        """Return no packages. The engine finds plugins when the program registers providers."""
         return language_pb2.GetRequiredPackagesResponse()
 
     def About(self, request: Any, context: Any) -> Any:
@@ -98,7 +98,8 @@ language_pb2_grpc.add_LanguageRuntimeServicer_to_server(host, server)
 print(server.add_insecure_port("127.0.0.1:0"), flush=True)
 server.start()
 parent = os.getppid()
-while os.getppid() == parent and not host.ending.wait(1.0):  # a killed CLI ends nobody
+# A killed CLI does not stop its children, so watch the parent.
+while os.getppid() == parent and not host.ending.wait(1.0):
     pass
 if host.program:
     host.program.send_signal(signal.SIGINT)

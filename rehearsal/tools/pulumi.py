@@ -1,4 +1,4 @@
-"""Pulumi's CLI and plugins: the official ones where they can be had."""
+"""Installs the Pulumi CLI and providers, preferring the official releases."""
 
 import os
 import re
@@ -27,8 +27,10 @@ BUILT_FROM: Final = "built-from"
 
 
 def install(home: Home, *beside: Part) -> None:
-    """Put the `pulumi` that suits the SDK among the home's programs: the official release, else
-    one built from its Go module. `beside`: other programs to make meanwhile."""
+    """Install a Pulumi CLI that matches the SDK: the official release, or else a source build.
+
+    The tools in `beside` are installed concurrently.
+    """
     home.programs.mkdir(parents=True, exist_ok=True)
     make(PULUMI, *beside)
     for program in PULUMI.bin.iterdir():
@@ -36,28 +38,31 @@ def install(home: Home, *beside: Part) -> None:
     if not (PULUMI.bin / "pulumi-language-python").exists():  # only the official release has it
         server = Path(__file__).with_name("language_host.py")
         script = PULUMI.bin / "pulumi-language-python-exec"
-        # -P: the modules of this folder are not for the program.
+        # -P keeps this directory off the module search path.
         host = f'#!/bin/sh\nexec "{sys.executable}" -P "{server}" "{script}" "$@"\n'
         replace_file(home.programs / "pulumi-language-python", host, 0o755)
 
 
 def _place(program: Path, folder: Path) -> None:
-    """Replaces it whole: a `pulumi` that runs meanwhile goes on. No symbolic link: the CLI warns of
-    a language host that is not in its own folder."""
+    """Install a binary atomically, without disturbing a running `pulumi`.
+
+    Avoids symlinks, because the CLI warns about a language host outside its own directory.
+    """
     fresh = folder / f".{program.name}.{os.getpid()}"
     try:
         fresh.hardlink_to(program)
     except OSError:  # on another disk
         shutil.copy2(program, fresh)
     fresh.replace(folder / program.name)
-    fresh.unlink(missing_ok=True)  # it stays when both are links to the same file: rename(2)
+    fresh.unlink(missing_ok=True)  # rename(2) keeps it if both names link to the same file.
 
 
 def without_official_plugin(home: Home) -> list[str]:
-    """Return the packages that our imitations serve.
+    """Return the packages that use a fake provider.
 
-    A home keeps an imitation until it is reset, because the official plugin would replace what the
-    imitation has made. Docker's own plugin would look for images in a registry that does not run.
+    A rehearsal keeps using a fake until it is reset, because the official provider would replace
+    the fake's resources. Docker is always faked, because the official provider would query a
+    registry that is not running.
     """
     imitated = {"docker", *serve.read(home).get("plugins", ())}
     return [name for name in PACKAGES if name in imitated or not _plugin(home, name).exists()]
@@ -66,7 +71,7 @@ def without_official_plugin(home: Home) -> list[str]:
 def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool = False) -> None:
     """Download the official plugins into the cache, where that is possible.
 
-    Else Kubernetes' plugin is taken from an earlier build. With `build`, it is built now.
+    Otherwise reuse an earlier build of the Kubernetes plugin, or build it if `build` is set.
     """
     shared = cache_folder() / "plugins"
     shared.mkdir(parents=True, exist_ok=True)
@@ -90,7 +95,7 @@ def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool =
 
 
 def describe(home: Home) -> dict[str, str]:
-    """Say which of Pulumi's parts are official, in their true versions, and which are imitated."""
+    """List which Pulumi components are official, with their versions, and which are fake."""
     official = [f"CLI {PULUMI_VERSION}"]
     imitated = without_official_plugin(home)
     for package in PACKAGES:
@@ -100,11 +105,11 @@ def describe(home: Home) -> dict[str, str]:
             official.append(f"{package} {version}")
     has_its_host = (PULUMI.bin / "pulumi-language-python").exists()
     (official if has_its_host else imitated).append("the Python host")
-    return {"Official": ", ".join(official), "Imitated": ", ".join(imitated)}
+    return {"Official": ", ".join(official), "Fake": ", ".join(imitated)}
 
 
 def _plugin(home: Home, package: str) -> Path:
-    """Return where Pulumi looks for the plugin that the SDK asks for."""
+    """Return where Pulumi looks for the plugin that the SDK requires."""
     folder = home.pulumi / "plugins" / f"resource-{package}-v{_sdk(package)}"
     return folder / f"pulumi-resource-{package}"
 

@@ -1,9 +1,9 @@
-"""What a rehearsal and its tests use of the system's own packages.
+"""Installs the system packages that the rehearsal and its tests need.
 
     python -m rehearsal.tools.system rehearsal tests images
 
-As root on Debian or Ubuntu it installs what is missing. Elsewhere it names it, with the line that
-installs it, and fails.
+As root on Debian or Ubuntu, installs missing packages. Otherwise prints the install command and
+fails.
 """
 
 import os
@@ -41,11 +41,11 @@ PACKAGES: Final = {
     },
     "browser": {"chromium": "chromium"},
 }
-"""Program → Debian's packages, by what uses it."""
+"""For each use, the required binaries and the Debian packages that provide them."""
 
 
 def missing(uses: Sequence[str]) -> list[str]:
-    """The packages of the programs that are not there."""
+    """Return the Debian packages whose binaries are not installed."""
     path = os.pathsep.join([*os.get_exec_path(), "/usr/sbin", "/sbin"])
     return [
         package
@@ -57,7 +57,7 @@ def missing(uses: Sequence[str]) -> list[str]:
 
 
 def install(packages: Sequence[str]) -> None:
-    """Install them by apt. Where that cannot be done, exit with the line that does it."""
+    """Install the packages with apt, or exit and print the command to run manually."""
     command = ["apt-get", "install", "--yes", "--no-install-recommends", *packages]
     why = ""
     if os.geteuid() == 0 and shutil.which("apt-get"):
@@ -71,13 +71,15 @@ def install(packages: Sequence[str]) -> None:
         if done.returncode == 0:
             return
     sys.exit(
-        f"error: this machine lacks {', '.join(packages)}\n{why}  fix: sudo {' '.join(command)}"
+        f"error: missing packages: {', '.join(packages)}\n{why}  fix: sudo {' '.join(command)}"
     )
 
 
 def dying_with_parent(command: Sequence[str], number: str = "KILL") -> list[str]:
-    """The command, sent that signal by the kernel when the thread that started it ends: so a killed
-    rehearsal leaves nothing that runs."""
+    """Wrap a command so that it receives the signal when the thread that started it exits.
+
+    This ensures that a killed rehearsal leaves no processes behind.
+    """
     return [shutil.which("setpriv") or "setpriv", "--pdeathsig", number, "--", *command]
 
 

@@ -1,10 +1,9 @@
-"""K3s's chart job for Traefik: the values of a HelmChartConfig → the objects that Helm would make.
+"""Simulates K3s's Helm job for Traefik, rendering HelmChartConfig values to objects.
 
-    python -m rehearsal.traffic.chart     in a pod's place, with its variables (cluster/helm.py)
+Runs as `python -m rehearsal.traffic.chart` with the environment of the Job in cluster/helm.py.
 
-Written after the templates of traefik/traefik-helm-chart, as far as production needs them. The
-chart's schema refuses many wrongly nested values, and Helm ignores the others in silence. Here each
-is refused.
+Follows the parts of traefik/traefik-helm-chart that production uses. The real chart rejects many
+misplaced values and silently ignores the rest. This one rejects them all.
 """
 
 import copy
@@ -34,7 +33,7 @@ OF_A_PORT: Final = (
     "transport.respondingTimeouts.idleTimeout",
     "transport.lifeCycle.graceTimeOut",
 )
-"""Below `ports.NAME` in the values, and below `entryPoints.NAME` in the arguments."""
+"""Per-port options: under `ports.NAME` in the values and `entryPoints.NAME` in the arguments."""
 NEEDED: Final = {
     "deployment.kind": "DaemonSet",
     "hostNetwork": True,
@@ -43,22 +42,22 @@ NEEDED: Final = {
     "rbac.enabled": False,
     "service.enabled": False,
 }
-"""With others, the chart would make objects that nothing plays here."""
+"""Required values. With any others, the chart would create objects that are not simulated."""
 ARGUMENTS: Final = (
     *("--api.dashboard=true", "--ping=true", "--log.level=INFO"),
     *("--metrics.prometheus=true", "--metrics.prometheus.entrypoint=metrics"),
     *("--providers.kubernetesingress", "--providers.kubernetesingress.allowEmptyServices=true"),
     "--entryPoints.websecure.http.tls=true",
 )
-"""What the chart's own values come to."""
+"""The arguments that result from the chart's default values."""
 
 
-class WrongValue(ValueError):  # noqa: N818 - what is wrong is the value
-    """Names the value."""
+class WrongValue(ValueError):  # noqa: N818 - named after the cause
+    """A chart value is invalid or unsupported."""
 
 
 class _Values:
-    """Each is taken out once; what is left at the end is unknown."""
+    """Chart values that are removed as they are read, so that unknown ones remain at the end."""
 
     def __init__(self, values: Mapping[str, Any]) -> None:
         self._left = copy.deepcopy(dict(values))
@@ -84,7 +83,7 @@ def _leaves(values: Mapping[str, Any], above: str = "") -> Iterator[str]:
 
 
 def render(values: Mapping[str, Any]) -> dict[str, Object]:
-    """The objects by their paths in the API. Raises WrongValue."""
+    """Return the chart's objects by API path. Raises WrongValue."""
     left = _Values(values)
     for path, needed in NEEDED.items():
         if (given := left.take(path)) != needed:
@@ -132,7 +131,7 @@ def _daemon_set(left: _Values, volumes: list[Object]) -> Object:
         "args": [*_arguments(left)],
         "readinessProbe": {
             "httpGet": {"path": "/ping", "port": PORTS["traefik"]},
-            "initialDelaySeconds": 2,  # it answers before it knows all routes
+            "initialDelaySeconds": 2,  # Traefik responds before it has loaded all routes.
         },
         "resources": left.take("resources", {}),
         "securityContext": left.take("securityContext", {}),
@@ -167,8 +166,10 @@ def _daemon_set(left: _Values, volumes: list[Object]) -> Object:
 
 
 def main() -> int:
-    """As rancher/klipper-helm: after a failure its next try uninstalls the chart first, unless the
-    failure policy is `retry`."""
+    """Apply the chart and return an exit code.
+
+    Like rancher/klipper-helm, uninstall it after a failure if the failure policy is `reinstall`.
+    """
     api = Api.of(Path(os.environ["KUBECONFIG"]).read_text())
     try:
         for definition in definitions():  # In K3s, the job of the chart traefik-crd comes first.

@@ -1,7 +1,7 @@
 """The custom resources that K3s defines for Traefik. Its provider waits until it can list all.
 
 Only Middleware has a schema here: the names and types of doc.traefik.io, reference/routing-
-configuration/http/middlewares, for 3.7. What the rehearsal cannot play is left open.
+configuration/http/middlewares, for 3.7. Unsimulated middlewares accept any fields.
 """
 
 from collections.abc import Iterator
@@ -25,7 +25,11 @@ _TYPES: Final[dict[str, Schema]] = {
 
 
 def _object(**fields: str | Schema) -> Schema:
-    """A keyword of _TYPES has the names of such fields. Any other is a field with its schema."""
+    """Build an object schema.
+
+    A keyword from _TYPES lists space-separated fields of that type. Any other keyword is a field
+    with its own schema.
+    """
     properties: Schema = {}
     for key, value in fields.items():
         is_a_type = isinstance(value, str)

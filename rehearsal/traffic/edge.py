@@ -1,8 +1,8 @@
-"""Cloudflare's proxy: a request for a host → the origin that the zone's own records name.
+"""The fake Cloudflare proxy, which forwards requests to the origins in the zone's DNS records.
 
-Statuses are Cloudflare's (developers.cloudflare.com, "Cloudflare 5xx errors" and "1xxx errors");
-the body is the line that it gives to what is no browser, and `X-Rehearsal` says what happened.
-Requests are asked and answered whole: no streams, no websockets, no caching, no compression.
+Status codes follow developers.cloudflare.com ("Cloudflare 5xx errors" and "1xxx errors"). Error
+bodies match those for non-browser clients, and `X-Rehearsal` gives the cause. Messages are fully
+buffered, without streaming, WebSockets, caching or compression.
 """
 
 from __future__ import annotations
@@ -29,16 +29,19 @@ KEPT_SECONDS: Final = 60.0  # Cloudflare: 900
 CONNECT_SECONDS: Final = 19.0
 RESPONSE_SECONDS: Final = 100.0
 FAILOVER: Final = (521, 522, 523)
-"""Another origin is asked once after these ("zero-downtime failover"). The vendor's pages disagree
-about the Free plan: the DNS page promises it to every proxied name, an older one to Pro and up."""
+"""Statuses that trigger one retry on another origin ("zero-downtime failover").
+
+Cloudflare's docs disagree about the Free plan: the DNS page promises failover for every proxied
+name, and an older page only for Pro and above.
+"""
 OF_ONE_HOP: Final = (
     *("connection", "keep-alive", "transfer-encoding", "upgrade", "te", "trailer"),
     *("date", "server"),
 )
 
 
-class ErrorPage(Exception):  # noqa: N818 - one of Cloudflare's own answers
-    """`code`: of a 1xxx error."""
+class ErrorPage(Exception):  # noqa: N818 - represents an HTTP response
+    """A Cloudflare error page. `code` is its 1xxx error code, if any."""
 
     def __init__(self, status: int, why: object, code: int | None = None) -> None:
         super().__init__(str(why))
@@ -48,8 +51,11 @@ class ErrorPage(Exception):  # noqa: N818 - one of Cloudflare's own answers
 
 @dataclass(frozen=True)
 class Site:
-    """What the edge knows of one host. `authorities`: PEM of who may vouch for the origin;
-    `shows`: whether the origin sees Cloudflare's client certificate."""
+    """The proxy settings for one host.
+
+    `authorities` holds the CAs (PEM) trusted for the origin. `shows` is whether the proxy presents
+    its client certificate.
+    """
 
     origins: tuple[str, ...]
     ssl: str
@@ -58,7 +64,7 @@ class Site:
 
 
 def _named(state: State, host: str) -> list[Any]:
-    """The records of a host, or else those of the wildcard above it."""
+    """Return the host's DNS records, falling back to the matching wildcard."""
     for name in (host, f"*.{host.partition('.')[2]}"):
         if records := [record for record in state["records"].values() if record["name"] == name]:
             return records
@@ -66,19 +72,19 @@ def _named(state: State, host: str) -> list[Any]:
 
 
 def find(state: State, host: str) -> Site:
-    """The site of `host` in the Cloudflare stand-in's store. Raises Failed."""
+    """Look up the host's proxy settings in the fake Cloudflare's state. Raises ErrorPage."""
     records = _named(state, host)
     if not records:
         raise ErrorPage(530, f"{host} has no record", code=1016)
     # One proxied record is enough: the vendor then proxies them all ("Round-robin DNS").
     if not any(record["proxied"] for record in records):
-        raise ErrorPage(530, f"{host} is not proxied: DNS leads past Cloudflare", code=1016)
+        raise ErrorPage(530, f"{host} is not proxied: DNS bypasses Cloudflare", code=1016)
     if records[0]["type"] == "CNAME":
         records = _named(state, records[0]["content"])
-    # Rehearsed servers have no IPv6 address that could be dialled (they are documentation's).
+    # The servers' IPv6 addresses are in the documentation range and are unreachable.
     origins = tuple(sorted(r["content"] for r in records if r["type"] == "A"))
     if not origins:
-        raise ErrorPage(523, f"{host} leads to no A record, and no IPv6 is played")
+        raise ErrorPage(523, f"{host} has no A record, and IPv6 is not simulated")
     (settings,) = state["settings"].values()  # the account has one zone
     return Site(
         origins=origins,
@@ -89,8 +95,11 @@ def find(state: State, host: str) -> Site:
 
 
 class CloudflareProxy:
-    """A WSGI application, asked by https. `reach`: where an origin's address and port really
-    listen; `source`: the address that origins see; `pair`: the certificate that it shows them."""
+    """The proxy as a WSGI application, served over HTTPS.
+
+    `reach` maps an origin's address and port to a local listener. The proxy connects to origins
+    from the address `source` with the client certificate `pair`.
+    """
 
     def __init__(
         self,
@@ -104,7 +113,7 @@ class CloudflareProxy:
         self._source = source
         self._pair = pair
         self._turns = itertools.count()
-        # One for each host that is asked by TLS: each has to show its own certificate.
+        # Use one pool per TLS host, so that each host's certificate is verified.
         self._pool = lru_cache(maxsize=None)(self._new_pool)
 
     def __call__(self, environ: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
@@ -137,7 +146,7 @@ class CloudflareProxy:
             "X-Forwarded-Proto": "https",
             "CF-Connecting-IP": client,
         }
-        secure = site.ssl in ("full", "strict")  # the others speak http to port 80
+        secure = site.ssl in ("full", "strict")  # Other modes use HTTP on port 80.
         pool = self._pool(host, site.ssl, site.authorities, site.shows) if secure else self._pool()
         at = self._reach(address, 443 if secure else 80)
         waits = {"connect": CONNECT_SECONDS, "read": RESPONSE_SECONDS, "write": RESPONSE_SECONDS}
@@ -161,8 +170,11 @@ class CloudflareProxy:
     def _new_pool(
         self, _host: str = "", mode: str = "", authorities: str = "", shows: bool = False
     ) -> httpcore.ConnectionPool:
-        """How it looks at an origin's certificate: `strict` demands one of Cloudflare's Origin CA
-        for the host (a public CA would do as well, and has no place here), `full` takes any."""
+        """Create a connection pool for an SSL mode.
+
+        `strict` requires an Origin CA certificate for the host (Cloudflare also accepts public CAs,
+        which are not simulated). `full` accepts any certificate.
+        """
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         if mode != "strict":
             context.check_hostname = False
@@ -187,7 +199,7 @@ STATUSES: Final = {
     ssl.SSLError: 525,
     httpcore.ConnectError: 523,
 }
-"""Why there was no answer: what is nearest to the cause comes first."""
+"""Cloudflare's status for each connection error, most specific first."""
 
 
 def _status(error: BaseException | None) -> int:

@@ -1,8 +1,8 @@
-"""The pods' network, as far as Traefik needs one: a SOCKS5 server (RFC 1928).
+"""Simulates the pod network for Traefik with a SOCKS5 server (RFC 1928).
 
-HTTP_PROXY leads each Traefik to it, and it leads on to where a pod's process really listens. So
-Traefik names the pods' own addresses, and how it chooses one, keeps connections and tries again is
-its own doing; and nothing is sent to an address that is not of this machine.
+Traefik connects through HTTP_PROXY, and the server forwards to the pod's local process. Traefik
+therefore uses pod IPs with its own load balancing, keep-alive and retries, and no traffic leaves
+this machine.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
 
 
 class Pods(ThreadingTCPServer):
-    """Begins at once, on a free port of 127.0.0.1. `node`: the private address of its Traefik."""
+    """A SOCKS server for the node with the private IP `node`. It starts at once on a free port."""
 
     daemon_threads = True
 
@@ -38,7 +38,7 @@ class Pods(ThreadingTCPServer):
 
 
 class _Connection(BaseHTTPRequestHandler):
-    """From Traefik to one pod."""
+    """A connection from Traefik to one pod."""
 
     protocol_version = "HTTP/1.1"
     server: Pods
@@ -54,8 +54,8 @@ class _Connection(BaseHTTPRequestHandler):
                 super().handle()
             elif process := self.server.kubelets.connect(self.server.node, address, port):
                 self._lead_to(process)
-            # Else it is hung up, and Traefik says 502 at once. In production it waits 30 s for a
-            # node without power, and says 504.
+            # Otherwise close the connection, so Traefik returns 502 immediately. In production it
+            # waits 30 s for a powered-off node and returns 504.
 
     def _lead_to(self, process: socket.socket) -> None:
         with process:
@@ -63,13 +63,13 @@ class _Connection(BaseHTTPRequestHandler):
             splice(self.connection, process)
 
     def _asked(self) -> tuple[str, int]:
-        self.rfile.read(self.rfile.read(2)[1])  # the ways to log in
+        self.rfile.read(self.rfile.read(2)[1])  # authentication methods
         self.wfile.write(b"\x05\x00")  # none is needed
         address, port = struct.unpack("!4x4sH", self.rfile.read(10))  # to an IPv4 address
         return socket.inet_ntoa(address), port
 
     def answer(self) -> None:
-        """In place of a pod that is only pretended."""
+        """Respond on behalf of a simulated pod."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         description = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
         body = json.dumps(description).encode() + b"\n"
@@ -82,4 +82,4 @@ class _Connection(BaseHTTPRequestHandler):
     do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = answer  # noqa: N815 - the library's
 
     def log_message(self, *_: object) -> None:
-        """Traefik's own log has each request."""
+        """Log nothing, because Traefik already logs each request."""

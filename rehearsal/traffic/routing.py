@@ -1,4 +1,4 @@
-"""The whole way, for the serving process. Traefik itself is started by the nodes' kubelets."""
+"""Sets up the request path in the rehearsal daemon. The nodes' kubelets start Traefik."""
 
 import json
 import re
@@ -26,18 +26,20 @@ from rehearsal.traffic.edge import CloudflareProxy
 from rehearsal.traffic.pods import Pods
 
 CLOUDFLARE: Final = "173.245.48.0/20"
-"""One of its networks: where Traefik believes it about the client, it believes our edge."""
+"""A Cloudflare range that is replaced with the fake proxy's address in Traefik's trusted IPs."""
 
 
 class Routing:
-    """Begins at once; raises OSError when the edge's port is taken. `block`: the servers'
-    127.<block>.0.0/16; `store`: of Cloudflare's stand-in."""
+    """Starts the proxy and the browser gateway. Raises OSError if the proxy's port is in use.
+
+    Servers are in 127.<block>.0.0/16. `store` is the fake Cloudflare's store.
+    """
 
     def __init__(
         self, home: Home, *, port: int, block: int, store: Store, cluster: LocalDatacenter
     ) -> None:
         self._cluster = cluster
-        # The last address of the servers' own: what Cloudflare's networks are to a real server.
+        # The proxy connects from the block's last address, which represents Cloudflare's ranges.
         self._address = f"127.{block}.255.254"
         zones = [zone["name"] for zone in store.snapshot()["zones"].values()]
         self.pair = pair = edge_pair(
@@ -66,7 +68,7 @@ class Routing:
         self._gateway.stop()
 
     def reach(self, address: str, port: int) -> Address:
-        """Where a server's public address and port really listen."""
+        """Map a server's public address and port to the local listener."""
         for node in self._cluster.nodes():
             if node.address == address:
                 target = self._cluster.kubelets(node).at(node.machine.private_ipv4 or "", port)
@@ -74,7 +76,7 @@ class Routing:
         return address, port
 
     def _manager(self, kubelets: Kubelets) -> K3sNode:
-        """One whose API server answers."""
+        """Return a manager whose API server is ready."""
         return next(
             node
             for node in self._cluster.nodes()
@@ -87,7 +89,7 @@ class Routing:
         return Program([sys.executable, "-m", "rehearsal.traffic.chart"], environment)
 
     def _traefik(self, container: Container, kubelets: Kubelets) -> Program:
-        """In the host's network, so at the node's private address."""
+        """Return the Traefik process for a pod. With hostNetwork, its IP identifies the node."""
         node = next(
             node
             for node in self._cluster.nodes()
@@ -106,9 +108,9 @@ class Routing:
 
 
 def of_service_account(manager: K3sNode, name: str) -> bytes:
-    """A kubeconfig with the rights of a ServiceAccount in kube-system."""
+    """Return a kubeconfig for a ServiceAccount in kube-system."""
     api, layout = manager.api(), manager.layout
-    assert api  # it answers
+    assert api
     assert layout
     path = f"/api/v1/namespaces/kube-system/serviceaccounts/{name}/token"
     answer = api.call("POST", path, {"spec": {"expirationSeconds": 30 * 24 * 3600}})
@@ -118,8 +120,10 @@ def of_service_account(manager: K3sNode, name: str) -> bytes:
 
 
 def edge_pair(home: Home, zones: Iterable[str], address: str) -> Pair:
-    """The edge's certificate, made anew at each start, by the home's authority, made once. As
-    Cloudflare's Universal SSL: each zone and one level below it. The edge shows it to origins, too.
+    """Issue a new certificate for the proxy, creating the rehearsal's CA if necessary.
+
+    Like Universal SSL, it covers each zone and one subdomain level. The proxy also uses it as its
+    client certificate.
     """
     folder = home.edge_ca.parent
     folder.mkdir(parents=True, exist_ok=True)
@@ -137,7 +141,7 @@ def edge_pair(home: Home, zones: Iterable[str], address: str) -> Pair:
 def listening(
     arguments: list[str], address: str, edge: str
 ) -> tuple[list[str], dict[int, Address]]:
-    """Traefik's arguments for a node whose every address is `address`, and where its ports are."""
+    """Rewrite Traefik's arguments to listen on `address`. Return them and the port mapping."""
     ports = {}
 
     def localize(match: re.Match[str]) -> str:
@@ -151,8 +155,7 @@ def listening(
 
 
 def _free_port(address: str, wanted: int) -> int:
-    """Another one where this one may not be bound: below 1024 it takes root, and somebody may
-    listen on all addresses."""
+    """Return the requested port, or a free one if it is in use or requires root."""
     try:
         socket.create_server((address, wanted)).close()
         return wanted

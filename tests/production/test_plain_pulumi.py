@@ -50,14 +50,14 @@ def small_production(folder: Path, *, api_replicas: int) -> Iterator[Operator]:
     try:
         answer = operator.rehearsal()
         assert answer.code == 0, answer.text
-        assert re.search(r"(?s)Official .*kubernetes\s+v4.*Imitated", answer.out)
+        assert re.search(r"(?s)Official .*kubernetes\s+v4.*Fake", answer.out)
         yield operator
     finally:
         operator.rehearsal("reset")
 
 
 def set_commit(operator: Operator, *behaviour: str) -> None:
-    (commit,) = re.findall(r"of the commit (\w+)", operator.rehearsal("behave", *behaviour).out)
+    (commit,) = re.findall(r"at commit (\w+)", operator.rehearsal("behave", *behaviour).out)
     operator.must("pulumi", "config", "set", "honeydue:release", commit)
 
 
@@ -134,7 +134,7 @@ def test_a_migration_that_never_ends_shows_its_last_line_until_its_job_is_delete
     pods = templates(operator)
     set_commit(operator, "api", "slow", "900")
     with operator.terminal(*UP) as terminal:
-        terminal.wait_for("runs | this container is pretended")
+        terminal.wait_for("runs | this container is simulated")
         operator.must(*KUBECTL, "delete", "job", "-l", "app.kubernetes.io/name=api-pre-deploy")
         terminal.wait_for("the Job of preDeploy of api was deleted")
         assert terminal.process.wait() == 1

@@ -18,17 +18,17 @@ pytestmark = pytest.mark.cluster
 def test_a_newcomer_sees_what_is_planned_what_is_made_and_what_runs(
     begun: tuple[Operator, str],
 ) -> None:
-    planned, _, rest = begun[1].partition("What is being made")
-    created, _, running = rest.partition("What runs now")
+    planned, _, rest = begun[1].partition("Deploying (pulumi up)")
+    created, _, running = rest.partition("Current status")
     assert f"Servers               {', '.join(NODES)}" in planned
     assert re.search(r"The new servers cost EUR [1-9].* a month", planned)
     for part in ("Servers", "Services", "DNS and Cloudflare"):
         assert re.search(rf"\d:\d\d  {part}", created), created
-    assert "a second preview finds nothing to change" in created.lower()
+    assert "a second preview shows no changes" in created.lower()
     assert "honeydue rehearsal: healthy" in running
     assert re.search(r"api +3 of 3 ready", running), running
     assert "https://api.honeydue.test" in running
-    whole_text = Path(running.rpartition("All that Pulumi has said: ")[2].strip()).read_text()
+    whole_text = Path(running.rpartition("Full Pulumi log: ")[2].strip()).read_text()
     assert re.search(r"\+ \d+ created", whole_text)
 
 

@@ -67,7 +67,7 @@ SLIPS: Final = {
     "ops nodes replace honeydue2": "choose one of honeydue-1",
     "ops database restore yesterday again": "there is no backup yesterday",
     "mkdir ~/.kube; echo https://old > ~/.kube/honeydue-rehearsal.yaml; make kubeconfig": (
-        "opens another cluster, and stays"
+        "belongs to another cluster and was not overwritten"
     ),
 }
 

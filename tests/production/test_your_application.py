@@ -53,7 +53,7 @@ def test_a_rehearsal_leaves_the_file_as_it_was_and_has_none_of_the_shells_creden
     answer = operator.rehearsal("--stack", "prod", **dict.fromkeys(SHELL, REAL))
     print(answer.text)
     assert answer.code == 0
-    assert re.search("(?s)What was replaced.*SESSION_KEY.*could not try.*Your code", answer.out)
+    assert re.search("(?s)Settings replaced.*SESSION_KEY.*Not tested.*Your code", answer.out)
     assert User(operator).statuses(host="notes.acme.dev") == {200}
     assert file.read_text() == locked
     assert REAL not in file.with_name("Pulumi.rehearsal-prod.yaml").read_text()

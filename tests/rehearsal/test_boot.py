@@ -43,7 +43,7 @@ def test_an_agent_boots_and_not_with_a_key_that_only_a_server_has(tmp_path: Path
 @pytest.mark.parametrize(
     ("old", "new", "cause"),
     [
-        ("#cloud-config", "#!/bin/sh", "does not begin with '#cloud-config'"),
+        ("#cloud-config", "#!/bin/sh", "without the header '#cloud-config'"),
         ("write_files:", 'bad: "canary\nwrite_files:', "user_data is not YAML: line"),
         ("write_files:", "write_file:", "user_data: write_file: unknown key"),
         ("permissions:", "permission:", "permission: unknown key"),
@@ -51,7 +51,11 @@ def test_an_agent_boots_and_not_with_a_key_that_only_a_server_has(tmp_path: Path
         ("tls-san:", "tls-sans:", "tls-sans: unknown key"),
         ("secrets-encryption: true", "secrets-encryption: 3", "secrets-encryption: Input should"),
         ("token: K10", "token: K10-canary", "token: String should match"),
-        ("token: K10", "token: K10" + "0" * 64 + "::server:canary #", "the token's hash is not"),
+        (
+            "token: K10",
+            "token: K10" + "0" * 64 + "::server:canary #",
+            "the token's hash does not match",
+        ),
         ("node-ip: 10.10.1.11", "node-ip: 10.10.1.99", "node-ip is 10.10.1.99, this machine's"),
         (" 203.0.113.1\n", " 203.0.113.9\n", "node-external-ip is 203.0.113.9"),
         ("kernel.panic = 10", "kernel.panic = 5", "unless kernel.panic is 10"),

@@ -111,7 +111,7 @@ def mac(tmp_path: Path) -> Mac:
 def check_the_operators_way(mac: Mac) -> None:
     code, out, err = mac.run("make rehearse")
     assert (code, out.splitlines()[-1]) == (0, "ran: "), err
-    assert "in a Linux container of your Docker" in err
+    assert "running in the Docker container" in err
     lead = 'eval "$(.venv/bin/python -m rehearsal env)"; PATH=$PATH:$PWD/.venv/bin; '
     assert mac.run(lead + "cd ops; kubectl apply -f -", message="a manifest") == (
         (0, f"{mac.checkout}/ops: apply -f - a manifest\n", "")

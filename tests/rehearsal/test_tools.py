@@ -42,7 +42,7 @@ def test_a_wrong_checksum_is_an_error_and_starts_no_build(
     release: Download, tmp_path: Path
 ) -> None:
     (tmp_path / "sums").write_text(WRONG)
-    with pytest.raises(RehearsalError, match=f"its maker's list says {WRONG}"):
+    with pytest.raises(RehearsalError, match=f"upstream checksum list specifies {WRONG}"):
         cache.make(replace(binaries.PULUMI, release=release))
 
 
@@ -77,7 +77,7 @@ def test_a_pinned_checksum_counts_whatever_the_site_says(
 ) -> None:
     (tmp_path / "pinned").write_text(f"# A comment.\n\n{WRONG}  {release.archive}\n")
     monkeypatch.setattr(download, "PINNED", tmp_path / "pinned")
-    with pytest.raises(RehearsalError, match=f"pinned says {WRONG}"):
+    with pytest.raises(RehearsalError, match=f"pinned specifies {WRONG}"):
         release.fetch(tmp_path / "bin")
 
 
@@ -133,7 +133,7 @@ def test_a_go_that_is_too_old_is_named_with_where_to_get_one(
     (tmp_path / "go.mod").write_text("go 1.99.0\n")
     monkeypatch.setattr(go, "make", lambda _: None)
     monkeypatch.setattr(go, "_ask", lambda *_: "go1.26.3")
-    with pytest.raises(RehearsalError, match=r"needs Go 1\.99\.0 or newer\n.*go\.dev"):
+    with pytest.raises(RehearsalError, match=r"requires Go 1\.99\.0 or newer\n.*go\.dev"):
         go.find_go(tmp_path)
 
 

@@ -1,6 +1,6 @@
 name: setup
 description: >-
-  Pulumi, and Python with the packages of ops/requirements.lock, each by its checksum. They stay on
+  Install Pulumi and the packages in ops/requirements.lock, verified by checksum. They are cached on
   the runner until one of them changes.
 runs:
   using: composite
@@ -13,7 +13,7 @@ runs:
         tools="$all/$(cat ops/requirements.lock "$checksums" | sha256sum | cut --characters=1-12)"
         echo "$tools/bin" >> "$GITHUB_PATH"
         printf '%s\n' "PULUMI_HOME=$tools/pulumi" PULUMI_STACK=prod >> "$GITHUB_ENV"
-        echo TERM=dumb >> "$GITHUB_ENV" # A step has a terminal, whose log would keep each spinner.
+        echo TERM=dumb >> "$GITHUB_ENV" # Steps run in a terminal, so spinners would fill the log.
         [ -e "$tools/done" ] && exit
 
         rm -rf "$all"

@@ -1,5 +1,5 @@
-"""A stand-in for the Cloudflare API: DNS records, zone settings, Origin CA certificates and the
-published address ranges, for the official clients and Pulumi's plugin. It is not the cloud.
+"""A fake of the Cloudflare API: DNS records, zone settings, Origin CA certificates and the
+published address ranges, for the official clients and Pulumi's plugin.
 
     cloud = FakeCloudflare(store=file, token=None, zones={"<32 hex>": "example.org"})
     listener = Listener(cloud.wsgi_app); listener.start()
@@ -7,9 +7,9 @@ published address ranges, for the official clients and Pulumi's plugin. It is no
 
 Where it differs from the vendor on purpose:
 * an A record may point to a loopback address and be proxied (rehearsed servers have no others);
-* nothing is resolved, proxied or encrypted: what is stored is all there is;
-* Origin CA certificates are really signed, but by an authority of this stand-in's own;
-* zones are seeded, on the Free plan; they cannot be made or deleted.
+* nothing is resolved, proxied or encrypted: the API only stores data;
+* Origin CA certificates are really signed, but by the fake's own CA;
+* zones are seeded, on the Free plan; they cannot be created or deleted.
 """
 
 from collections.abc import Mapping

@@ -1,8 +1,7 @@
-"""How Cloudflare authenticates, answers and refuses.
+"""Cloudflare's authentication, response and error formats.
 
-Codes and messages are those that users quote in issue trackers, for Cloudflare documents few of
-them. Those of wrong or unknown fields differ from product to product there; here they are 1004 with
-an `error_chain`.
+Cloudflare documents few errors, so codes and messages come from quotes in issue trackers. Real
+validation errors vary by product; here they are all 1004 with an `error_chain`.
 """
 
 import re
@@ -22,7 +21,7 @@ REFUSALS: Final = {
     "unavailable": Refusal(503, "10001", "Service unavailable"),
 }
 PAGES: Final = {"page", "per_page"}
-_PUBLIC: Final = (f"{ROOT}/ips", "/cdn-cgi/trace")  # asked without a token
+_PUBLIC: Final = (f"{ROOT}/ips", "/cdn-cgi/trace")  # no token required
 
 
 def token(call: Call) -> str | None:
@@ -47,13 +46,13 @@ def wrong(inputs: Mapping[str, str]) -> Refusal:
 
 
 def no_route(call: Call) -> Refusal:
-    """An unknown path, and also an id that is not 32 hex digits: to Cloudflare they are one."""
+    """Return Cloudflare's error for an unknown path or an ID that is not 32 hex digits."""
     where = f"Could not route to {call.path}, perhaps your object identifier is invalid?"
     return Refusal(400, "7003", where)
 
 
 def envelope(refusal: Refusal) -> Any:
-    # A test's refusal may carry a code in words; Cloudflare's are numbers.
+    # Tests may inject textual error codes, but Cloudflare's are numeric.
     code = int(refusal.code) if refusal.code.isdigit() else 10001
     error = {"code": code, "message": refusal.message, **(refusal.details or {})}
     return {"success": False, "errors": [error], "messages": [], "result": None}
@@ -64,7 +63,7 @@ def success(result: Any, status: int = 200, **more: Any) -> Reply:
 
 
 def page(call: Call, entries: list[Any]) -> Reply:
-    """One page of a list."""
+    """Return the requested page of a list."""
     number, size = call.args.get("page", 1, type=int), call.args.get("per_page", 25, type=int)
     result = entries[(number - 1) * size : number * size]
     info = {"page": number, "per_page": size, "count": len(result), "total_count": len(entries)}

@@ -1,9 +1,8 @@
-"""/certificates: the Origin CA, which signs what a server shows to Cloudflare's proxies.
+"""/certificates: the Origin CA, which signs the certificates that origins present to the proxy.
 
-Certificates are signed for real, by an authority that this stand-in makes for itself and keeps in
-its store; no client in the world trusts it. As the vendor's: the subject of the request is ignored,
-and only the key and the hostnames that were asked for are in the certificate. It signs ECC keys
-only (`origin-ecc`).
+The fake generates and stores its own CA, which no real client trusts. Like Cloudflare, it ignores
+the CSR's subject and uses only the key and the requested hostnames. It supports only ECC keys
+(`origin-ecc`).
 """
 
 from datetime import UTC, datetime, timedelta
@@ -56,7 +55,7 @@ def declare(app: RestApi) -> None:
             "expires_on": f"{end:%Y-%m-%d %H:%M:%S} +0000 UTC",
         }
         call.state["certificates"][record["id"]] = record
-        return success(record | {"csr": csr, "requested_validity": days})  # never told again
+        return success(record | {"csr": csr, "requested_validity": days})  # only on creation
 
     @app.route("GET", "/certificates", query={"zone_id", *PAGES})
     def list_certificates(call: Call) -> Reply:

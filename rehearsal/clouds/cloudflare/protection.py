@@ -1,8 +1,8 @@
-"""Who may open a host (/zones/<id>/access/apps), and how often (/zones/<id>/rulesets).
+"""Access applications (/zones/<id>/access/apps) and rate limits (/zones/<id>/rulesets).
 
-An access application is kept, and nobody is asked for a login. Rate limits are there as far as the
-free plan goes in the phase http_ratelimit: one rule, which sees the path and counts by address, for
-ten seconds (developers.cloudflare.com/waf/rate-limiting-rules, "Availability").
+Access applications are stored but not enforced. The http_ratelimit phase has the Free plan's
+limits: one rule that matches on the path and counts by IP over ten seconds
+(developers.cloudflare.com/waf/rate-limiting-rules, "Availability").
 """
 
 import re
@@ -29,8 +29,11 @@ class Policy(TypedDict):
 
 
 class AccessApplication(TypedDict):
-    """Pulumi's plugin always sends the last five: three defaults of its own, and at a change also
-    what it has read (modifyPlan in terraform-provider-cloudflare)."""
+    """The request body for an Access application.
+
+    The Pulumi provider adds the last five fields: three defaults and, on update, values that it has
+    read (modifyPlan in terraform-provider-cloudflare).
+    """
 
     name: NotRequired[str]
     domain: str
@@ -80,7 +83,7 @@ def declare(app: RestApi) -> None:
 
 
 def _with_destinations(body: AccessApplication) -> Record:
-    """Cloudflare keeps the domain in three places."""
+    """Copy the domain into the two other fields in which Cloudflare returns it."""
     domain = body["domain"]
     places = [{"type": "public", "uri": domain}]
     return {**body, "self_hosted_domains": [domain], "destinations": places}
@@ -116,7 +119,7 @@ def _declare_rulesets(app: RestApi) -> None:
 
 
 def _entrypoint(call: Call) -> Record | None:
-    """The zone's one ruleset."""
+    """Return the zone's only ruleset, if it exists."""
     zone_of(call)
     return next(iter(call.state["rulesets"].values()), None)
 
@@ -128,7 +131,7 @@ def _stamped(call: Call, ruleset: Ruleset) -> Record:
 
 def _refuse_what_costs(ruleset: Ruleset) -> None:
     if (ruleset["kind"], ruleset["phase"]) != ("zone", PHASE):
-        raise Refusal(400, "20119", f"this stand-in knows the zone's phase {PHASE} only")
+        raise Refusal(400, "20119", f"the fake Cloudflare supports only the zone phase {PHASE}")
     rules = ruleset.get("rules", [])
     for rule in rules:
         unquoted = re.sub('"[^"]*"', "", rule["expression"])

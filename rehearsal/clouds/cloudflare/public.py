@@ -1,5 +1,4 @@
-"""What Cloudflare tells everybody, without a token: the ranges that its proxies come from, as
-published in November 2026, and the caller's own address."""
+"""Cloudflare's public endpoints: its IP ranges (as of November 2026) and the caller's IP."""
 
 from typing import Final
 
@@ -39,7 +38,7 @@ def declare(app: RestApi) -> None:
     def ips(_call: Call) -> Reply:
         return success({"ipv4_cidrs": IPV4_CIDRS, "ipv6_cidrs": IPV6_CIDRS})
 
-    @app.route("GET", "/cdn-cgi/trace", root="")  # every host of Cloudflare answers it
+    @app.route("GET", "/cdn-cgi/trace", root="")  # served by every Cloudflare host
     def trace(call: Call) -> Reply:
         return Reply(f"h=api.cloudflare.com\nip={call.state.get('caller', '203.0.113.7')}\n")
 

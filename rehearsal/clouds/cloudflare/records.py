@@ -1,4 +1,4 @@
-"""The DNS records of a zone: /zones/<id>/dns_records. It knows A, AAAA and CNAME."""
+"""The DNS records of a zone: /zones/<id>/dns_records. Supports A, AAAA and CNAME."""
 
 import uuid
 from collections.abc import Mapping
@@ -16,7 +16,7 @@ PATH: Final = "/zones/<zone_id>/dns_records"
 AUTOMATIC: Final = 1  # the ttl that means "automatic", and the only one of a proxied record
 LONGEST_COMMENT: Final = 100  # characters, on the Free plan
 ADDRESSES: Final = {"A": (4, "9005"), "AAAA": (6, "9006")}
-"""Type → the version of its address, and the code of the refusal of another one."""
+"""Record type → its IP version and the error code for an invalid address."""
 
 
 class Fields(TypedDict, total=False):
@@ -32,19 +32,20 @@ class Patch(Fields):
     id: str
 
 
-# Of other types, or read-only. The official plugin may send them, mostly as null.
+# Fields that are read-only or belong to other record types. The official provider may send them,
+# mostly as null.
 _IGNORED: Final = {
     *("priority", "tags", "private_routing", "settings", "data"),
     *("id", "zone_id", "zone_name", "proxiable", "meta", "created_on", "modified_on"),
     *("comment_modified_on", "tags_modified_on"),
 }
-# Asked by terraform-provider-cloudflare 5.27 at every record, where `false` is its default. Nothing
-# is delegated away from a zone here, so that no record is shadowed by another.
+# terraform-provider-cloudflare 5.27 sends this for every record, by default as `false`. Zones here
+# have no delegations, so no record is ever shadowed.
 _SHADOW: Final = {"include_shadow_metadata"}
 
 
 def normalise(body: Mapping[str, Any], zone: str) -> Record:
-    """The stored fields of a record, as Cloudflare makes them of a body. Raises Refusal."""
+    """Convert a request body to the record that Cloudflare would store. Raises Refusal."""
     if missing := {"name", "type", "content"} - body.keys():
         raise wrong(dict.fromkeys(missing, "is required"))
     type_ = body["type"].upper()
@@ -77,7 +78,7 @@ def _address(type_: str, content: str) -> str:
 
 
 def _refuse_beside(new: Record, other: Record) -> None:
-    """For two records with the same name."""
+    """Raise Refusal if two records with the same name conflict."""
     if new["type"] == "CNAME":
         raise Refusal(400, "81053", "An A, AAAA, or CNAME record with that host already exists.")
     if other["type"] == "CNAME":
@@ -87,8 +88,7 @@ def _refuse_beside(new: Record, other: Record) -> None:
 
 
 def full_name(name: str, zone: str) -> str:
-    """To Cloudflare every name is one in the zone: `www`, and also `www.other.org`, which becomes
-    `www.other.org.<zone>`."""
+    """Qualify a name as Cloudflare does: even `www.other.org` becomes `www.other.org.<zone>`."""
     plain = name.lower()
     return plain if f".{plain}".endswith(f".{zone}") else f"{plain}.{zone}"
 
@@ -110,7 +110,7 @@ def declare(app: RestApi) -> None:
         new = normalise(body, zone["name"])
         if old and new["type"] != old["type"]:
             # Since 2026-06-30 (developers.cloudflare.com/fundamentals/api/reference/deprecations).
-            # The sentence is the one of before it was allowed; the code is our guess.
+            # The message dates from an earlier ban on type changes; the code is our guess.
             message = "Editing types after a record has been created is not allowed."
             raise Refusal(400, "9004", message)
         for other in call.state["records"].values():

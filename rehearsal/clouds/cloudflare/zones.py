@@ -1,7 +1,7 @@
-"""Zones, their settings, and what all that belongs to a zone has in common.
+"""Zones, zone settings, and helpers for zone-scoped resources.
 
-Zones are seeded, since making one needs a registrar and a nameserver. A setting always exists: it
-can be changed, never made or deleted.
+Zones are seeded, since creating one needs a registrar and a nameserver. Settings can be updated but
+never created or deleted.
 """
 
 import re
@@ -20,11 +20,11 @@ SETTINGS: Final[dict[str, tuple[str | int, ...]]] = {
     "ssl": ("full", "off", "flexible", "strict"),  # origin_pull needs an Enterprise zone
     "tls_client_auth": ("off", "on"),
 }
-"""Those that production changes → their values; the first is a new zone's."""
+"""The allowed values of each setting that the program changes. The first is the default."""
 
 
 def seed(state: State, zone_id: str, name: str) -> None:
-    """Adds a zone, or does nothing when it is there."""
+    """Add a zone unless it already exists."""
     zone: Record = {"id": zone_id, "name": name, "name_servers": [], "development_mode": 0}
     zone |= {part: {} for part in ("account", "meta", "owner", "plan")}
     zone |= dict.fromkeys(("created_on", "modified_on"), timestamp(0))
@@ -35,13 +35,13 @@ def seed(state: State, zone_id: str, name: str) -> None:
 
 
 def zone_of(call: Call, zone_id: str | None = None) -> Record:
-    """The zone with this id, or that the path names. Raises Refusal."""
+    """Return the zone with this ID, by default the one in the request path. Raises Refusal."""
     id_ = call.matched["zone_id"] if zone_id is None else zone_id
     if not IDENTIFIER.fullmatch(id_):
         raise no_route(call)
     zone: Record | None = call.state["zones"].get(id_)
     if zone is None:
-        # A zone of somebody else and one that does not exist look the same from here.
+        # Cloudflare does not distinguish another account's zone from a nonexistent one.
         raise Refusal(403, "9109", "Unauthorized to access requested resource")
     return zone
 
@@ -53,8 +53,10 @@ def one_of(
     *missing: Any,
     query: Collection[str] = (),
 ) -> Callable[[Call], Record]:
-    """Declares how one of a kind is read and deleted, and returns how the one is found that a path
-    names. `missing`: status, code and message when there is none."""
+    """Register GET and DELETE for a kind, and return a function that finds a request's object.
+
+    `missing` is the status, code and message of the not-found error.
+    """
 
     def find(call: Call) -> Record:
         if "zone_id" in call.matched:
@@ -99,7 +101,7 @@ def declare(app: RestApi) -> None:
     @app.route("PATCH", "/zones/<zone_id>/settings/<name>", ignored={"enabled", "id"})
     def edit_setting(call: Call, value: Any = None) -> Reply:
         setting = find(call)
-        # A PATCH without a value is what the plugin's perpetual diffs were made of: 1007, too.
+        # A PATCH without a value, the cause of the provider's perpetual diffs, also returns 1007.
         if value not in SETTINGS[setting["id"]]:
             raise Refusal(400, "1007", f"Invalid value for zone setting {setting['id']}")
         setting.update(value=value, modified_on=timestamp(call.now))

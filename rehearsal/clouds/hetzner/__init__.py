@@ -1,5 +1,5 @@
-"""A stand-in for the Hetzner Cloud API: enough of it for hcloud-go, the Python client and Pulumi's
-plugin, and for a rehearsal's disasters. It is not the cloud.
+"""A fake of the Hetzner Cloud API: enough of it for hcloud-go, the Python client and Pulumi's
+plugin, and for a rehearsal's disasters.
 
     cloud = FakeHetzner(store=Path("hetzner.json"), token=None, datacenter=..., block=90)
     listener = Listener(cloud.wsgi_app); listener.start()
@@ -8,15 +8,15 @@ plugin, and for a rehearsal's disasters. It is not the cloud.
 
 Where it differs from the vendor on purpose:
 * public IPv4 addresses are loopback addresses (127.<block>.0.0/16), IPv6 documentation addresses;
-* a change is made when it is asked for, and only its action takes time (the vendor makes it during
+* a change takes effect immediately, and only its action takes time (the vendor makes it during
   the action); so a deleted server's addresses are free at once;
-* what no part of this project uses (volumes, load balancers, floating IPs, DNS, snapshots, routes)
-  is not there: asking for it is an error.
+* unused features (volumes, load balancers, floating IPs, DNS, snapshots, routes)
+  are not implemented and return an error.
 
-The operator's side, beside that of rehearsal.clouds.http:
+Control endpoints, in addition to those in rehearsal.clouds.http:
 
-    DELETE /_rehearsal/servers/<id or name>  a server is lost, protected or not
-    PUT    /_rehearsal/servers/<id>/rebuild-fails    the next one, after Hetzner has taken the order
+    DELETE /_rehearsal/servers/<id or name>  delete a server, even if it is protected
+    PUT    /_rehearsal/servers/<id>/rebuild-fails    accept the next rebuild, then fail it
     PUT    /_rehearsal/sold-out/<type>/<location>    either may be `all`
     DELETE /_rehearsal/sold-out                      everything is in stock again
 """
@@ -59,7 +59,7 @@ class FakeHetzner:
             part.declare(self._cloud)
 
     def resume(self) -> None:
-        """Powers on every server that was on when the last process ended."""
+        """Power on every server that was running when the daemon last stopped."""
         state = self.app.store.snapshot()
         for server in state["servers"].values():
             if server["power"] == "on":

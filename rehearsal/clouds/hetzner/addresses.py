@@ -1,4 +1,4 @@
-"""Primary IPs. An address is handed out once and never again: who still knows it is not fooled."""
+"""Primary IPs. Addresses are never reused, so a stale reference cannot reach another server."""
 
 from ipaddress import IPv4Address, IPv6Network
 from typing import Any, Literal
@@ -12,7 +12,7 @@ Version = Literal["ipv4", "ipv6"]
 
 
 def create(cloud: Cloud, call: Call, version: Version, location: str, **about: Any) -> Record:
-    """A new address that no server has."""
+    """Create an unassigned primary IP."""
     number = take_number(call.state, f"next_{version}")
     # 254 addresses of each /24: .0 and .255 look wrong to people and to some software.
     ip = (
@@ -28,12 +28,12 @@ def create(cloud: Cloud, call: Call, version: Version, location: str, **about: A
 def shown(call: Call, address: Record) -> Record:
     servers = call.state["servers"].values()
     owner = next((s["id"] for s in servers if s[address["type"]] == address["id"]), None)
-    # "unassigned" since August 2026; until then it said "server" all the same.
+    # "unassigned" since August 2026; until then it was always "server".
     return {**address, "assignee_id": owner, "assignee_type": "server" if owner else "unassigned"}
 
 
 def assign(call: Call, address: Record, server: Record, version: str) -> None:
-    """Or raises the vendor's refusal."""
+    """Assign the primary IP to the server, or raise the error that Hetzner would return."""
     if address["type"] != version:
         raise refuse("primary_ip_version_mismatch", f"primary IP is not of type {version}")
     if shown(call, address)["assignee_id"]:
@@ -70,7 +70,7 @@ def declare(cloud: Cloud) -> None:
         address = create(cloud, call, type, location, **about)
         return Reply({"primary_ip": shown(call, address), "action": None}, 201)
 
-    # The official plugin asks for this before it deletes an address that a server had.
+    # The official provider calls this before it deletes a previously assigned IP.
     @app.route("POST", "/primary_ips/<int:id>/actions/unassign")
     def unassign_address(call: Call) -> Reply:
         address = cloud.unlocked(call, "primary_ips")

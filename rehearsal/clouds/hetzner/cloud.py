@@ -1,6 +1,6 @@
-"""What the parts of the stand-in share: records, actions, and what can be done with every kind.
+"""Shared parts of the fake Hetzner API: storage, actions and generic endpoints.
 
-Records are stored as the API shows them, and what ties two of them stands in the server's:
+Objects are stored in their API format, and relationships are stored on the server:
 
 {"next_id": 100001, "next_action": 1, "next_ipv4": 1, "next_ipv6": 1, "sold_out": ["cx33@fsn1"],
  "servers": {"100001": {...}}, "networks": {}, "firewalls": {}, "primary_ips": {}, "ssh_keys": {},
@@ -30,7 +30,7 @@ KINDS: Final = {
 }
 REMEMBERED_ACTIONS: Final = 300
 LIST_QUERY: Final = {
-    *("id", "name", "status", "type", "architecture"),  # by which things are picked
+    *("id", "name", "status", "type", "architecture"),  # filters
     *("include_deprecated", "sort", "page", "per_page"),
 }
 Labels = dict[str, str] | None
@@ -64,7 +64,7 @@ def timestamp(seconds: float) -> str:
 
 
 def get(state: State, kind: str, id_: int) -> Record:
-    """A record of the kind (`servers`), or not_found."""
+    """Return an object by kind (such as `servers`) and ID, or raise not_found."""
     record: Record | None = state[kind].get(str(id_))
     if record is None:
         raise refuse("not_found", f"{KINDS[kind]} with ID '{id_}' not found")
@@ -72,7 +72,7 @@ def get(state: State, kind: str, id_: int) -> Record:
 
 
 def listed(kind: str, records: Iterable[Record], call: Call) -> Reply:
-    """One page of the things that fit the query."""
+    """Return one page of the objects that match the query."""
     asked = {name: call.args.getlist(name) for name in call.args}
     fitting = [
         record
@@ -93,7 +93,7 @@ def listed(kind: str, records: Iterable[Record], call: Call) -> Reply:
 
 
 def actions(call: Call) -> list[Record]:
-    """The change is made when it is asked for; the action that reports it takes its time."""
+    """Return all actions. Changes apply immediately, but their actions finish after a delay."""
     return [_action(stored, call.now) for stored in call.state["actions"].values()]
 
 
@@ -129,7 +129,7 @@ class Cloud:
     def act(
         self, call: Call, command: str, resources: Mapping[str, Record], fails: bool = False
     ) -> Record:
-        """Starts an action on these records (`{"server": …}`), and returns its JSON."""
+        """Start an action on these records (`{"server": …}`), and return its JSON."""
         id_ = take_number(call.state, "next_action")
         action = {
             "id": id_,
@@ -146,11 +146,11 @@ class Cloud:
         return _action(action, call.now)
 
     def acted(self, call: Call, command: str, **resources: Record) -> Reply:
-        """The usual answer of `POST …/actions/<command>`."""
+        """Start an action and return the standard response to `POST …/actions/<command>`."""
         return Reply({"action": self.act(call, command, resources)}, 201)
 
     def add(self, call: Call, kind: str, name: str, labels: Labels, **more: Any) -> Record:
-        """Numbers and dates a new record, and checks its name and labels."""
+        """Store a new object with an ID and a timestamp, validating its name and labels."""
         id_ = take_number(call.state, "next_id")
         record = {"id": id_, "created": timestamp(call.now), **more}
         _describe(call.state, kind, record, name=name, labels=labels)
@@ -158,14 +158,14 @@ class Cloud:
         return record
 
     def unlocked(self, call: Call, kind: str) -> Record:
-        """The record that the path names; `locked` while an action on it runs."""
+        """Return the object in the request path, or raise `locked` while an action runs on it."""
         record = get(call.state, kind, call.matched["id"])
         if is_busy(call, kind, record):
             raise refuse("locked", f"{KINDS[kind]} is locked (another action is running)")
         return record
 
     def readable(self, kind: str, records: Callable[[Call], list[Record]]) -> None:
-        """A list, and each by its id."""
+        """Register the list and get-by-ID endpoints for a kind."""
         singular = kind.removesuffix("s")
 
         @self.app.route("GET", f"/{kind}", query=LIST_QUERY)
@@ -185,8 +185,10 @@ class Cloud:
         leave: Callable[[Call, Record], Any] = lambda _call, _record: None,
         shown: Callable[[Call, Record], Record] = lambda _call, record: record,
     ) -> None:
-        """What can be done with every kind of thing, once it is made. `leave`: what comes before it
-        is deleted, or the refusal; what it returns is the answer."""
+        """Register the read, update, delete and protection endpoints for a kind.
+
+        `leave` runs before a deletion. It returns the response body or raises Refusal.
+        """
         singular = KINDS[kind]
 
         self.readable(
@@ -221,7 +223,7 @@ class Cloud:
             return self.acted(call, "change_protection", **{singular: record})
 
     def machine(self, state: State, server: Record) -> Machine:
-        """A server as its datacenter sees it."""
+        """Convert a stored server to the Machine that the datacenter runs."""
         server_type = pick(server_types(()), server["server_type"], "server_type")
         address = state["primary_ips"].get(str(server["ipv4"]))
         private = server["private_net"][0] if server["private_net"] else None
@@ -238,7 +240,7 @@ class Cloud:
         )
 
     def after(self, call: Call, server: Record, tell: Callable[[Machine], None]) -> None:
-        """Tells the datacenter about a server as it is now, once the change is stored."""
+        """Notify the datacenter of the server's current state once the change is stored."""
         machine = self.machine(call.state, server)
         call.after(lambda: tell(machine))
 
@@ -253,7 +255,7 @@ def _refuse_unknown(changes: Mapping[str, Any], known: Record) -> None:
 
 
 def _describe(state: State, kind: str, record: Record, **changes: Any) -> None:
-    """Gives a record its name, labels or other plain fields."""
+    """Validate and set an object's name, labels or other simple fields."""
     if "name" in changes:
         if not changes["name"]:
             raise invalid("name", "must not be empty")

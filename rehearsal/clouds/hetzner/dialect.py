@@ -1,4 +1,4 @@
-"""How the Hetzner Cloud API authenticates and says no.
+"""The Hetzner Cloud API's authentication and error format.
 
 Error codes and their HTTP statuses: https://docs.hetzner.cloud/reference/cloud#errors. hcloud-go
 and the Python client decide by `code` alone, except for 502 and 504.
@@ -33,12 +33,12 @@ REFUSALS: Final = {
 
 
 def refuse(code: str, message: str, details: Mapping[str, Any] | None = None) -> Refusal:
-    """A refusal by its code; operation-specific codes (`server_not_stopped`, …) come with 422."""
+    """Return the error for a code. Operation-specific codes (`server_not_stopped`) use 422."""
     return Refusal(REFUSALS[code].status if code in REFUSALS else 422, code, message, details)
 
 
 def invalid(field: str, reason: str) -> Refusal:
-    """`invalid_input` for one field."""
+    """Return an `invalid_input` error for one field."""
     return wrong({field: reason})
 
 

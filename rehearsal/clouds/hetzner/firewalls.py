@@ -1,4 +1,4 @@
-"""Firewalls: their rules, and the servers that were made with them."""
+"""Firewalls, their rules, and the servers that they apply to."""
 
 from collections.abc import Sequence
 from ipaddress import ip_network
@@ -42,7 +42,7 @@ class Rule(TypedDict, total=False):
 
 
 def _checked(rules: Sequence[Rule]) -> list[Any]:
-    """The rules as the API gives them back, or invalid_input that names the field."""
+    """Return the rules in the API's response format, or raise invalid_input."""
     for index, rule in enumerate(rules):
         at, is_incoming = f"rules[{index}]", rule["direction"] == "in"
         if (rule.get("port") is not None) != (rule["protocol"] in {"tcp", "udp"}):

@@ -22,7 +22,7 @@ Address = Annotated[IPv4Address, Strict(False)]
 
 
 def members(state: State, network: Record) -> list[tuple[Record, Record]]:
-    """(server, its attachment) of everyone in the network."""
+    """Return (server, attachment) for each server in the network."""
     return [
         (server, attached)
         for server in state["servers"].values()
@@ -32,7 +32,7 @@ def members(state: State, network: Record) -> list[tuple[Record, Record]]:
 
 
 def attach(state: State, network: Record, server: Record, address: IPv4Address) -> None:
-    """Gives the server this address, or refuses."""
+    """Attach the server to the network at this address. Raises Refusal."""
     there = members(state, network)
     if any(other is server for other, _ in there):
         raise refuse("server_already_attached", "server is already attached to network")
@@ -112,12 +112,12 @@ def declare(cloud: Cloud) -> None:
             IPv4Address(attachment["ip"]) in ip_range
             for _, attachment in members(call.state, network)
         ):
-            # The plugin waits and retries on this code and these words.
+            # The provider retries when it sees this code and message.
             raise refuse("service_error", "cannot remove subnet because servers are attached to it")
         network["subnets"].remove(subnets[0])
         return cloud.acted(call, "delete_subnet", network=network)
 
-    # A server's side of it.
+    # Server actions
 
     # No server here has an alias.
     @app.route("POST", "/servers/<int:id>/actions/attach_to_network", ignored={"alias_ips"})

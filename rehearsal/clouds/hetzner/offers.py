@@ -1,5 +1,6 @@
-"""What the rehearsal's Hetzner sells: what production uses, and what does as well when that is sold
-out. To rehearse another server type or location, add its line.
+"""The fake Hetzner's catalogue: the server types that production uses, and their fallbacks.
+
+Add a line to rehearse another server type or location.
 
 Sizes and ids are the vendor's. Prices are approximate, in EUR a month without VAT:
 nothing in a rehearsal may depend on them.
@@ -11,7 +12,7 @@ from typing import Any, Final
 from rehearsal.clouds.hetzner.dialect import invalid
 
 Record = dict[str, Any]
-"""As the API shows it."""
+"""An object in the API's JSON format."""
 
 ZONE: Final = "eu-central"
 """The network zone of all locations here."""
@@ -70,7 +71,7 @@ def pricing() -> Record:
 
 
 def server_types(sold_out: Collection[str]) -> list[Record]:
-    """`sold_out`: what is, as `cx33@fsn1`."""
+    """Return all server types. `sold_out` lists unavailable ones, such as `cx33@fsn1`."""
     return [
         {
             "id": id_,
@@ -98,7 +99,7 @@ def server_types(sold_out: Collection[str]) -> list[Record]:
 
 
 def pick(offers: Iterable[Record], wanted: int | str, field: str) -> Record:
-    """The one with this id or name. Raises invalid_input, which names the request's `field`."""
+    """Return the entry with this ID or name, or raise invalid_input for `field`."""
     for offer in offers:
         if str(wanted) in {offer["name"], str(offer["id"])}:
             return offer

@@ -1,5 +1,7 @@
-"""Servers: create, power, rebuild, delete, and the two ways to lose one. What they are made
-of: ssh keys, placement groups, server types, locations and images."""
+"""Server endpoints, including fault injection.
+
+Also serves SSH keys, placement groups, server types, locations and images.
+"""
 
 from collections.abc import Callable, Sequence
 from itertools import product
@@ -24,7 +26,7 @@ from rehearsal.clouds.hetzner.offers import (
 )
 from rehearsal.clouds.http import Call, Reply, State
 
-# Of a stored server, what the API does not show.
+# Stored server fields that the API does not return.
 HIDDEN: Final = {"ipv4", "ipv6", "firewalls", "power", "user_data", "rebuild_fails"}
 IdOrName = int | str
 HostName = Annotated[str, Field(pattern=r"^[a-zA-Z0-9]([a-zA-Z0-9.-]{0,251}[a-zA-Z0-9])?$")]
@@ -64,13 +66,13 @@ def _shown(call: Call, server: Record) -> Record:
 
 
 def _with_servers(call: Call, group: Record) -> Record:
-    """A placement group as the API shows it."""
+    """Return a placement group with the IDs of its servers."""
     servers = call.state["servers"].values()
     return {**group, "servers": [s["id"] for s in servers if s["placement_group"] == group["id"]]}
 
 
 def _orderable(state: State, wanted: IdOrName, location: str) -> Record:
-    """The server type."""
+    """Return the server type, or raise Refusal if it is unavailable in the location."""
     server_type = pick(server_types(state["sold_out"]), wanted, "server_type")
     place = pick(server_type["locations"], location, "location")
     if not place["available"]:
@@ -79,7 +81,7 @@ def _orderable(state: State, wanted: IdOrName, location: str) -> Record:
 
 
 def _give_addresses(cloud: Cloud, call: Call, server: Record, wanted: PublicNet) -> None:
-    """The given primary IPs, new ones that die with the server, or none."""
+    """Assign the requested primary IPs. Create auto-deleted ones if enabled but unspecified."""
     versions: tuple[addresses.Version, ...] = ("ipv4", "ipv6")
     for version in versions:
         given = wanted.get(version)
@@ -158,7 +160,7 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
         created = {"server": _shown(call, server), "action": action, "next_actions": following}
         return Reply({**created, "root_password": None}, 201)
 
-    # Power that is already as wanted is no error to the vendor and no news to the machine.
+    # As at Hetzner, requesting the current power state succeeds and has no effect.
 
     def power_on(call: Call, server: Record) -> None:
         if server["power"] == "off":
@@ -203,7 +205,7 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
         action = cloud.act(call, "rebuild_server", {"server": server}, fails)
         return Reply({"action": action, "root_password": None}, 201)
 
-    # The operator's side.
+    # Control endpoints
 
     @app.operator("DELETE", "/servers/<wanted>")
     def lose_server(call: Call) -> Reply:
