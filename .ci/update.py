@@ -92,10 +92,10 @@ def update_images() -> None:
             server, _, path = name.partition("/")
             page, tags = f"https://{server}/v2/{path}/tags/list", list[str]()
             while page:
-                answer = http.get(page).raise_for_status()
-                tags += answer.json()["tags"]
-                following = answer.links.get("next", {}).get("url")
-                page = str(answer.url.join(following)) if following else ""
+                response = http.get(page).raise_for_status()
+                tags += response.json()["tags"]
+                following = response.links.get("next", {}).get("url")
+                page = str(response.url.join(following)) if following else ""
             new = newest_tag(tags, old, kind)
             manifest = f"https://{server}/v2/{path}/manifests/{new}{kind}"
             published = http.head(manifest, headers={"Accept": INDEX}).raise_for_status()

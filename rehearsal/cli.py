@@ -107,8 +107,8 @@ def old_command() -> None:
     environment(home)
     with waiting("Building the sample application (first run only)"):
         make(*old.processes.BINARIES.values())
-    answer = serve.ask(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
-    print(old.next_steps(answer["kubeconfig"]))
+    response = serve.control(serve.place(home).hcloud, "POST", "/old", serve.START_SECONDS * 5)
+    print(old.next_steps(response["kubeconfig"]))
 
 
 @app.command()
@@ -172,7 +172,7 @@ def sell_out(
 ) -> None:
     """Mark server types as sold out in the fake Hetzner API."""
     request = ("DELETE", "/sold-out") if restock else ("PUT", f"/sold-out/{server_type}/{location}")
-    sold_out = serve.ask(serve.place(Home.current()).hcloud, *request)["sold_out"]
+    sold_out = serve.control(serve.place(Home.current()).hcloud, *request)["sold_out"]
     print("sold out:", ", ".join(sorted({*sold_out})) or "nothing")
 
 
@@ -193,7 +193,7 @@ def refuse(
 ) -> None:
     """Make a fake cloud API reject its next requests."""
     query = urlencode({"request": request, "times": times})
-    serve.ask(getattr(serve.place(Home.current()), vendor), "PUT", f"/refuse/{code}?{query}")
+    serve.control(getattr(serve.place(Home.current()), vendor), "PUT", f"/refuse/{code}?{query}")
 
 
 @app.command()
@@ -219,6 +219,6 @@ def behave(
     file.write_text(f"package main\n\n// rehearsal: {kind} {seconds}\n")
     images.commit(home, f"{service}: {kind}")
     print(f"{service} at commit {images.release(home)}: {KINDS[kind]}")
-    print("To deploy this commit: ops deploy")
+    print("To deploy it: ops deploy")
     if kind == "answers-500":
         print("A deploy detects this only with traffic: docs/architecture.md#the-rehearsal")

@@ -100,8 +100,8 @@ def _checkouts(command: Sequence[str]) -> list[Path]:
 def env() -> int:
     """Print the container's rehearsal variables, with the wrapper scripts first on PATH."""
     start()
-    ask = ["docker", "exec", NAME, "sh", "-c", RUN, "sh", *REHEARSAL, "env"]
-    result = subprocess.run(ask, stdout=subprocess.PIPE, text=True, check=False)
+    command = ["docker", "exec", NAME, "sh", "-c", RUN, "sh", *REHEARSAL, "env"]
+    result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
     if result.returncode:
         return result.returncode
     lines = result.stdout.splitlines()
@@ -196,21 +196,21 @@ def state() -> str:
             "  fix: install and start Docker Desktop (docker.com) or OrbStack (orbstack.dev);"
             " on Linux: apt-get install docker.io"
         )
-    asked = subprocess.run(
+    result = subprocess.run(
         ["docker", "ps", "--all", f"--filter=name=^{NAME}$", "--format={{.State}}"],
         capture_output=True, text=True, check=False,
     )  # fmt: skip
-    if asked.returncode:
+    if result.returncode:
         sys.exit(
-            f"error: Docker is not responding: {asked.stderr.strip()}\n"
+            f"error: Docker is not responding: {result.stderr.strip()}\n"
             "  fix: start Docker Desktop or OrbStack; on Linux: systemctl start docker"
         )
-    return asked.stdout.strip()
+    return result.stdout.strip()
 
 
 def privileged() -> bool:
-    ask = ["docker", "inspect", "--format={{.HostConfig.Privileged}}", NAME]
-    return subprocess.run(ask, capture_output=True, text=True, check=False).stdout == "true\n"
+    command = ["docker", "inspect", "--format={{.HostConfig.Privileged}}", NAME]
+    return subprocess.run(command, capture_output=True, text=True, check=False).stdout == "true\n"
 
 
 def docker(*arguments: str) -> int:

@@ -27,7 +27,7 @@ from rehearsal.plugins import PACKAGES
 from rehearsal.redis import RedisPods
 from rehearsal.registry.fake import FakeRegistry
 from rehearsal.registry.service import Forge
-from rehearsal.serve import ANSWERS, REGISTRY_PORT, RUNS, Place, place, read, serving, write
+from rehearsal.serve import READY, REGISTRY_PORT, RUNS, Place, place, read, serving, write
 from rehearsal.tools.binaries import SERVERS
 from rehearsal.tools.pulumi import without_official_plugin
 from rehearsal.traffic.routing import Routing
@@ -89,10 +89,10 @@ def serve(home: Home) -> None:
         hetzner.resume()
         if at.registry:
             threading.Thread(target=_started, args=(forge,), daemon=True).start()
-        fcntl.lockf(lock, fcntl.LOCK_EX, 1, ANSWERS)
+        fcntl.lockf(lock, fcntl.LOCK_EX, 1, READY)
         while not ended.wait(1.0):  # Poll, because a signal may arrive just before the wait.
             pass
-        fcntl.lockf(lock, fcntl.LOCK_UN, 1, ANSWERS)
+        fcntl.lockf(lock, fcntl.LOCK_UN, 1, READY)
 
 
 def _s3_vendor(home: Home, at: Place) -> Supervised:

@@ -24,7 +24,7 @@ from rehearsal.tools import binaries, cache
 
 PROGRAMS: Final = ("docker", "trivy")
 
-PRETENDED: Final = """\
+FAKE_DOCKER: Final = """\
 #!/bin/sh
 # Nothing is built or scanned: `make rehearse IMAGES=1` does it for real.
 # docker buildx build <context> [--target <stage>] [--file <Dockerfile>] …
@@ -82,8 +82,8 @@ def prepare(home: Home) -> None:
     make_checkout(EXAMPLE, app_folder(home))
     for name in PROGRAMS:
         if not (home.programs / name).exists():
-            pretended = PRETENDED.format(folder=shlex.quote(str(fake_registry(home))))
-            replace_file(home.programs / name, pretended, 0o755)
+            simulated = FAKE_DOCKER.format(folder=shlex.quote(str(fake_registry(home))))
+            replace_file(home.programs / name, simulated, 0o755)
 
 
 def turn_on(home: Home) -> None:

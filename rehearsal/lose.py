@@ -3,7 +3,7 @@
 import shutil
 
 from rehearsal.home import Home, RehearsalError
-from rehearsal.serve import ask, place, serving
+from rehearsal.serve import control, place, serving
 
 
 def lose(home: Home, what: str, name: str | None = None) -> str:
@@ -11,7 +11,7 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
     if what == "old":
         if not (home.root / "old").exists():
             raise RehearsalError("there is no old production\n  fix: python -m rehearsal old")
-        ask(place(home).hcloud, "DELETE", "/old")
+        control(place(home).hcloud, "DELETE", "/old")
         return "stopped the old cluster. To restart it: python -m rehearsal old"
     if what == "location":
         lost = lose_location(home, name or "nbg1")
@@ -27,8 +27,8 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
 def lose_location(home: Home, location: str) -> list[str]:
     """Delete the location's servers, and make new ones unavailable there."""
     hetzner = place(home).hcloud
-    ask(hetzner, "PUT", f"/sold-out/all/{location}")
-    servers = ask(hetzner, "GET", "/state")["servers"].values()
+    control(hetzner, "PUT", f"/sold-out/all/{location}")
+    servers = control(hetzner, "GET", "/state")["servers"].values()
     names = [server["name"] for server in servers if server["location"]["name"] == location]
     return [lost for name in names for lost in lose_servers(home, name)]
 
@@ -38,12 +38,14 @@ def lose_servers(home: Home, name: str | None) -> list[str]:
     if not serving(home):
         raise RehearsalError("no rehearsal is running\n  fix: make rehearse")
     hetzner = place(home).hcloud
-    servers = sorted(server["name"] for server in ask(hetzner, "GET", "/state")["servers"].values())
+    servers = sorted(
+        server["name"] for server in control(hetzner, "GET", "/state")["servers"].values()
+    )
     if name and name not in servers:
         raise RehearsalError(
             f"unknown server {name!r} (existing servers: {', '.join(servers) or 'none'})"
         )
     lost = [name] if name else servers
     for server in lost:
-        ask(hetzner, "DELETE", f"/servers/{server}")
+        control(hetzner, "DELETE", f"/servers/{server}")
     return lost

@@ -31,7 +31,7 @@ _ACCOUNTS: Final = (
     *("honeydue:hcloudToken", "honeydue:cloudflareToken", "honeydue:operator"),
     *("docker:registryAuth", "honeydue:registry"),
 )
-_OF_THE_REAL_CLUSTER: Final = ("honeydue:images", "honeydue:move", "honeydue:inherited")
+_REAL_CLUSTER_SETTINGS: Final = ("honeydue:images", "honeydue:move", "honeydue:inherited")
 _RUN_ON_THIS_MACHINE: Final = ("postgres", "restic", "redis", "traefik")
 """Images that the rehearsal replaces with local processes, which can reach the host network."""
 _HARMLESS: Final = (
@@ -100,7 +100,7 @@ class Copy:
         self._replace_database(with_images=with_images)
         self._replace_variables()
         self._replace_secrets()
-        self._disconnect_rows(with_images=with_images)
+        self._disconnect_services(with_images=with_images)
         if with_images:
             self._use_checkouts()
         else:
@@ -126,7 +126,7 @@ class Copy:
             config["honeydue:alerts"] = self._sample["honeydue:alerts"]
             self.replaced["Alerts"] = "a fake Healthchecks: python -m rehearsal alerts"
         config.setdefault("honeydue:verifySeconds", self._sample["honeydue:verifySeconds"])
-        for name in _OF_THE_REAL_CLUSTER:
+        for name in _REAL_CLUSTER_SETTINGS:
             config.pop(name, None)
         if config.get("honeydue:k3s") == PLACEHOLDER:
             del config["honeydue:k3s"]
@@ -149,7 +149,7 @@ class Copy:
             for name in required:
                 _section(self._config, setting).setdefault(name, PLACEHOLDER)
         names = []
-        for owner in (self._config, *_rows(self._config).values()):
+        for owner in (self._config, *_services(self._config).values()):
             variables = owner.get("environment") or owner.get("honeydue:environment")
             for name in variables if isinstance(variables, dict) else ():
                 if variables and variables[name] == PLACEHOLDER:
@@ -161,7 +161,7 @@ class Copy:
     def _replace_database(self, *, with_images: bool) -> None:
         own = _section(self._config, "honeydue:database")
         own.pop("ca", None)
-        is_used = any(row.get("database") for row in _rows(self._config).values())
+        is_used = any(service.get("database") for service in _services(self._config).values())
         if isinstance(own.get("backups"), dict):
             own["backups"] = self._sample["honeydue:database"]["backups"]
             self.replaced["Backups"] = "a bucket on this machine"
@@ -174,7 +174,7 @@ class Copy:
                 )
             values |= {"POSTGRES_DB": database.NAME, "POSTGRES_USER": database.NAME}
             _section(self._config, "honeydue:environment").update(values)
-            for section in _sections(_rows(self._config)):
+            for section in _sections(_services(self._config)):
                 section.update({name: values[name] for name in values if name in section})
         elif is_used or own.get("host") or own.get("backups"):
             own.update(host=_HOST, port=5432, name=database.NAME, user=database.NAME)
@@ -188,28 +188,30 @@ class Copy:
     def _replace_secrets(self) -> None:
         secrets = _section(self._config, "honeydue:secrets")
         kinds = dict.fromkeys(secrets, "")
-        for row in _rows(self._config).values():
-            kinds |= _named_secrets(row, _rows(self._config).get(str(row.get("extends")), {}))
+        for service in _services(self._config).values():
+            kinds |= _named_secrets(
+                service, _services(self._config).get(str(service.get("extends")), {})
+            )
         samples = self._sample["honeydue:secrets"] if self._has_the_preset else {}
         for name, kind in kinds.items():
             secrets[name] = samples.get(name, PLACEHOLDER)
             if name not in samples:
-                self._secrets[f"honeydue:secrets.{name}"] = _made_up(name, kind)
+                self._secrets[f"honeydue:secrets.{name}"] = _dummy_secret(name, kind)
         if kinds:
             self.replaced["Secrets"] = f"dummy values for {', '.join(sorted(kinds))}"
 
-    def _disconnect_rows(self, *, with_images: bool) -> None:
+    def _disconnect_services(self, *, with_images: bool) -> None:
         """Remove middlewares and images that could reach real systems over the host network."""
-        for name, row in _rows(self._config).items():
-            entries = row.get("middlewares")
+        for name, service in _services(self._config).items():
+            entries = service.get("middlewares")
             for entry in list(entries) if isinstance(entries, list) else ():
                 if any({"forwardAuth", "plugin", "redis"} & {*part} for part in _sections(entry)):
-                    row["middlewares"].remove(entry)
+                    service["middlewares"].remove(entry)
                     self.untried[f"Middleware of {name}"] = "it calls an external server"
-            for section in _sections(row):
+            for section in _sections(service):
                 if image_name(str(section.get("image"))) in _RUN_ON_THIS_MACHINE:
                     section["image"] = f"pretended@{section['image'].partition('@')[2]}"
-        foreign = [name for name, row in _rows(self._config).items() if "image" in row]
+        foreign = [name for name, service in _services(self._config).items() if "image" in service]
         if foreign and not with_images:
             self.untried["Third-party images"] = f"the pods of {', '.join(foreign)} are simulated"
 
@@ -263,23 +265,23 @@ def _add_stage(folder: Path, build: Section) -> None:
             file.write_text(f"{stages or 'FROM scratch'}\n{arguments}")
 
 
-def _named_secrets(row: Section, extended: Section) -> dict[str, str]:
+def _named_secrets(service: Section, extended: Section) -> dict[str, str]:
     """Map each secret that a service uses to its field, omitting generated secrets."""
     named: dict[str, str] = {}
-    fields = {name: row.get(name) for name in ("secrets", "build", "files", "middlewares")}
+    fields = {name: service.get(name) for name in ("secrets", "build", "files", "middlewares")}
     for section in _sections(fields):
         for key, value in section.items():
             if key == "secrets" and isinstance(value, list):
                 named |= dict.fromkeys(map(str, value), key)
             elif isinstance(value, dict) and value.get("secret"):
                 named[str(value["secret"])] = key
-    complete = {**extended, **row}
+    complete = {**extended, **service}
     generated = [*_section(complete, "database")]
     generated += ["REDIS_URL", "REDIS_PASSWORD"] if "redis" in str(complete.get("calls")) else []
     return {name: kind for name, kind in named.items() if name not in generated}
 
 
-def _made_up(name: str, kind: str) -> str:
+def _dummy_secret(name: str, kind: str) -> str:
     """Return a deterministic dummy secret. HTTP auth uses `rehearsal` as user and password."""
     if kind == "basicAuth":
         return f"rehearsal:{{SHA}}{base64.b64encode(hashlib.sha1(b'rehearsal').digest()).decode()}"
@@ -297,13 +299,17 @@ def _section(parent: Section, name: str) -> Section:
     return parent[name] if isinstance(parent[name], dict) else {}
 
 
-def _rows(config: Section) -> dict[str, Section]:
-    table = _section(config, "honeydue:services")
-    return {name: row for name, row in table.items() if isinstance(row, dict)}
+def _services(config: Section) -> dict[str, Section]:
+    declared = _section(config, "honeydue:services")
+    return {name: service for name, service in declared.items() if isinstance(service, dict)}
 
 
 def _builds(config: Section) -> list[Section]:
-    return [row["build"] for row in _rows(config).values() if isinstance(row.get("build"), dict)]
+    return [
+        service["build"]
+        for service in _services(config).values()
+        if isinstance(service.get("build"), dict)
+    ]
 
 
 def _sections(value: object) -> Iterator[Section]:

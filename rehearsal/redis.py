@@ -49,11 +49,11 @@ class RedisPods:
         self._dns: Callable[[Kubelets], str] = cache(self._new_dns)
         self.way: Callable[[Kubelets, str], str] = cache(self._new_way)
         """The `host:port` at which a client reaches a Service, such as `redis.honeydue`."""
-        self._answers: dict[tuple[Kubelets, str], tuple[float, list[str]]] = {}
+        self._dns_cache: dict[tuple[Kubelets, str], tuple[float, list[str]]] = {}
         self._stops: list[Callable[[], None]] = []
-        self._silent = f"127.{block}.199.1"
+        self._blackhole = f"127.{block}.199.1"
         """The address for pods on a lost node. Connections to it hang instead of being refused."""
-        self._stops.append(socket.create_server((self._silent, PORT)).close)
+        self._stops.append(socket.create_server((self._blackhole, PORT)).close)
         datacenter.programs["redis"] = self._start
 
     def stop(self) -> None:
@@ -82,22 +82,22 @@ class RedisPods:
     def _resolve(self, kubelets: Kubelets, host: str) -> list[str]:
         """Return a Service's ready addresses, shuffled. Use the cache if the API server is down."""
         name, namespace, *_ = host.split(".")
-        since, addresses = self._answers.get((kubelets, f"{name}.{namespace}"), (0.0, []))
+        since, addresses = self._dns_cache.get((kubelets, f"{name}.{namespace}"), (0.0, []))
         if time.monotonic() - since > DNS_SECONDS:
             with contextlib.suppress(Unreachable, Refused):
                 where = f"/api/v1/namespaces/{namespace}/endpoints/{name}"
                 subsets = (api_of(self._datacenter, kubelets).get(where) or {}).get("subsets") or ()
                 ready = [entry["ip"] for subset in subsets for entry in subset.get("addresses", ())]
                 addresses = [
-                    self._address(kubelets, ip) if ip in kubelets.pods else self._silent
+                    self._address(kubelets, ip) if ip in kubelets.pods else self._blackhole
                     for ip in ready
                 ]
-                self._answers[kubelets, f"{name}.{namespace}"] = time.monotonic(), addresses
+                self._dns_cache[kubelets, f"{name}.{namespace}"] = time.monotonic(), addresses
         return random.sample(addresses, len(addresses))
 
     def _new_dns(self, kubelets: Kubelets) -> str:
         @Request.application
-        def answer(request: Request) -> Response:
+        def respond(request: Request) -> Response:
             host = request.path[1:]
             addresses = (
                 ["10.43.0.1"] if host.startswith("kubernetes.") else self._resolve(kubelets, host)
@@ -106,14 +106,14 @@ class RedisPods:
                 "".join(f"{a} STREAM {host}\n" for a in addresses), 200 if addresses else 404
             )
 
-        listener = Listener(answer).start()
+        listener = Listener(respond).start()
         self._stops.append(listener.stop)
         return listener.url
 
     def _new_way(self, kubelets: Kubelets, host: str) -> str:
 
         def resolve() -> list[str]:
-            return [pod for pod in self._resolve(kubelets, host) if pod != self._silent]
+            return [pod for pod in self._resolve(kubelets, host) if pod != self._blackhole]
 
         class Connection(BaseRequestHandler):
             def handle(self) -> None:

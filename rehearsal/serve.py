@@ -40,7 +40,7 @@ processor time, and 700 MB more memory."""
 START_SECONDS: Final = 120.0
 END_SECONDS: Final = 60.0
 """How long the nodes may take to stop their API servers, before they are killed."""
-RUNS, ANSWERS = 0, 1
+RUNS, READY = 0, 1
 """The bytes of serve.lock that the daemon locks when it starts and when it becomes ready."""
 
 
@@ -174,31 +174,31 @@ def write(home: Home, changed: dict[str, Any]) -> None:
 # --- querying the daemon ---
 
 
-def serving(home: Home, how: int = ANSWERS) -> int | None:
+def serving(home: Home, how: int = READY) -> int | None:
     """Return the daemon's PID if it is ready or, with `how=RUNS`, has at least started.
 
     The kernel reports who holds the lock, and releases it however that process exits. The daemon
     must not call this itself, because closing the file would release its lock.
     """
-    question = struct.pack("hhqqi", fcntl.F_WRLCK, os.SEEK_SET, how, 1, 0)  # C's `struct flock`
+    query = struct.pack("hhqqi", fcntl.F_WRLCK, os.SEEK_SET, how, 1, 0)  # C's `struct flock`
     with contextlib.suppress(FileNotFoundError), home.lock_file.open("rb") as lock:
-        answer = fcntl.fcntl(lock, fcntl.F_GETLK, question)
-        kind, _, _, _, process = struct.unpack("hhqqi", answer)
+        response = fcntl.fcntl(lock, fcntl.F_GETLK, query)
+        kind, _, _, _, process = struct.unpack("hhqqi", response)
         return None if kind == fcntl.F_UNLCK else int(process)
     return None
 
 
-def ask(port: int, method: str, path: str, seconds: float = 30) -> Any:
+def control(port: int, method: str, path: str, seconds: float = 30) -> Any:
     """Call a control endpoint (/_rehearsal) of the fake API on this port and return its JSON."""
     url = f"http://127.0.0.1:{port}/_rehearsal{path}"
     try:
-        answer = httpx.request(method, url, timeout=seconds, verify=False, trust_env=False)
-        content = answer.json()
+        response = httpx.request(method, url, timeout=seconds, verify=False, trust_env=False)
+        content = response.json()
     except (httpx.HTTPError, ValueError) as error:
         raise RehearsalError(
             f"the fake cloud APIs are unreachable ({error})\n  fix: make rehearse"
         ) from None
-    if answer.is_error:
+    if response.is_error:
         raise RehearsalError(f"the fake API rejected {method} {path}: {content}")
     return content
 
@@ -243,7 +243,7 @@ def ensure_registry(home: Home) -> None:
     at = replace(place(home), registry=REGISTRY_PORT)
     write(home, {"place": asdict(at)})
     ensure_serving(home)
-    if error := ask(at.hcloud, "POST", "/registry", START_SECONDS * 3).get("error"):
+    if error := control(at.hcloud, "POST", "/registry", START_SECONDS * 3).get("error"):
         raise RehearsalError(error)
 
 

@@ -24,7 +24,7 @@ class Progress:
 
     def __init__(self) -> None:
         self._began = time.monotonic()
-        self._live = Live(console=Console(stderr=True), transient=True, redirect_stdout=False)
+        self._main_loop = Live(console=Console(stderr=True), transient=True, redirect_stdout=False)
 
     def print(self, text: str) -> None:
         self.hide()
@@ -32,15 +32,15 @@ class Progress:
 
     def show(self, text: str, done: int = 0, total: int = 0) -> None:
         """Show a transient status line on a terminal, with a progress bar if `total` is set."""
-        if self._live.console.is_interactive:
+        if self._main_loop.console.is_interactive:
             bar = [ProgressBar(total=total, completed=done, width=20)] if total else []
             grid = Table.grid(padding=(0, 2))
             grid.add_row(Text(self.line(text), no_wrap=True, overflow="ellipsis"), *bar)
-            self._live.update(grid)
-            self._live.start(refresh=True)
+            self._main_loop.update(grid)
+            self._main_loop.start(refresh=True)
 
     def hide(self) -> None:
-        self._live.stop()
+        self._main_loop.stop()
 
     def line(self, text: str) -> str:
         minutes, seconds = divmod(int(time.monotonic() - self._began), 60)

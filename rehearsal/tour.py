@@ -42,7 +42,7 @@ PARTS: Final = {
 }
 """The summary's groups. A resource belongs to the first whose pattern matches its type."""
 
-WHERE_TO_LOOK: Final = """
+NEXT_STEPS: Final = """
 Next steps
 
   To point this shell at the rehearsal:
@@ -95,7 +95,7 @@ def _rehearse(home: Home, clock: Progress, *, with_images: bool) -> int:
     status = [sys.executable, "-m", "ops", "status"]
     code = subprocess.run(status, cwd=REPOSITORY, check=False).returncode
     show("Open it in Chrome or Firefox", _browser_urls(home) | _simulated(home))
-    hints = WHERE_TO_LOOK
+    hints = NEXT_STEPS
     if (stack := serve.stack(home)) != "rehearsal":
         hints = re.sub(r".*(behave|git restore).*\n", "", hints)
         hints = hints.replace("server honeydue-2", "server NAME      ")
@@ -106,7 +106,7 @@ def _rehearse(home: Home, clock: Progress, *, with_images: bool) -> int:
 
 def _browser_urls(home: Home) -> dict[str, str]:
     at = serve.place(home)
-    return local_urls(serve.ask(at.cloudflare, "GET", "/state"), at.browser[1])
+    return local_urls(serve.control(at.cloudflare, "GET", "/state"), at.browser[1])
 
 
 def _simulated(home: Home) -> dict[str, str]:
@@ -185,7 +185,7 @@ def preview(home: Home, clock: Progress) -> Mapping[str, Change]:
         # Keep only the program's messages. The Cloudflare provider warns about every setting that
         # `destroy` would leave behind.
         if PROGRAM in (event.get("diagnosticEvent", {}).get("urn") or PROGRAM):
-            messages += said(event, "info", "warning")
+            messages += diagnostics(event, "info", "warning")
     clock.hide()
     for part in PARTS:
         if changes := [change for change in plan.values() if change.part == part]:
@@ -266,7 +266,7 @@ def pulumi(home: Home, *command: str) -> Iterator[Event]:
         )  # fmt: skip
         try:
             for event in follow(events, process):
-                errors += said(event, "error")
+                errors += diagnostics(event, "error")
                 yield event
         finally:
             process.wait()  # Even after Ctrl-C, let Pulumi finish its pending operations.
@@ -299,7 +299,7 @@ def follow(events: IO[str], process: subprocess.Popen[bytes]) -> Iterator[Event]
         time.sleep(0.5)
 
 
-def said(event: Event, *severities: str) -> list[str]:
+def diagnostics(event: Event, *severities: str) -> list[str]:
     """Return the event's message, if it has one of these severities."""
     message = event.get("diagnosticEvent", {})
     if message.get("severity") not in severities:

@@ -152,9 +152,9 @@ class Dialect(Protocol):
     def token(self, call: Call) -> str | None:
         """Return the request's token, or None for a public endpoint. Raises Refusal."""
 
-    def wrong_token(self) -> Refusal: ...
+    def invalid_token(self) -> Refusal: ...
 
-    def wrong(self, inputs: Mapping[str, str]) -> Refusal:
+    def invalid_inputs(self, inputs: Mapping[str, str]) -> Refusal:
         """Return a validation error. `inputs` maps names, such as `rules[2].port`, to reasons."""
 
     def no_route(self, call: Call) -> Refusal: ...
@@ -191,7 +191,7 @@ class RestApi:
         self.store = store
         self.root = root
         self.revoked: set[str] = set()
-        self._played: list[tuple[str, Refusal]] = []
+        self._injected: list[tuple[str, Refusal]] = []
         self._dialect = dialect
         self._token = token
         self._map = Map(strict_slashes=False, redirect_defaults=False, merge_slashes=False)
@@ -214,7 +214,7 @@ class RestApi:
 
     def refuse(self, code: str, request: str = "*", times: int = 1) -> None:
         """Reject the next requests that match a glob, such as `POST /servers*`."""
-        self._played = [(request, self._dialect.REFUSALS[code])] * times
+        self._injected = [(request, self._dialect.REFUSALS[code])] * times
 
     def route(
         self,
@@ -244,7 +244,7 @@ class RestApi:
         call.now, call.effects = time.time(), []
         response: Response
         try:
-            response = self.answer(call)
+            response = self.respond(call)
         except Refusal as refusal:
             log.info("%s refuses %s %s: %r", self.name, call.method, call.path, refusal)
             response = Reply(self._dialect.envelope(refusal), refusal.status)
@@ -252,7 +252,7 @@ class RestApi:
             response = Response(status=500, headers={"Connection": "close"})
         return response(environ, start_response)
 
-    def answer(self, call: Call) -> Reply:
+    def respond(self, call: Call) -> Reply:
         """Handle a request in a transaction, then run its deferred effects. Raises Refusal."""
         with self.store.transaction() as call.state:
             if not call.path.startswith(f"{OPERATORS}/"):
@@ -265,10 +265,10 @@ class RestApi:
     def _admit(self, call: Call) -> None:
         token = self._dialect.token(call)
         if token is not None and (token in self.revoked or self._token not in {None, token}):
-            raise self._dialect.wrong_token()
+            raise self._dialect.invalid_token()
         request = f"{call.method} {call.path.removeprefix(self.root)}"
-        if self._played and fnmatchcase(request, self._played[0][0]):
-            raise replace(self._played.pop()[1])
+        if self._injected and fnmatchcase(request, self._injected[0][0]):
+            raise replace(self._injected.pop()[1])
 
     def _handle(self, call: Call) -> Reply:
         try:
@@ -276,14 +276,14 @@ class RestApi:
         except HTTPException:
             raise self._dialect.no_route(call) from None
         if unknown := [name for name in call.args if name not in route.query]:
-            raise self._dialect.wrong(dict.fromkeys(unknown, "unknown parameter"))
+            raise self._dialect.invalid_inputs(dict.fromkeys(unknown, "unknown parameter"))
         try:
             body = _OBJECT.validate_json(call.get_data().strip() or "{}")
             used = {name: body[name] for name in body if name not in route.ignored}
             reply: Reply = route.handler(call, **used)
             return reply
         except ValidationError as error:
-            raise self._dialect.wrong(_by_path(error)) from None
+            raise self._dialect.invalid_inputs(_by_path(error)) from None
 
 
 def _strict(handler: Handler) -> Handler:

@@ -32,7 +32,7 @@ class AgentNode(K3sNode):
             manager = self._find_manager()
         self._manager = manager
         self._get_certificates(manager)
-        self._until_answered(self._register)
+        self._retry(self._register)
         self._run_kubelet(manager.address)
         self.say(f"K3s's agent is up on {self.address}")
         while True:
@@ -40,7 +40,7 @@ class AgentNode(K3sNode):
             if not manager.answers():
                 self._manager = manager = self._find_manager()
                 assert self._kubelet
-                self._kubelet.turn_to(replace(self._kubelet.api, host=manager.address))
+                self._kubelet.fail_over_to(replace(self._kubelet.api, host=manager.address))
 
     def _find_manager(self) -> K3sNode:
         """Wait for a ready manager. Once joined, an agent can use any manager, as in K3s."""
@@ -62,14 +62,14 @@ class AgentNode(K3sNode):
         trust = ssl.create_default_context(cafile=str(self.disk.path(f"{boot.TLS}/server-ca.crt")))
         trust.verify_flags &= ~ssl.VERIFY_X509_STRICT  # as in `tls_context`
         url = f"https://{manager.address}:{API_PORT}/apis/authentication.k8s.io/v1"
-        question = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
+        query = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
         credentials = {"Authorization": f"Bearer {self._k3s.password}"}
         with httpx.Client(verify=trust, trust_env=False, headers=credentials) as client:
             try:
-                answer = client.post(f"{url}/selfsubjectreviews", json=question)
+                response = client.post(f"{url}/selfsubjectreviews", json=query)
             except httpx.TransportError:
                 return False
-        return answer.is_success and "system:bootstrappers" in answer.text
+        return response.is_success and "system:bootstrappers" in response.text
 
     def _get_certificates(self, manager: K3sNode) -> None:
         name, theirs = self._k3s.node_name, manager.pair

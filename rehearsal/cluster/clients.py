@@ -57,16 +57,16 @@ class Https:
         headers = {"Content-Type": content_type}
         try:
             with self.connect() as client:
-                answer = client.request(method, path, content=payload, headers=headers)
+                response = client.request(method, path, content=payload, headers=headers)
         except (OSError, httpx.HTTPError) as error:
             raise Unreachable(f"{self.host}:{self.port}: {error}") from None
         try:
-            content: Any = answer.json()
+            content: Any = response.json()
         except ValueError:
-            content = answer.text
-        if answer.is_error:
+            content = response.text
+        if response.is_error:
             message = content.get("message") if isinstance(content, dict) else str(content)[:500]
-            raise Refused(answer.status_code, str(message))
+            raise Refused(response.status_code, str(message))
         return content
 
     def connect(self) -> httpx.Client:
@@ -132,8 +132,8 @@ class Api(Https):
     def _unless(self, status: int, *request: Any) -> dict[str, Any] | None:
         """Return the response, or None if the request fails with this status."""
         try:
-            answer: dict[str, Any] = self.call(*request)
-            return answer
+            response: dict[str, Any] = self.call(*request)
+            return response
         except Refused as refusal:
             if refusal.status != status:
                 raise
@@ -165,14 +165,14 @@ class Watch:
         query = f"watch=true&resourceVersion={version}&timeoutSeconds={WATCH_SECONDS}"
         url = f"{path}{'&' if '?' in path else '?'}{query}"
         request = self._client.build_request("GET", url, timeout=WATCH_SECONDS + 30)
-        self._answer = self._client.send(request, stream=True)
-        self._socket = self._answer.extensions["network_stream"].get_extra_info("socket")
+        self._response = self._client.send(request, stream=True)
+        self._socket = self._response.extensions["network_stream"].get_extra_info("socket")
 
     def __iter__(self) -> Iterator[dict[str, Any]]:
         with contextlib.closing(self._client):
-            if self._answer.is_error:
-                raise Refused(self._answer.status_code, self._answer.reason_phrase)
-            for line in self._answer.iter_lines():
+            if self._response.is_error:
+                raise Refused(self._response.status_code, self._response.reason_phrase)
+            for line in self._response.iter_lines():
                 event = json.loads(line)
                 if event["type"] == "ERROR":  # the version is too old: list again
                     return
@@ -205,5 +205,5 @@ class Etcd(Https):
     def members(self) -> list[dict[str, Any]]:
         """List the members. Each has an ID and peerURLs, and a name once it has started."""
         # linearizable=false: a member without quorum still responds.
-        answer = self.call("POST", "/v3/cluster/member/list", {"linearizable": False})
-        return list(answer["members"])
+        response = self.call("POST", "/v3/cluster/member/list", {"linearizable": False})
+        return list(response["members"])

@@ -64,12 +64,14 @@ class K3sNode:
         """Set only on managers. Like `config`, it is None until the configuration is validated."""
         self._logs = logs
         self._around = around
-        self._said: set[str] = set()
+        self._logged: set[str] = set()
         self._stopping = threading.Event()
         self._processes: list[Supervised] = []
         self._kubelet: Kubelet | None = None
         self._tls: dict[str, ssl.SSLContext] = {}
-        self._thread = threading.Thread(target=self._live, name=f"node {machine.name}", daemon=True)
+        self._thread = threading.Thread(
+            target=self._main_loop, name=f"node {machine.name}", daemon=True
+        )
 
     # --- public interface ---
 
@@ -117,12 +119,12 @@ class K3sNode:
 
     def say(self, line: str) -> None:
         """Write a line to the console, skipping duplicates from retry loops."""
-        if line not in self._said:
-            self._said.add(line)
+        if line not in self._logged:
+            self._logged.add(line)
             with (self.folder / "console.log").open("a") as out:
                 out.write(f"{time.strftime('%H:%M:%S')} {line}\n")
 
-    def _live(self) -> None:
+    def _main_loop(self) -> None:
         self.folder.mkdir(parents=True, exist_ok=True)
         self.folder.chmod(0o700)  # its disk holds the cluster's keys
         try:
@@ -133,17 +135,17 @@ class K3sNode:
         except Exception as error:  # A failed boot takes down this node, not the daemon.
             kind = "" if isinstance(error, BootError) else f"{type(error).__name__}: "
             self.say(f"failed: {kind}{error}")
-            self._end_processes()
+            self._stop_processes()
             self._stopping.wait()
         finally:
-            self._end_processes()
+            self._stop_processes()
             self.say("powered off")
 
     def _pause(self, seconds: float = POLL) -> None:
         if self._stopping.wait(seconds):
             raise PoweredOff
 
-    def _until_answered(self, work: Callable[[], None]) -> None:
+    def _retry(self, work: Callable[[], None]) -> None:
         """Retry `work` until it no longer raises Unreachable or Refused."""
         while True:
             try:
@@ -174,15 +176,15 @@ class K3sNode:
             self.say("waiting for powered-off servers to finish stopping")
             self._pause()
         self._make_certificates()
-        self._until_answered(self._enter_cluster)
+        self._retry(self._enter_cluster)
         self._run_api_server()
         self.say("registering the node")
-        self._until_answered(self._register)
+        self._retry(self._register)
         self._run("kube-controller-manager", commands.controller_manager(self._layout))
         self._run("kube-scheduler", commands.scheduler(self._layout))
         self._run_kubelet(self.address)
         self.say(f"K3s is up on {self.address}:{API_PORT}")
-        self._keep_house()
+        self._run_controllers()
 
     @property
     def _layout(self) -> Layout:
@@ -317,14 +319,14 @@ class K3sNode:
                 raise BootError("etcd: this member was removed from the cluster while it was off")
             self.say(process.reason() or "waiting for etcd to become a voter and reach quorum")
             if role == "learner":
-                self._ask_for_vote()
+                self._request_promotion()
             elif joins and self._has_snapshot():
                 joins = False
-                self._end_processes()
+                self._stop_processes()
                 process = self._run("etcd", command)
             self._pause()
 
-    def _ask_for_vote(self) -> None:
+    def _request_promotion(self) -> None:
         """Request promotion to voter through any peer. etcd rejects it until we are in sync."""
         for neighbour in self._around.neighbours(self):
             etcd = self.etcd(neighbour.address)
@@ -367,7 +369,7 @@ class K3sNode:
         kubelet = Kubelet(place, self._around.images_server, self.api)
         self._kubelet = kubelet.start(self.pair("serving-kubelet"), self.pair("client-ca").crt)
 
-    def _keep_house(self) -> None:
+    def _run_controllers(self) -> None:
         """Simulate K3s's built-in controllers.
 
         K3s runs one instance of each per cluster, with failover. Here the first manager runs them,
@@ -412,7 +414,7 @@ class K3sNode:
         self._processes.append(process)
         return process.start()
 
-    def _end_processes(self) -> None:
+    def _stop_processes(self) -> None:
         """Stop the pods, then the control plane, and finally etcd, which the others write to."""
         if self._kubelet:
             self._kubelet.stop()

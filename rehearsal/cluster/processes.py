@@ -144,10 +144,12 @@ def answers(host: str, port: int, path: str) -> bool:
     """Return whether an HTTP GET of the path succeeds."""
     try:
         # Without `verify`, httpx would read all root certificates for each request.
-        answer = httpx.get(f"http://{host}:{port}{path}", timeout=2, verify=False, trust_env=False)
+        response = httpx.get(
+            f"http://{host}:{port}{path}", timeout=2, verify=False, trust_env=False
+        )
     except httpx.HTTPError:
         return False
-    return not answer.is_error
+    return not response.is_error
 
 
 def last_log_lines(log: Path) -> str:

@@ -26,7 +26,7 @@ from rehearsal.kubelet.real import REAL, RealKubelet
 
 Json = dict[str, Any]
 
-AGAIN: Final = 0.5  # seconds before retrying a failed API request
+RETRY_SECONDS: Final = 0.5  # seconds before retrying a failed API request
 BEAT_SECONDS: Final = 10.0  # lease renewal interval; the node is NotReady after 40 s
 
 
@@ -51,7 +51,7 @@ class Kubelet:
         self._containers: RealKubelet | None = None
         self._threads = [
             threading.Thread(target=work, name=f"kubelet {node.name}", daemon=True)
-            for work in (self._live, self._beat)
+            for work in (self._main_loop, self._beat)
         ]
 
     def start(self, serving: Pair, client_ca: Path) -> Self:
@@ -63,10 +63,10 @@ class Kubelet:
         if server := self._registry():
             self._logs = listener = Listener(app).start()
 
-            def pretended(namespace: str, name: str) -> int:
+            def simulated(namespace: str, name: str) -> int:
                 return listener.port if self._find(namespace, name) else 0
 
-            self._containers = RealKubelet(self._node, server, tls, pretended, self._admin)
+            self._containers = RealKubelet(self._node, server, tls, simulated, self._admin)
         else:
             self._logs = Listener(app, self._node.address, tls=tls).start()
         for thread in self._threads:
@@ -77,7 +77,7 @@ class Kubelet:
     def api(self) -> Api:
         return self._node.api
 
-    def turn_to(self, api: Api) -> None:
+    def fail_over_to(self, api: Api) -> None:
         """Fail over to another API server."""
         self._node.api = api
         if self._watching:
@@ -117,15 +117,15 @@ class Kubelet:
             with contextlib.suppress(Unreachable, Refused):  # The next iteration retries.
                 if not self.api.create(leases, {"metadata": {"name": name}, "spec": spec}):
                     self.api.patch(f"{leases}/{name}", {"spec": spec})
-                self._tell({"conditions": conditions})
+                self._patch_status({"conditions": conditions})
             self._off.wait(BEAT_SECONDS)
 
-    def _tell(self, status: Json) -> None:
+    def _patch_status(self, status: Json) -> None:
         self.api.patch(f"/api/v1/nodes/{self._node.name}/status", {"status": status})
 
     # --- watching ---
 
-    def _live(self) -> None:
+    def _main_loop(self) -> None:
         begun = False
         while not self._off.is_set():
             # Powering off the node closes the connection during a read.
@@ -137,13 +137,13 @@ class Kubelet:
                     begun = True
                 # A new list corrects whatever the last watch has missed.
                 self._watch(self._list())
-            self._off.wait(AGAIN)
+            self._off.wait(RETRY_SECONDS)
 
     def _begin(self) -> None:
         """Publish the kubelet's port and read the pod CIDR. Raises Unreachable until it is set."""
         assert self._logs
         port = self._containers.port if self._containers else self._logs.port
-        self._tell({"daemonEndpoints": {"kubeletEndpoint": {"Port": port}}})
+        self._patch_status({"daemonEndpoints": {"kubeletEndpoint": {"Port": port}}})
         node = self.api.get(f"/api/v1/nodes/{self._node.name}") or {}
         if not (cidr := node.get("spec", {}).get("podCIDR")):
             raise Unreachable("the node has no podCIDR yet")

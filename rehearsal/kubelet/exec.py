@@ -43,10 +43,10 @@ def run(
     _connect(client, names, process.stdin, outputs, process.wait)
 
 
-def attach(client: socket.socket, console: Console, asked: Mapping[str, str]) -> None:
+def attach(client: socket.socket, console: Console, options: Mapping[str, str]) -> None:
     """Attach the client to the container's console until the container exits."""
     streams = {"input": "stdin", "output": "stdout", "error": "stderr", "tty": "resize"}
-    names = ["error", *(name for option, name in streams.items() if option in asked)]
+    names = ["error", *(name for option, name in streams.items() if option in options)]
     with open(console.attach(), "rb", 0) as output:
         _connect(client, names, console.input, {output: "stdout"}, lambda: 0)
 
@@ -65,7 +65,7 @@ def _connect(
     streams: dict[str, int] = {}
     headers = zlib.compressobj()
 
-    def hear() -> None:
+    def read_frame() -> None:
         """Read and handle one frame."""
         first, second = struct.unpack("!II", _receive(client, 8))
         data = _receive(client, second & 0xFFFFFF)
@@ -85,25 +85,25 @@ def _connect(
             if second >> 24 & LAST and data:
                 typed.put(b"")
 
-    def say(name: str, data: bytes, flags: int = 0) -> None:
+    def send(name: str, data: bytes, flags: int = 0) -> None:
         client.sendall(struct.pack("!II", streams[name], flags << 24 | len(data)) + data)
 
     while len(streams) < len(names):
-        hear()
+        read_frame()
     if "stderr" in streams and "stderr" not in outputs.values():
-        say("stderr", b"", LAST)
+        send("stderr", b"", LAST)
     while outputs:
         held = isinstance(client, ssl.SSLSocket) and client.pending()
         ready: list[Any] = [client] if held else select.select([client, *outputs], [], [])[0]
         for stream in ready:
             if stream is client:
-                hear()
+                read_frame()
             else:
                 data = os.read(stream.fileno(), PIECE)
-                say(outputs[stream], data, 0 if data else LAST)
+                send(outputs[stream], data, 0 if data else LAST)
                 if not data:
                     del outputs[stream]
-    say("error", json.dumps(_status(exit_code())).encode(), LAST)
+    send("error", json.dumps(_status(exit_code())).encode(), LAST)
 
 
 def _type(stdin: Any, typed: SimpleQueue[bytes]) -> None:

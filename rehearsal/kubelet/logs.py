@@ -30,21 +30,21 @@ def serving(find: Callable[[str, str], Pod | None]) -> Any:
     """Return the WSGI application. `find` looks up a pod by namespace and name."""
 
     @Request.application
-    def answer(request: Request) -> Response:
+    def respond(request: Request) -> Response:
         match request.path.split("/"):
             case ["", "containerLogs", namespace, name, container]:
                 pod = find(namespace, name)
-            case ["", "exec", namespace, name, _] if asked := find(namespace, name):
+            case ["", "exec", namespace, name, _] if target := find(namespace, name):
                 words, stdin = (
-                    asked.command(request.args.getlist("command")),
+                    target.command(request.args.getlist("command")),
                     "input" in request.args,
                 )
-                exec.run(request.environ["werkzeug.socket"], words, asked.environment, stdin=stdin)
+                exec.run(request.environ["werkzeug.socket"], words, target.environment, stdin=stdin)
                 raise ConnectionAbortedError  # The response was already sent over SPDY.
-            case ["", "attach", namespace, name, _] if (asked := find(namespace, name)) and (
-                asked.console
+            case ["", "attach", namespace, name, _] if (target := find(namespace, name)) and (
+                target.console
             ):
-                exec.attach(request.environ["werkzeug.socket"], asked.console, request.args)
+                exec.attach(request.environ["werkzeug.socket"], target.console, request.args)
                 raise ConnectionAbortedError
             case _:
                 return Response("simulated containers do not support this request", 404)
@@ -60,7 +60,7 @@ def serving(find: Callable[[str, str], Pod | None]) -> Any:
             return Response(bytes(islice(chain.from_iterable(_chosen(lines, request.args)), limit)))
         return Response(_chosen(lines, request.args))
 
-    return answer
+    return respond
 
 
 def _chosen(lines: Iterable[bytes], options: Mapping[str, str]) -> Iterator[bytes]:

@@ -32,7 +32,7 @@ class NetworkNamespace:
             subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
             return os.open("/proc/thread-self/ns/net", os.O_RDONLY)
 
-        self._file = _apart(make)
+        self._file = _in_new_thread(make)
 
     @property
     def path(self) -> str:
@@ -46,7 +46,7 @@ class NetworkNamespace:
             _check(_LIBC.setns(self._file, _CLONE_NEWNET))
             return work()
 
-        return _apart(go)
+        return _in_new_thread(go)
 
     def run(self, script: str) -> None:
         """Run shell commands in this network. Raises CalledProcessError."""
@@ -60,7 +60,7 @@ class NetworkNamespace:
         os.close(self._file)
 
 
-def _apart(work: Callable[[], Result]) -> Result:
+def _in_new_thread(work: Callable[[], Result]) -> Result:
     """Call `work` in a temporary thread, because network namespaces are per thread."""
     with ThreadPoolExecutor(1) as pool:
         return pool.submit(work).result()

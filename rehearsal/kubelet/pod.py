@@ -34,10 +34,10 @@ Json = dict[str, Any]
 
 BACK_OFF: Final = (1, 10, 20, 40, 80, 160)  # restart delays in seconds; 300 thereafter
 CRASH_SECONDS: Final = 0.5  # how long a crashing container runs
-LOOK: Final = 0.2  # polling interval in seconds
+POLL_SECONDS: Final = 0.2  # polling interval in seconds
 RETRY: Final = 0.3  # seconds before retrying a failed API request
 GONE: Final = (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT)  # the pod was deleted or replaced
-_SAYS_503: Final = "probe failed: HTTP probe failed with statuscode: 503"
+_PROBE_FAILURE: Final = "probe failed: HTTP probe failed with statuscode: 503"
 
 
 class _Terminates(Exception):  # noqa: N818 - control flow, not an error
@@ -92,9 +92,9 @@ class Pod:
         self._node = node
         self._first = [_Container(init) for init in spec.get("initContainers") or ()]
         self._beside = [_Container(container) for container in spec["containers"]]
-        played = node.kubelets.programs
+        substitutes = node.kubelets.programs
         self._main = max(
-            self._beside, key=lambda candidate: image_name(candidate.spec["image"]) in played
+            self._beside, key=lambda candidate: image_name(candidate.spec["image"]) in substitutes
         )
         for container in self._beside:
             container.image_id = _image_id(container.spec["image"], node.kubelets.home)
@@ -113,7 +113,7 @@ class Pod:
         """The environment of the container's local substitute."""
         self._paths: Mapping[str, str] = {}
         name = f"pod {about['name']}"
-        self._thread = threading.Thread(target=self._live, name=name, daemon=True)
+        self._thread = threading.Thread(target=self._main_loop, name=name, daemon=True)
 
     # --- public interface ---
 
@@ -153,12 +153,12 @@ class Pod:
 
     # --- lifecycle ---
 
-    def _live(self) -> None:
+    def _main_loop(self) -> None:
         with contextlib.suppress(_Terminates):
-            self._play()
+            self._run_containers()
         self._end()
 
-    def _play(self) -> None:
+    def _run_containers(self) -> None:
         kubelets, image = self._node.kubelets, self._main.spec["image"]
         failure = failure_of(kubelets.home, image)
         name, digest = self.pod["metadata"]["name"], image.rpartition("@")[2]
@@ -167,7 +167,7 @@ class Pod:
         self.folder.mkdir(parents=True, exist_ok=True)
         if failure.kind == "pull-fails":
             why = f"{image}: not found"
-            self._tell("Warning", "Failed", f'Failed to pull image "{image}": {why}')
+            self._record_event("Warning", "Failed", f'Failed to pull image "{image}": {why}')
             self._main.waits("ImagePullBackOff", f'Back-off pulling image "{image}": {why}')
             self._wait()
         code = 0
@@ -214,7 +214,7 @@ class Pod:
         runs = {"running": {"startedAt": now()}}
         container.becomes(runs)
         if not program:
-            return self._pretend(container, failure, runs)
+            return self._simulate(container, failure, runs)
         assert self._process
         # The container stays ready once its probe has passed.
         probe = container.spec.get("readinessProbe") or {}
@@ -231,16 +231,16 @@ class Pod:
                 self._succeeds(probe["exec"], 3) if "exec" in probe else ready
             )
             container.becomes(runs, started=True, ready=ready)
-            self._wait(LOOK)
+            self._wait(POLL_SECONDS)
         self._process = None
         assert self.console
         self.console.end()
         return code if code >= 0 else 128 - code
 
-    def _pretend(self, container: _Container, failure: ImageFault, runs: Json) -> int:
+    def _simulate(self, container: _Container, failure: ImageFault, runs: Json) -> int:
         log, spec = self._log(container, container.restarts), container.spec
-        pretended = b"this container is simulated, so it writes no log and runs nothing"
-        log.write_bytes(stamped(pretended + b" (for real containers: make rehearse IMAGES=1)\n"))
+        simulated = b"this container is simulated, so it writes no log and runs nothing"
+        log.write_bytes(stamped(simulated + b" (for real containers: make rehearse IMAGES=1)\n"))
         is_job = self.pod["spec"].get("restartPolicy", "Always") != "Always"
         match failure.kind:
             case "job-fails" if is_job:
@@ -260,17 +260,17 @@ class Pod:
                 log.write_bytes(stamped(b"fatal: this commit exits after a while\n"))
                 return 1
             case "never-ready" if not is_job:
-                self._tell("Warning", "Unhealthy", f"Readiness {_SAYS_503}")
+                self._record_event("Warning", "Unhealthy", f"Readiness {_PROBE_FAILURE}")
                 container.becomes(runs, started=True)
                 self._wait()
             case "slow":
-                self._tell("Warning", "Unhealthy", f"Startup {_SAYS_503}")
+                self._record_event("Warning", "Unhealthy", f"Startup {_PROBE_FAILURE}")
                 probe = spec.get("startupProbe") or {}
                 timeout = probe.get("failureThreshold", 3) * probe.get("periodSeconds", 10)
                 self._wait(min(failure.seconds, timeout))
                 if failure.seconds > timeout:
                     message = f"Container {spec['name']} failed startup probe, will be restarted"
-                    self._tell("Normal", "Killing", message)
+                    self._record_event("Normal", "Killing", message)
                     return 128 + signal.SIGKILL
         if container is self._main and not is_job:
             container.becomes(runs, started=True, ready=True)
@@ -281,18 +281,18 @@ class Pod:
         """Start the container's local substitute, retrying until its configuration is available."""
         while True:
             try:
-                asked = given(self.pod, container.spec, self.address, self._data, self.folder)
-                program = start(asked, self._node.kubelets)
+                resolved = given(self.pod, container.spec, self.address, self._data, self.folder)
+                program = start(resolved, self._node.kubelets)
                 break
             except (LookupError, Unreachable, Refused) as error:
                 # The Node authorizer may also learn of the pod slightly later than the kubelet.
                 container.waits("CreateContainerConfigError", str(error))
                 self._wait(RETRY)
         kubelets = self._node.kubelets
-        self._paths = asked.paths
+        self._paths = resolved.paths
         name = self.pod["metadata"]["name"]
         kubelets.pods[self.address] = Known(name, container.spec["image"], ports=program.ports)
-        self.environment |= {**asked.environment, **program.environment}
+        self.environment |= {**resolved.environment, **program.environment}
         self.console = console = Console(self._log(container, container.restarts), container.spec)
         streams: dict[str, Any] = console.streams
         session = ["setsid", "--ctty"] if console.is_terminal else []
@@ -319,10 +319,10 @@ class Pod:
                 self._succeeds(hook["exec"], grace)
             until = time.monotonic() + min(hook.get("sleep", {}).get("seconds", 0), grace)
             while not self._gone and time.monotonic() < until:
-                time.sleep(LOOK)
+                time.sleep(POLL_SECONDS)
             _signal(process, signal.SIGTERM)
             while process.poll() is None and not self._gone and time.monotonic() < limit:
-                time.sleep(LOOK)
+                time.sleep(POLL_SECONDS)
             _signal(process, signal.SIGKILL)
             process.wait()
             assert self.console
@@ -377,8 +377,8 @@ class Pod:
             "containerStatuses": [container.status() for container in self._beside],
         }
         known = (self.pod.get("status") or {}).get("conditions") or ()
-        said = {entry["type"]: entry["status"] for entry in known}.get("Ready")
-        if status == self._reported and said == str(ready):
+        reported = {entry["type"]: entry["status"] for entry in known}.get("Ready")
+        if status == self._reported and reported == str(ready):
             return True
         body = {"metadata": {"uid": self.pod["metadata"]["uid"]}, "status": status}
         strategic = "application/strategic-merge-patch+json"
@@ -392,7 +392,7 @@ class Pod:
         self._reported = status
         return True
 
-    def _tell(self, kind: str, reason: str, message: str) -> None:
+    def _record_event(self, kind: str, reason: str, message: str) -> None:
         """Record a Kubernetes Event for the pod."""
         about, at = self.pod["metadata"], now()
         whose = {key: about[key] for key in ("name", "namespace", "uid")}
@@ -425,8 +425,8 @@ def _image_id(image: str, home: Home) -> str:
     """Return the image reference with a digest, resolving tags in the fake registry."""
     name, _, tag = image.partition("@")[0].rpartition(":")
     known = home.clouds / "images" / image_name(image) / tag
-    made_up = f"sha256:{hashlib.sha256(image.encode()).hexdigest()}"
-    return image if "@" in image else f"{name}@{known.read_text() if known.is_file() else made_up}"
+    dummy = f"sha256:{hashlib.sha256(image.encode()).hexdigest()}"
+    return image if "@" in image else f"{name}@{known.read_text() if known.is_file() else dummy}"
 
 
 def path_of(namespace: str, name: str) -> str:

@@ -270,8 +270,8 @@ class RealKubelet:
         return line, socket.create_connection((api.host, api.port)), api.context
 
     def _to_kubelet(self, line: str) -> tuple[str, socket.socket, ssl.SSLContext | None]:
-        asked = re.match(r"\w+ /\w+/([^/]+)/([^/]+)/", line)
-        if asked and (port := self._others(asked[1], asked[2])):
+        pod_path = re.match(r"\w+ /\w+/([^/]+)/([^/]+)/", line)
+        if pod_path and (port := self._others(pod_path[1], pod_path[2])):
             return line, socket.create_connection((_HERE, port)), None
         tls = ssl.create_default_context()  # The kubelet's certificate is self-signed.
         tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE

@@ -12,7 +12,7 @@ Route = Callable[[str], tuple[str, socket.socket, ssl.SSLContext | None]]
 """Maps a request line to the rewritten line, an upstream connection and its TLS context."""
 Entrance = tuple[socket.socket, Route, ssl.SSLContext | None]
 """A listening socket, its route, and its TLS context (None for plaintext)."""
-Lead = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
+Handler = Callable[[asyncio.StreamReader, asyncio.StreamWriter], Awaitable[None]]
 PIECE: Final = 1 << 16
 
 
@@ -23,18 +23,20 @@ class Relay:
         self._runner = asyncio.Runner()
         self._loop = self._runner.get_loop()
         self._over = asyncio.Event()
-        self._thread = threading.Thread(target=self._live, args=(entrances,), daemon=True)
+        self._thread = threading.Thread(target=self._main_loop, args=(entrances,), daemon=True)
         self._thread.start()
 
     def stop(self) -> None:
         self._loop.call_soon_threadsafe(self._over.set)
         self._thread.join()
 
-    def _live(self, entrances: Sequence[Entrance]) -> None:
+    def _main_loop(self, entrances: Sequence[Entrance]) -> None:
         async def serve() -> None:
             async with contextlib.AsyncExitStack() as servers:
                 for listening, route, tls in entrances:
-                    server = await asyncio.start_server(_leading(route), sock=listening, ssl=tls)
+                    server = await asyncio.start_server(
+                        _handler_for(route), sock=listening, ssl=tls
+                    )
                     servers.callback(server.close)
                 await self._over.wait()
 
@@ -42,26 +44,28 @@ class Relay:
             self._runner.run(serve())
 
 
-def _leading(route: Route) -> Lead:
-    async def lead(asked: asyncio.StreamReader, answer: asyncio.StreamWriter) -> None:
+def _handler_for(route: Route) -> Handler:
+    async def handle(
+        client_reader: asyncio.StreamReader, client_writer: asyncio.StreamWriter
+    ) -> None:
         # The client sees a failure as a closed connection.
-        with contextlib.suppress(OSError, EOFError), contextlib.closing(answer):
-            head = (await asked.readuntil(b"\r\n\r\n")).decode("latin-1")
+        with contextlib.suppress(OSError, EOFError), contextlib.closing(client_writer):
+            head = (await client_reader.readuntil(b"\r\n\r\n")).decode("latin-1")
             first, _, rest = head.partition("\r\n")
             first, to, tls = await asyncio.to_thread(route, first)
             if "\r\nupgrade:" not in rest.lower():
                 rest = f"Connection: close\r\n{rest}"  # The next request may have another route.
             name = to.getpeername()[0] if tls else None
-            reader, ask = await asyncio.open_connection(sock=to, ssl=tls, server_hostname=name)
-            with contextlib.closing(ask):
-                ask.write(f"{first}\r\n{rest}".encode("latin-1"))
-                both = [asyncio.create_task(_pass(asked, ask))]
-                both.append(asyncio.create_task(_pass(reader, answer)))
+            reader, writer = await asyncio.open_connection(sock=to, ssl=tls, server_hostname=name)
+            with contextlib.closing(writer):
+                writer.write(f"{first}\r\n{rest}".encode("latin-1"))
+                both = [asyncio.create_task(_pass(client_reader, writer))]
+                both.append(asyncio.create_task(_pass(reader, client_writer)))
                 await asyncio.wait(both, return_when=asyncio.FIRST_COMPLETED)
                 for end in both:
                     end.cancel()
 
-    return lead
+    return handle
 
 
 async def _pass(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:

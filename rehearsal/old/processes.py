@@ -85,10 +85,10 @@ class Programs:
             host, port = kubelets.pods[subset["addresses"][0]["ip"]].ports[
                 targets[ports[url.port or 80]]
             ]
-            answer = httpx.request(
+            response = httpx.request(
                 request.method, url.copy_with(host=host, port=port), trust_env=False
             )
-            return Response(answer.content, answer.status_code)
+            return Response(response.content, response.status_code)
 
         self._listeners.append(listener := Listener(forward).start())
         return listener.url

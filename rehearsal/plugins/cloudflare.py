@@ -30,14 +30,14 @@ class CloudflareApi:
         # This process has the environment of the shell that started the rehearsal, not Pulumi's.
         self._client.api_email = self._client.api_key = None
 
-    def ask(self, method: str, path: str, body: Properties | None = None) -> Any:
+    def request(self, method: str, path: str, body: Properties | None = None) -> Any:
         """Send a request and return its result with Pulumi's property names."""
         given = {} if body is None else {"body": snake(body)}
         try:
-            answer = getattr(self._client, method)(path, cast_to=httpx.Response, **given)
+            response = getattr(self._client, method)(path, cast_to=httpx.Response, **given)
         except cloudflare.NotFoundError as error:
             raise NotFoundError(error) from None
-        return camel(answer.json()["result"]) if answer.content else None
+        return camel(response.json()["result"]) if response.content else None
 
 
 @dataclass(frozen=True)
@@ -53,33 +53,34 @@ class CloudflareObject(Resource):
         return {name: inputs[name] for name in inputs if f"{{{name}}}" not in self.path}
 
     def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
-        record = api.ask("post", self.at(step.new), self.body(step.new))
+        record = api.request("post", self.at(step.new), self.body(step.new))
         return record["id"], record | step.new
 
     def read(self, api: CloudflareApi, step: Step) -> Properties:
-        record = dict(api.ask("get", f"{self.at(step.outputs)}/{step.id}"))
+        record = dict(api.request("get", f"{self.at(step.outputs)}/{step.id}"))
         for rule in record.get("rules", ()):  # Server-generated fields are not drift.
             del rule["version"], rule["lastUpdated"]
         return record
 
     def update(self, api: CloudflareApi, step: Step) -> Properties:
         return (
-            dict(api.ask("put", f"{self.at(step.new)}/{step.id}", self.body(step.new))) | step.new
+            dict(api.request("put", f"{self.at(step.new)}/{step.id}", self.body(step.new)))
+            | step.new
         )
 
     def delete(self, api: CloudflareApi, step: Step) -> None:
-        api.ask("delete", f"{self.at(step.outputs)}/{step.id}")
+        api.request("delete", f"{self.at(step.outputs)}/{step.id}")
 
 
 class Setting(CloudflareObject):
     """A zone setting, which can be updated but never created or deleted."""
 
     def create(self, api: CloudflareApi, step: Step) -> tuple[str, Properties]:
-        record = api.ask("patch", self.at(step.new), self.body(step.new))
+        record = api.request("patch", self.at(step.new), self.body(step.new))
         return record["id"], record
 
     def read(self, api: CloudflareApi, step: Step) -> Properties:
-        return dict(api.ask("get", self.at(step.outputs)))
+        return dict(api.request("get", self.at(step.outputs)))
 
     def update(self, api: CloudflareApi, step: Step) -> Properties:
         return self.create(api, step)[1]
@@ -123,4 +124,4 @@ class CloudflareProvider(Provider):
         """Handle getIpRanges, which only older versions of the program call in upgrade tests."""
         if token != "cloudflare:index/getIpRanges:getIpRanges":
             return super().invoke(token, args)
-        return dict(self.api.ask("get", "/ips"))
+        return dict(self.api.request("get", "/ips"))

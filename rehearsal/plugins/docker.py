@@ -24,7 +24,7 @@ class DockerProvider(Provider):
 
     def connect(self, environment: Callable[[], Mapping[str, str]]) -> None:
         theirs = environment()
-        if not _answers(self._host or theirs.get("DOCKER_HOST", SOCKET)):
+        if not _is_reachable(self._host or theirs.get("DOCKER_HOST", SOCKET)):
             raise ProviderError("failed to connect to any docker daemon")
         # Use Pulumi's environment, since this process may predate the real registry (IMAGES=1).
         self._registry = theirs["HONEYDUE_REGISTRY"]
@@ -39,19 +39,19 @@ class DockerProvider(Provider):
         credentials = self._credentials.get(server, {"username": "", "password": ""})
         url = f"{self._registry}/v2/{repository}/manifests/{reference}"
         login = (credentials["username"], credentials["password"])
-        answer = httpx.head(url, auth=login)
-        challenge = dict(re.findall(r'(\w+)="(.*?)"', answer.headers.get("WWW-Authenticate", "")))
+        response = httpx.head(url, auth=login)
+        challenge = dict(re.findall(r'(\w+)="(.*?)"', response.headers.get("WWW-Authenticate", "")))
         if "service" in challenge:
-            answer = httpx.get(challenge.pop("realm"), params=challenge, auth=login)
-            if answer.is_success:
-                bearer = {"Authorization": f"Bearer {answer.json()['token']}"}
-                answer = httpx.head(url, headers=bearer)
-        if answer.is_error:
-            raise ProviderError(f"got bad response from registry: {answer.status_code}")
-        return {"name": args["name"], "sha256Digest": answer.headers["Docker-Content-Digest"]}
+            response = httpx.get(challenge.pop("realm"), params=challenge, auth=login)
+            if response.is_success:
+                bearer = {"Authorization": f"Bearer {response.json()['token']}"}
+                response = httpx.head(url, headers=bearer)
+        if response.is_error:
+            raise ProviderError(f"got bad response from registry: {response.status_code}")
+        return {"name": args["name"], "sha256Digest": response.headers["Docker-Content-Digest"]}
 
 
-def _answers(host: str) -> bool:
+def _is_reachable(host: str) -> bool:
     """Return whether the Docker daemon at a tcp:// or unix:// address is reachable."""
     kind, _, place = host.partition("://")
     try:

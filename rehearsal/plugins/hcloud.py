@@ -32,7 +32,7 @@ class HetznerApi:
         url = endpoint("HCLOUD_ENDPOINT")
         self._client = Client(token, url, timeout=60, poll_interval=0.2)
 
-    def ask(self, method: str, path: str, body: Record | None = None) -> Record:
+    def request(self, method: str, path: str, body: Record | None = None) -> Record:
         try:
             return self._client.request(method, path, json=body)
         except APIException as error:
@@ -41,11 +41,15 @@ class HetznerApi:
             raise
 
     def act(self, path: str, action: str, body: Record | None = None) -> None:
-        self.wait(self.ask("POST", f"{path}/actions/{action}", body))
+        self.wait(self.request("POST", f"{path}/actions/{action}", body))
 
-    def wait(self, answer: Record) -> None:
+    def wait(self, response: Record) -> None:
         """Wait until every action in the response has finished."""
-        started = answer.get("action"), *answer.get("actions", ()), *answer.get("next_actions", ())
+        started = (
+            response.get("action"),
+            *response.get("actions", ()),
+            *response.get("next_actions", ()),
+        )
         for action in filter(None, started):
             BoundAction(self._client.actions, action).wait_until_finished()
 
@@ -76,17 +80,17 @@ class HetznerObject(Resource):
         return dict(camel(record | names | guards))
 
     def create(self, api: HetznerApi, step: Step) -> tuple[str, Properties]:
-        answer = api.ask("POST", f"/{self.path}", self.body(step.new))
-        id_ = str(answer[self.path[:-1]]["id"])
+        response = api.request("POST", f"/{self.path}", self.body(step.new))
+        id_ = str(response[self.path[:-1]]["id"])
         try:
-            api.wait(answer)
+            api.wait(response)
             self.finish(api, f"/{self.path}/{id_}", {}, step.new)
             return id_, self._get(api, id_)
         except Exception as error:
             raise PartialCreateError(error, id_, step.new) from None
 
     def _get(self, api: HetznerApi, id_: str) -> Properties:
-        return self.properties(api.ask("GET", f"/{self.path}/{id_}")[self.path[:-1]])
+        return self.properties(api.request("GET", f"/{self.path}/{id_}")[self.path[:-1]])
 
     def read(self, api: HetznerApi, step: Step) -> Properties:
         return self._get(api, step.id)
@@ -95,13 +99,13 @@ class HetznerObject(Resource):
         at = f"/{self.path}/{step.id}"
         fields = {"name", "labels", "autoDelete"}.intersection(step.changed)
         if fields:
-            api.ask("PUT", at, snake({name: step.new.get(name) for name in fields}))
+            api.request("PUT", at, snake({name: step.new.get(name) for name in fields}))
         self.finish(api, at, step.old, step.new)
         return self._get(api, step.id)
 
     def delete(self, api: HetznerApi, step: Step) -> None:
         try:
-            api.wait(api.ask("DELETE", f"/{self.path}/{step.id}"))
+            api.wait(api.request("DELETE", f"/{self.path}/{step.id}"))
         except NotFoundError:
             if self.path == "servers":
                 raise
@@ -179,7 +183,7 @@ class Subnet(Resource):
 
     def read(self, api: HetznerApi, step: Step) -> Properties:
         network, _, ip_range = step.id.partition("-")
-        subnets = api.ask("GET", f"/networks/{network}")["network"]["subnets"]
+        subnets = api.request("GET", f"/networks/{network}")["network"]["subnets"]
         if ip_range not in {subnet["ip_range"] for subnet in subnets}:
             raise NotFoundError(f"network {network} has no subnet {ip_range}")
         return step.outputs

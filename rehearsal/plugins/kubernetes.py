@@ -35,7 +35,7 @@ REPLACES: Final[Mapping[str, tuple[str, ...]]] = {
     "Service": ("spec.clusterIP",),
 }
 WAIT_SECONDS: Final = 600.0  # default timeout for readiness and deletion
-LOOK_SECONDS: Final = 0.2
+POLL_SECONDS: Final = 0.2
 REVISION: Final = "deployment.kubernetes.io/revision"
 CONTROLLER: Final = "its controller"
 
@@ -113,7 +113,7 @@ class KubernetesProvider(Provider):
             if time.monotonic() > until or step.cancelled():
                 finalizers = ", ".join(now["metadata"].get("finalizers", ()))
                 raise ProviderError(f"{step.id} is still being deleted ({finalizers})")
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
 
     def _reach(self) -> Api:
         if self._api is None:
@@ -153,20 +153,20 @@ class KubernetesProvider(Provider):
             except Refused as refusal:  # A newly created CRD briefly returns 404.
                 if refusal.status != 404 or time.monotonic() > began + 30:
                     raise
-                time.sleep(LOOK_SECONDS)
+                time.sleep(POLL_SECONDS)
         until = time.monotonic() + (step.timeout or WAIT_SECONDS)
-        while (waits_for := _waits_for(live)) and not (step.id and self._is_overlooked(live)):
+        while (waits_for := _waits_for(live)) and not (step.id and self._skips_wait(live)):
             if step.cancelled() and step.id:  # The official provider records no state here.
                 raise ProviderError("Resource operation was cancelled")
             if time.monotonic() > until or step.cancelled():
                 reason = f"it is not ready: it waits for {waits_for}"
                 raise PartialCreateError(reason, id_of(step.new), _with_inputs(live, step.new))
-            time.sleep(LOOK_SECONDS)
+            time.sleep(POLL_SECONDS)
             with suppress(Unreachable):  # a node may restart meanwhile
                 live = self._reach().get(path) or live
         return live
 
-    def _is_overlooked(self, deployment: Properties) -> bool:
+    def _skips_wait(self, deployment: Properties) -> bool:
         """Return whether the official provider would skip waiting for this rollout.
 
         It treats a ReplicaSet without replicas as ready, so it usually does not wait for a

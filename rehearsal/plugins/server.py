@@ -33,7 +33,7 @@ from rehearsal.plugins.provider import NotFoundError, PartialCreateError, Proper
 LARGEST_MESSAGE: Final = 400 << 20  # bytes, the engine's own limit
 THREADS: Final = 128  # each waits for one resource; Cancel must still find a free one
 
-_Answer = TypeVar("_Answer")
+_Response = TypeVar("_Response")
 
 
 class Configured:
@@ -83,15 +83,15 @@ def environment_of(port: int) -> dict[str, str]:
 
 
 def _of_resource(
-    handler: Callable[[Plugin, Any, Configured], _Answer],
-) -> Callable[[Plugin, Any, Any], _Answer]:
+    handler: Callable[[Plugin, Any, Configured], _Response],
+) -> Callable[[Plugin, Any, Any], _Response]:
     """Wrap a handler to pass it the connection's provider and convert errors to gRPC statuses.
 
     A partial create reports the ID and outputs, so that the engine keeps the resource in the state.
     """
 
     @functools.wraps(handler)
-    def answer(plugin: Plugin, request: Any, context: Any) -> _Answer:
+    def respond(plugin: Plugin, request: Any, context: Any) -> _Response:
         try:
             return handler(plugin, request, plugin.configured(context))
         except PartialCreateError as error:
@@ -106,7 +106,7 @@ def _of_resource(
             context.abort(grpc.StatusCode.UNKNOWN, f"{error}")
         raise AssertionError("never reached: abort raises")
 
-    return answer
+    return respond
 
 
 class Plugin(provider_pb2_grpc.ResourceProviderServicer):
@@ -206,8 +206,8 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
         return provider_pb2.InvokeResponse(**{"return": _struct(result)})
 
 
-def _checked(request: Any, wrong: Mapping[str, str]) -> Any:
-    failures = [provider_pb2.CheckFailure(property=name, reason=wrong[name]) for name in wrong]
+def _checked(request: Any, errors: Mapping[str, str]) -> Any:
+    failures = [provider_pb2.CheckFailure(property=name, reason=errors[name]) for name in errors]
     return provider_pb2.CheckResponse(inputs=request.news, failures=failures)
 
 

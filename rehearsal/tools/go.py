@@ -126,7 +126,7 @@ def find_go(module: Path) -> str:
 
 def go_root(module: Path) -> Path:
     """Return the GOROOT of the toolchain that builds this module."""
-    return Path(_ask(find_go(module), "GOROOT"))
+    return Path(_go_env(find_go(module), "GOROOT"))
 
 
 def numbers(version: str) -> list[int]:
@@ -140,10 +140,10 @@ def download_modules(source: Path, folder: Path) -> None:
 
 
 def _version(go: str) -> list[int]:
-    return numbers(_ask(go, "GOVERSION"))
+    return numbers(_go_env(go, "GOVERSION"))
 
 
-def _ask(go: str, variable: str) -> str:
+def _go_env(go: str, variable: str) -> str:
     command = [go, "env", variable]
     done = subprocess.run(
         command, cwd="/", env=_environment(), capture_output=True, text=True, check=False

@@ -64,8 +64,8 @@ def without_official_plugin(home: Home) -> list[str]:
     the fake's resources. Docker is always faked, because the official provider would query a
     registry that is not running.
     """
-    imitated = {"docker", *serve.read(home).get("plugins", ())}
-    return [name for name in PACKAGES if name in imitated or not _plugin(home, name).exists()]
+    faked = {"docker", *serve.read(home).get("plugins", ())}
+    return [name for name in PACKAGES if name in faked or not _plugin(home, name).exists()]
 
 
 def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool = False) -> None:
@@ -97,15 +97,15 @@ def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool =
 def describe(home: Home) -> dict[str, str]:
     """List which Pulumi components are official, with their versions, and which are fake."""
     official = [f"CLI {PULUMI_VERSION}"]
-    imitated = without_official_plugin(home)
+    faked = without_official_plugin(home)
     for package in PACKAGES:
-        if package not in imitated:
+        if package not in faked:
             source = _plugin(home, package).with_name(BUILT_FROM)
             version = f"{source.read_text()} (built)" if source.exists() else f"v{_sdk(package)}"
             official.append(f"{package} {version}")
     has_its_host = (PULUMI.bin / "pulumi-language-python").exists()
-    (official if has_its_host else imitated).append("the Python host")
-    return {"Official": ", ".join(official), "Fake": ", ".join(imitated)}
+    (official if has_its_host else faked).append("the Python host")
+    return {"Official": ", ".join(official), "Fake": ", ".join(faked)}
 
 
 def _plugin(home: Home, package: str) -> Path:

@@ -27,7 +27,7 @@ NAMESPACE: Final = "kube-system"
 DAEMON_SET: Final = f"/apis/apps/v1/namespaces/{NAMESPACE}/daemonsets/traefik"
 DEFINITIONS: Final = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 PORTS: Final = {"metrics": 9100, "traefik": 8080, "web": 8000, "websecure": 8443}
-OF_A_PORT: Final = (
+PORT_OPTIONS: Final = (
     "forwardedHeaders.trustedIPs",
     "transport.respondingTimeouts.readTimeout",
     "transport.respondingTimeouts.idleTimeout",
@@ -106,7 +106,7 @@ def _arguments(left: _Values) -> Iterator[str]:
     for name, port in PORTS.items():
         address = f"{left.take(f'ports.{name}.hostIP', '')}:{left.take(f'ports.{name}.port', port)}"
         yield f"--entryPoints.{name}.address={address}/tcp"
-        for path in OF_A_PORT:
+        for path in PORT_OPTIONS:
             if value := left.take(f"ports.{name}.{path}"):
                 text = ",".join(value) if isinstance(value, list) else value
                 yield f"--entryPoints.{name}.{path}={text}"

@@ -34,7 +34,7 @@ FAILOVER: Final = (521, 522, 523)
 Cloudflare's docs disagree about the Free plan: the DNS page promises failover for every proxied
 name, and an older page only for Pro and above.
 """
-OF_ONE_HOP: Final = (
+HOP_BY_HOP: Final = (
     *("connection", "keep-alive", "transfer-encoding", "upgrade", "te", "trailer"),
     *("date", "server"),
 )
@@ -118,13 +118,13 @@ class CloudflareProxy:
 
     def __call__(self, environ: WSGIEnvironment, start: StartResponse) -> Iterable[bytes]:
         try:
-            answer = self._ask_origins(Request(environ))
+            response = self._forward_with_failover(Request(environ))
         except ErrorPage as failure:
-            answer = Response(f"error code: {failure.code}\n", failure.status)
-            answer.headers["X-Rehearsal"] = str(failure)
-        return answer(environ, start)
+            response = Response(f"error code: {failure.code}\n", failure.status)
+            response.headers["X-Rehearsal"] = str(failure)
+        return response(environ, start)
 
-    def _ask_origins(self, request: Request) -> Response:
+    def _forward_with_failover(self, request: Request) -> Response:
         host = request.host.partition(":")[0].lower()
         if request.user_agent.string.startswith("Python-urllib"):
             raise ErrorPage(403, "Browser Integrity Check", code=1010)
@@ -132,16 +132,16 @@ class CloudflareProxy:
         turn = next(self._turns)
         first, second = (site.origins[n % len(site.origins)] for n in (turn, turn + 1))
         try:
-            return self._ask(first, site, host, request)
+            return self._forward(first, site, host, request)
         except ErrorPage as failure:
             if failure.status not in FAILOVER:
                 raise
-            return self._ask(second, site, host, request)
+            return self._forward(second, site, host, request)
 
-    def _ask(self, address: str, site: Site, host: str, request: Request) -> Response:
+    def _forward(self, address: str, site: Site, host: str, request: Request) -> Response:
         client = request.remote_addr or ""
         before = request.headers.get("X-Forwarded-For")
-        headers = {k: v for k, v in request.headers.items() if k.lower() not in OF_ONE_HOP} | {
+        headers = {k: v for k, v in request.headers.items() if k.lower() not in HOP_BY_HOP} | {
             "X-Forwarded-For": f"{before}, {client}" if before else client,
             "X-Forwarded-Proto": "https",
             "CF-Connecting-IP": client,
@@ -152,7 +152,7 @@ class CloudflareProxy:
         waits = {"connect": CONNECT_SECONDS, "read": RESPONSE_SECONDS, "write": RESPONSE_SECONDS}
         scheme, target = "https" if secure else "http", request.environ["RAW_URI"]
         try:
-            answer = pool.request(
+            response = pool.request(
                 request.method,
                 httpcore.URL(scheme=scheme, host=at[0], port=at[1], target=target),
                 headers=list(headers.items()),
@@ -162,10 +162,10 @@ class CloudflareProxy:
         except Exception as error:
             raise ErrorPage(_status(error), f"{address}: {error}") from None
         sent_headers = [
-            (key.decode("latin-1"), value.decode("latin-1")) for key, value in answer.headers
+            (key.decode("latin-1"), value.decode("latin-1")) for key, value in response.headers
         ]
-        kept = [(key, value) for key, value in sent_headers if key.lower() not in OF_ONE_HOP]
-        return Response([answer.content], answer.status, kept)
+        kept = [(key, value) for key, value in sent_headers if key.lower() not in HOP_BY_HOP]
+        return Response([response.content], response.status, kept)
 
     def _new_pool(
         self, _host: str = "", mode: str = "", authorities: str = "", shows: bool = False

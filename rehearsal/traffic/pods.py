@@ -46,29 +46,29 @@ class _Connection(BaseHTTPRequestHandler):
 
     def handle(self) -> None:
         with contextlib.suppress(OSError):
-            address, port = self._asked()
+            address, port = self._read_destination()
             pod = self.server.kubelets.pods.get(address)
             if pod and pod.answers:
                 self.pod = pod
                 self.wfile.write(CONNECTED)
                 super().handle()
             elif process := self.server.kubelets.connect(self.server.node, address, port):
-                self._lead_to(process)
+                self._forward_to(process)
             # Otherwise close the connection, so Traefik returns 502 immediately. In production it
             # waits 30 s for a powered-off node and returns 504.
 
-    def _lead_to(self, process: socket.socket) -> None:
+    def _forward_to(self, process: socket.socket) -> None:
         with process:
             self.wfile.write(CONNECTED)
             splice(self.connection, process)
 
-    def _asked(self) -> tuple[str, int]:
+    def _read_destination(self) -> tuple[str, int]:
         self.rfile.read(self.rfile.read(2)[1])  # authentication methods
         self.wfile.write(b"\x05\x00")  # none is needed
         address, port = struct.unpack("!4x4sH", self.rfile.read(10))  # to an IPv4 address
         return socket.inet_ntoa(address), port
 
-    def answer(self) -> None:
+    def respond(self) -> None:
         """Respond on behalf of a simulated pod."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         description = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
@@ -79,7 +79,7 @@ class _Connection(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body if self.command != "HEAD" else b"")
 
-    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = answer  # noqa: N815 - the library's
+    do_GET = do_HEAD = do_POST = do_PUT = do_PATCH = do_DELETE = do_OPTIONS = respond  # noqa: N815 - the library's
 
     def log_message(self, *_: object) -> None:
         """Log nothing, because Traefik already logs each request."""

@@ -113,9 +113,9 @@ def of_service_account(manager: K3sNode, name: str) -> bytes:
     assert api
     assert layout
     path = f"/api/v1/namespaces/kube-system/serviceaccounts/{name}/token"
-    answer = api.call("POST", path, {"spec": {"expirationSeconds": 30 * 24 * 3600}})
+    response = api.call("POST", path, {"spec": {"expirationSeconds": 30 * 24 * 3600}})
     config = json.loads(commands.kubeconfig(layout, "client-admin"))
-    config["users"][0]["user"] = {"token": answer["status"]["token"]}
+    config["users"][0]["user"] = {"token": response["status"]["token"]}
     return json.dumps(config).encode()
 
 

@@ -21,7 +21,7 @@ from rehearsal.environment import STACK, variables
 from rehearsal.home import REPOSITORY, Home
 from rehearsal.images import release
 from rehearsal.lose import lose
-from rehearsal.serve import ask, place
+from rehearsal.serve import control, place
 
 PAGE: Final = REPOSITORY / "docs" / "drill.md"
 TEXT: Final = """\
@@ -100,14 +100,14 @@ def sold_out_day(home: Home) -> str:
     """Return the table rows. Afterwards, the rehearsal has its original server type again."""
     file = REPOSITORY / f"Pulumi.{STACK}.yaml"
     original, hetzner = file.read_text(), place(home).hcloud
-    ask(hetzner, "PUT", "/sold-out/cx33/all")
+    control(hetzner, "PUT", "/sold-out/cx33/all")
     lose(home, "server", "honeydue-2")
     began = time.monotonic()
     blocked = ops(REPOSITORY, "rebuild", "--yes", code=4)
     out_of_dns = next(at for at, line in blocked if "no longer sends users" in line)
     fix = next(line for _, line in blocked if "--server-type" in line)
     replaced, _ = ops(REPOSITORY, *fix.split()[1:])[-1]
-    ask(hetzner, "DELETE", "/sold-out")
+    control(hetzner, "DELETE", "/sold-out")
     lose(home, "server", "honeydue-2")
     file.write_text(original)
     ops(REPOSITORY, "rebuild", "--yes")

@@ -19,8 +19,8 @@ class Contract:
         self._operations, self._shapes = written["operations"], written["shapes"]
         self.unused = set(self._operations)
         self.faults: set[str] = set()
-        self._root, self._answer = app.root, app.answer
-        app.answer = self._checked  # type: ignore[method-assign]
+        self._root, self._answer = app.root, app.respond
+        app.respond = self._checked  # type: ignore[method-assign]
 
     def _checked(self, call: Call) -> Reply:
         if not call.path.startswith(self._root):

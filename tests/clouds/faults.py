@@ -38,7 +38,7 @@ RATE_LIMIT = Fault("status", status=429, code="rate_limit_exceeded")
 
 def inject(app: RestApi, fault: Fault, silence: Callable[[], None] = lambda: None) -> None:
     """`silence`: what happens before the connection is closed."""
-    answer, left = app.answer, iter(range(fault.times))
+    answer, left = app.respond, iter(range(fault.times))
 
     def faulty(call: Call) -> Reply:
         is_met = (
@@ -60,4 +60,4 @@ def inject(app: RestApi, fault: Fault, silence: Callable[[], None] = lambda: Non
         connection.shutdown(socket.SHUT_RDWR)
         raise ClientDisconnected
 
-    app.answer = faulty  # type: ignore[method-assign]
+    app.respond = faulty  # type: ignore[method-assign]

@@ -28,7 +28,7 @@ from rehearsal.clouds.http import Listener, RestApi
 from rehearsal.environment import STACK, variables
 from rehearsal.fakes import ZONES, start_plugins
 from rehearsal.home import Home
-from rehearsal.serve import ask, place
+from rehearsal.serve import control, place
 from rehearsal.tools import pulumi
 from tests.clouds.faults import RATE_LIMIT, Fault, inject
 
@@ -137,7 +137,7 @@ class Lab:
 
     def lose_a_node(self) -> None:
         """The next `up` makes it again. Replaced it cannot be, since no cluster answers here."""
-        ask(self._at.hcloud, "DELETE", "/servers/honeydue-2")
+        control(self._at.hcloud, "DELETE", "/servers/honeydue-2")
         complete_state(self.stack)
 
     def pulumi(self, *arguments: str) -> tuple[int, str]:

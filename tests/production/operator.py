@@ -204,7 +204,7 @@ class Operator:
     def fake_state(self, vendor: str) -> dict[str, Any]:
         """All that a vendor's stand-in knows; `hcloud` or `cloudflare`."""
         port = getattr(serve.place(Home(self.home)), vendor)
-        state: dict[str, Any] = serve.ask(port, "GET", "/state")
+        state: dict[str, Any] = serve.control(port, "GET", "/state")
         return state
 
     def servers(self) -> dict[str, dict[str, Any]]:

@@ -39,7 +39,7 @@ class Day:
         assert answer.code == 0, answer.text
 
     def call_from(self, address: str) -> None:
-        serve.ask(serve.place(Home(self.operator.home)).cloudflare, "PUT", f"/caller/{address}")
+        serve.control(serve.place(Home(self.operator.home)).cloudflare, "PUT", f"/caller/{address}")
 
     def paste(self, command: str) -> tuple[int, str]:
         answer = self.operator.run(*_shell(command), **self.shell)

@@ -58,7 +58,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill
         lines(operator, *NODES, agent="honeydue-4")
         operator.up()
         hetzner = serve.place(Home(operator.home)).hcloud
-        serve.ask(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")
+        serve.control(hetzner, "PUT", f"/servers/{before['honeydue-2']['id']}/rebuild-fails")
         failed = operator.run(*upgrade, "v1.35")
         assert failed.code == 4, failed.text
         assert "rerun the command" in failed.text

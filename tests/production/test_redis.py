@@ -34,7 +34,7 @@ def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     cache.make(*BINARIES.values())
     try:
         operator.led()
-        serve.ask(serve.place(Home(operator.home)).hcloud, "POST", "/application")
+        serve.control(serve.place(Home(operator.home)).hcloud, "POST", "/application")
         operator.edit("honeydue:k3s", lambda _: f"{OLD}@sha256:{RELEASES[OLD]}")
         operator.up()
         yield operator

@@ -62,7 +62,7 @@ def test_stolen_laptop_runbook_locks_the_thief_out_without_downtime(
     place = serve.place(Home(operator.home))
     for port, name in ((place.hcloud, "hcloudToken"), (place.cloudflare, "cloudflareToken")):
         token = operator.must("pulumi", "config", "get", f"honeydue:{name}").strip()
-        serve.ask(port, "DELETE", f"/tokens/{token}")  # The first ten minutes
+        serve.control(port, "DELETE", f"/tokens/{token}")  # The first ten minutes
 
     with user.requesting_continuously() as answers:
         for line in LINES[:NEW_KEYS]:

@@ -81,7 +81,7 @@ def test_a_rollback_asks_no_vendor(
     asked: list[object] = []
     states = [run(monkeypatch, change) for change in (EVERYTHING, STANDBY)]
     for app in (hetzner.cloud.app, cloudflare.app):
-        monkeypatch.setattr(app, "answer", asked.append)
+        monkeypatch.setattr(app, "respond", asked.append)
     monkeypatch.setenv(ROLLBACK, "1")
     for state in states:
         after = run_again(

@@ -132,7 +132,7 @@ def test_a_go_that_is_too_old_is_named_with_where_to_get_one(
 ) -> None:
     (tmp_path / "go.mod").write_text("go 1.99.0\n")
     monkeypatch.setattr(go, "make", lambda _: None)
-    monkeypatch.setattr(go, "_ask", lambda *_: "go1.26.3")
+    monkeypatch.setattr(go, "_go_env", lambda *_: "go1.26.3")
     with pytest.raises(RehearsalError, match=r"requires Go 1\.99\.0 or newer\n.*go\.dev"):
         go.find_go(tmp_path)
 

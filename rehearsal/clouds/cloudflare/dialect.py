@@ -36,11 +36,11 @@ def token(call: Call) -> str | None:
     return given
 
 
-def wrong_token() -> Refusal:
+def invalid_token() -> Refusal:
     return Refusal(403, "10000", "Authentication error")
 
 
-def wrong(inputs: Mapping[str, str]) -> Refusal:
+def invalid_inputs(inputs: Mapping[str, str]) -> Refusal:
     causes = [{"code": 9020, "message": f"{name}: {reason}"} for name, reason in inputs.items()]
     return Refusal(400, "1004", "DNS Validation Error", {"error_chain": causes})
 

@@ -94,7 +94,7 @@ def _declare_rulesets(app: RestApi) -> None:
 
     @app.route("POST", RULESETS)
     def create_ruleset(call: Call, **body: Unpack[Ruleset]) -> Reply:
-        _refuse_what_costs(body)
+        _reject_paid_features(body)
         if _entrypoint(call) is not None:
             message = f"exceeded maximum number of zone rulesets for phase {PHASE}"
             raise Refusal(400, "20217", message)
@@ -112,7 +112,7 @@ def _declare_rulesets(app: RestApi) -> None:
 
     @app.route("PUT", f"{RULESETS}/<id>")
     def change_ruleset(call: Call, **body: Unpack[Ruleset]) -> Reply:
-        _refuse_what_costs(body)
+        _reject_paid_features(body)
         ruleset = find(call)
         ruleset.update(_stamped(call, body))
         return success(ruleset)
@@ -129,7 +129,7 @@ def _stamped(call: Call, ruleset: Ruleset) -> Record:
     return {**ruleset, **stamp, "rules": [rule | stamp for rule in ruleset.get("rules", [])]}
 
 
-def _refuse_what_costs(ruleset: Ruleset) -> None:
+def _reject_paid_features(ruleset: Ruleset) -> None:
     if (ruleset["kind"], ruleset["phase"]) != ("zone", PHASE):
         raise Refusal(400, "20119", f"the fake Cloudflare supports only the zone phase {PHASE}")
     rules = ruleset.get("rules", [])

@@ -8,7 +8,7 @@ from typing import Any, Final, Required, Unpack
 
 from typing_extensions import TypedDict
 
-from rehearsal.clouds.cloudflare.dialect import PAGES, page, success, timestamp, wrong
+from rehearsal.clouds.cloudflare.dialect import PAGES, invalid_inputs, page, success, timestamp
 from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
 from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
@@ -47,7 +47,7 @@ _SHADOW: Final = {"include_shadow_metadata"}
 def normalise(body: Mapping[str, Any], zone: str) -> Record:
     """Convert a request body to the record that Cloudflare would store. Raises Refusal."""
     if missing := {"name", "type", "content"} - body.keys():
-        raise wrong(dict.fromkeys(missing, "is required"))
+        raise invalid_inputs(dict.fromkeys(missing, "is required"))
     type_ = body["type"].upper()
     proxied, ttl = bool(body.get("proxied")), body.get("ttl") or AUTOMATIC
     if len(body.get("comment") or "") > LONGEST_COMMENT:
@@ -77,7 +77,7 @@ def _address(type_: str, content: str) -> str:
     raise Refusal(400, code, f"Content for {type_} record must be a valid IPv{version} address.")
 
 
-def _refuse_beside(new: Record, other: Record) -> None:
+def _reject_conflict(new: Record, other: Record) -> None:
     """Raise Refusal if two records with the same name conflict."""
     if new["type"] == "CNAME":
         raise Refusal(400, "81053", "An A, AAAA, or CNAME record with that host already exists.")
@@ -115,7 +115,7 @@ def declare(app: RestApi) -> None:
             raise Refusal(400, "9004", message)
         for other in call.state["records"].values():
             if other is not old and other["name"] == new["name"]:
-                _refuse_beside(new, other)
+                _reject_conflict(new, other)
         first = old or {"id": uuid.uuid4().hex, "created_on": now}
         about = {"id": first["id"], "created_on": first["created_on"], "modified_on": now}
         call.state["records"][first["id"]] = new | about

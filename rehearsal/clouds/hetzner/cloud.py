@@ -73,13 +73,13 @@ def get(state: State, kind: str, id_: int) -> Record:
 
 def listed(kind: str, records: Iterable[Record], call: Call) -> Reply:
     """Return one page of the objects that match the query."""
-    asked = {name: call.args.getlist(name) for name in call.args}
+    filters = {name: call.args.getlist(name) for name in call.args}
     fitting = [
         record
         for record in records
-        if all(str(record[name]) in asked[name] for name in asked.keys() & record.keys())
+        if all(str(record[name]) in filters[name] for name in filters.keys() & record.keys())
     ]
-    fitting.sort(key=lambda record: record["id"], reverse="id:desc" in asked.get("sort", ()))
+    fitting.sort(key=lambda record: record["id"], reverse="id:desc" in filters.get("sort", ()))
     page, size = call.args.get("page", 1, int), min(call.args.get("per_page", 25, int), 50)
     last = max(1, -(-len(fitting) // size))
     pages: Record = {
@@ -207,9 +207,9 @@ class Cloud:
             record = self.unlocked(call, kind)
             if record.get("protection", {}).get("delete"):
                 raise refuse("protected", f"{singular} deletion is protected")
-            answer = leave(call, record)
+            response = leave(call, record)
             del call.state[kind][str(record["id"])]
-            return Reply(answer)
+            return Reply(response)
 
         @self.app.route("POST", f"/{kind}/<int:id>/actions/change_protection")
         def change_protection(call: Call, **wanted: Unpack[Protection]) -> Reply:
@@ -239,10 +239,10 @@ class Cloud:
             disk_gb=server["primary_disk_size"],
         )
 
-    def after(self, call: Call, server: Record, tell: Callable[[Machine], None]) -> None:
+    def after(self, call: Call, server: Record, notify: Callable[[Machine], None]) -> None:
         """Notify the datacenter of the server's current state once the change is stored."""
         machine = self.machine(call.state, server)
-        call.after(lambda: tell(machine))
+        call.after(lambda: notify(machine))
 
     def tell_update(self, call: Call, server: Record) -> None:
         if server["power"] == "on":

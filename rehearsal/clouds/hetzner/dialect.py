@@ -39,10 +39,10 @@ def refuse(code: str, message: str, details: Mapping[str, Any] | None = None) ->
 
 def invalid(field: str, reason: str) -> Refusal:
     """Return an `invalid_input` error for one field."""
-    return wrong({field: reason})
+    return invalid_inputs({field: reason})
 
 
-def wrong(inputs: Mapping[str, str]) -> Refusal:
+def invalid_inputs(inputs: Mapping[str, str]) -> Refusal:
     fields = [{"name": name, "messages": [reason]} for name, reason in inputs.items()]
     return refuse("invalid_input", f"invalid input in {', '.join(inputs)}", {"fields": fields})
 
@@ -50,11 +50,11 @@ def wrong(inputs: Mapping[str, str]) -> Refusal:
 def token(call: Call) -> str:
     scheme, _, given = call.headers.get("Authorization", "").partition(" ")
     if scheme != "Bearer" or not given:
-        raise wrong_token()
+        raise invalid_token()
     return given
 
 
-def wrong_token() -> Refusal:
+def invalid_token() -> Refusal:
     return refuse("unauthorized", "unable to authenticate")
 
 

@@ -100,7 +100,7 @@ def _give_addresses(cloud: Cloud, call: Call, server: Record, wanted: PublicNet)
 
 def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
     app = cloud.app
-    _declare_what_they_are_made_of(cloud)
+    _declare_related_resources(cloud)
 
     def leave(call: Call, server: Record) -> Record:
         for id_ in (str(server["ipv4"]), str(server["ipv6"])):
@@ -237,7 +237,7 @@ def _selected(offers: Sequence[Record], name: str, field: str) -> list[str]:
     return [one["name"] for one in (offers if name == "all" else [pick(offers, name, field)])]
 
 
-def _declare_what_they_are_made_of(cloud: Cloud) -> None:
+def _declare_related_resources(cloud: Cloud) -> None:
     app = cloud.app
     cloud.collection("ssh_keys")  # a key is only copied into a server, so it can always be deleted
 
