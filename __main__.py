@@ -118,7 +118,9 @@ application_args = ApplicationArgs(
 application = Application("honeydue", application_args, in_cluster)
 
 # Users come last, when the nodes answer.
-edge.send_users(addresses, nodes.servers, after=application.answers, down=nodes_out_of_dns(cluster))
+edge.route_traffic(
+    addresses, nodes.servers, after=application.answers, down=nodes_out_of_dns(cluster)
+)
 
 # The heartbeat, which alerts the operator.
 people = {user.name: access.kubeconfig(user) for user in kubeconfigs.users}

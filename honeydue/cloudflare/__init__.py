@@ -1,2 +1,5 @@
-"""Production at Cloudflare. A module that is named by a noun declares resources. One that is named
-by a verb asks Cloudflare while Pulumi runs."""
+"""The Cloudflare infrastructure.
+
+Modules named after a noun declare resources. Modules named after a verb query Cloudflare while
+Pulumi runs.
+"""

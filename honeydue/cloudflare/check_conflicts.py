@@ -1,5 +1,8 @@
-"""A preview's check for other DNS records of our hosts. Cloudflare spreads a host's users over all
-its records, so each of them would get a share."""
+"""Checks during a preview for DNS records that conflict with this stack's hostnames.
+
+Cloudflare distributes a hostname's traffic across all its records, so a conflicting record would
+receive part of the traffic.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +14,7 @@ from dataclasses import dataclass
 
 import pulumi
 
+from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cloudflare import CONSOLE, CREATED_BY, Cloudflare, Record
 from honeydue.clients.pulumi_internals import when_unknown
@@ -21,7 +25,7 @@ from honeydue.errors import OpsError
 
 @dataclass(frozen=True)
 class HostClaim:
-    """A stack's claim to its hosts."""
+    """The hostnames that a stack will serve, and for which no other DNS records should exist."""
 
     dns: DnsSettings
     hosts: Sequence[str]
@@ -29,24 +33,27 @@ class HostClaim:
     cluster: str
 
     def check(self, token: str, records: Sequence[pulumi.CustomResource]) -> None:
-        """Asks Cloudflare when one of `records` is new."""
+        """Query Cloudflare for conflicts if this run will create any of `records`."""
         ids = pulumi.Output.all(*(record.id for record in records))
 
-        async def ask() -> None:
+        async def warn_of_conflicts() -> None:
             try:
                 cloudflare = Cloudflare(token, self.dns.zone_id, optional=True)
                 others = _not_in_the_state(await asyncio.to_thread(cloudflare.records))
             except Exception as error:  # Pulumi's invoke raises a bare Exception
-                pulumi.log.warn(f"could not look for other DNS records of your hosts: {error}")
+                pulumi.log.warn(f"could not check for conflicting DNS records: {error}")
                 return
             for warning in self.warnings(others):
                 pulumi.log.warn(warning)
 
-        when_unknown(ids, ask)
+        when_unknown(ids, warn_of_conflicts)
 
     def warnings(self, others: Sequence[Record]) -> list[str]:
-        """Returns one warning for each host and each owner of these records. Raises OpsError when
-        a stack other than production wants the host of another stack."""
+        """Return one warning for each hostname and owner among the conflicting records.
+
+        Raise OpsError if a non-production stack claims another stack's hostname, or if an unmanaged
+        record conflicts in a zone that this stack does not manage.
+        """
         warnings = []
         for host in self.hosts:
             by_owner = defaultdict(list)
@@ -55,38 +62,41 @@ class HostClaim:
                     by_owner[_owner(record)].append(record)
             for owner, records in by_owner.items():
                 problem = (
-                    f"{host} also leads to {', '.join(str(record.content) for record in records)}"
+                    f"{host} also points to {', '.join(str(record.content) for record in records)}"
                 )
                 if owner is None and not self.dns.manage_zone:
                     raise OpsError(problem, f"choose another host in Pulumi.{self.stack}.yaml")
                 if owner is None:
-                    warnings.append(_made_by_hand(problem, records[0].type))
+                    warnings.append(_unmanaged_conflict(problem, records[0].type))
                 elif owner == (self.cluster, self.stack):
-                    left = f"{problem}, which a broken run of this stack has left"
-                    fix = f"ops repair; if it stays, delete it at {CONSOLE}"
-                    warnings.append(f"{left}\n  fix: {fix}")
+                    leftover = f"{problem}, left over from an interrupted run of this stack"
+                    fix = f"{commands.ops('repair')}; if the record remains, delete it at {CONSOLE}"
+                    warnings.append(f"{leftover}\n  fix: {fix}")
                 else:
-                    warnings.append(self._made_by_stack(problem, owner[1]))
+                    warnings.append(self._stack_conflict(problem, owner[1]))
         return warnings
 
-    def _made_by_stack(self, problem: str, other: str) -> str:
-        """Production is never refused: a staging's mistake must not stop it."""
-        problem += f", of the stack {other}"
+    def _stack_conflict(self, problem: str, other: str) -> str:
+        """Return a warning in production, and raise OpsError in any other stack.
+
+        A mistake in a staging stack must never block production.
+        """
+        problem += f" in stack {other}"
         if self.stack == stacks.PRODUCTION:
             fix = f"delete these records at {CONSOLE}, and give that stack another host"
-            return f"{problem}, which gets a part of your users\n  fix: {fix}"
+            return f"{problem}, which receives part of your traffic\n  fix: {fix}"
         raise OpsError(
-            f"{problem}: each would get some of the other's users",
-            f"in Pulumi.{self.stack}.yaml, write hosts without the domain, and no dns.suffix\n"
-            f"  If that stack is gone, delete its records at {CONSOLE}",
+            f"{problem}: each stack would receive some of the other's traffic",
+            f"in Pulumi.{self.stack}.yaml, specify hosts without the domain and remove dns.suffix\n"
+            f"  If that stack no longer exists, delete its records at {CONSOLE}",
         )
 
 
-def _made_by_hand(problem: str, type_: str) -> str:
-    effect = "which gets a part of your users"
+def _unmanaged_conflict(problem: str, type_: str) -> str:
+    effect = "which receives part of your traffic"
     if type_ == "CNAME":
-        effect = "and `up` will stop there: Cloudflare takes no other record beside a CNAME"
-    fix = f"if production runs there, move it: docs/moving-in.md; if not, delete it at {CONSOLE}"
+        effect = "so `pulumi up` will fail: Cloudflare allows no other record beside a CNAME"
+    fix = f"if that is your production, see docs/moving-in.md; if not, delete it at {CONSOLE}"
     return f"{problem}, {effect}\n  fix: {fix}"
 
 
@@ -96,6 +106,6 @@ def _not_in_the_state(records: Sequence[Record]) -> list[Record]:
 
 
 def _owner(record: Record) -> tuple[str, str] | None:
-    """The cluster and the stack that made the record. None when this program did not."""
+    """Return the cluster and stack that created the record, or None if it is unmanaged."""
     match = re.fullmatch(rf"(.+)-\d+{CREATED_BY}(.+)", record.comment or "")
     return (match[1], match[2]) if match else None

@@ -1,4 +1,4 @@
-"""A preview's checks of the zone: what Cloudflare would refuse, and whom a setting affects."""
+"""Checks during a preview for zone changes that would fail or would affect other hosts."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar
 
 import pulumi
 
+from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cloudflare import Cloudflare, is_ours
 from honeydue.clients.pulumi_internals import when_unknown
@@ -18,12 +19,17 @@ from honeydue.errors import OpsError, RefusedError, UnreachableError
 
 Result = TypeVar("Result")
 
-LEFT: Final = "exists at Cloudflare already, probably from an interrupted run\n  fix: ops repair"
+
+class Leftover:
+    """A check result: the resource exists at Cloudflare, but is missing from the state."""
+
+
+LEFTOVER: Final = Leftover()
 
 
 @dataclass(frozen=True)
 class ZoneAccess:
-    """Makes the client only when a check needs it, because its import is slow."""
+    """A zone's credentials. The client is created on demand, because the SDK is slow to import."""
 
     token: str = field(repr=False)
     zone_id: str
@@ -35,7 +41,10 @@ class ZoneAccess:
 def warn_of_other_hosts(
     zone: ZoneAccess, ours: Sequence[str], setting: str, value: str | int
 ) -> None:
-    """In a preview. Asks Cloudflare only about a setting that this run would change."""
+    """Warn during a preview if changing a zone setting will affect hosts outside this stack.
+
+    Cloudflare is queried only if the value differs from the one in the state.
+    """
 
     async def warn(_: object) -> Any:
         with suppress(Exception):  # Pulumi's invoke raises a bare Exception.
@@ -50,74 +59,82 @@ def warn_of_other_hosts(
 
 
 def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value: object) -> str:
-    """A warning when this value changes the zone for other hosts, too; else ""."""
+    """Return a warning if applying this value will also affect other hosts, otherwise ""."""
     try:
-        now = cloudflare.setting(setting)
+        current = cloudflare.setting(setting)
         records = cloudflare.records()
     except OpsError as error:
-        return f"could not look for other hosts that the zone's {setting} changes: {error.what}"
+        return f"could not check which other hosts the zone setting {setting} affects: {error.what}"
     proxied = {record.name for record in records if record.proxied and not is_ours(record)}
-    if now == value or not (hosts := sorted(proxied.difference(ours))):
+    if current == value or not (hosts := sorted(proxied.difference(ours))):
         return ""
-    warning = f"the zone's {setting} changes from {now} to {value}, also for {', '.join(hosts)}"
+    warning = (
+        f"the zone setting {setting} will change from {current} to {value}, "
+        f"which also affects {', '.join(hosts)}"
+    )
     if setting == "ssl":
+        keep = commands.pulumi(f"config set --path honeydue:dns.ssl {current}")
         warning += (
-            ". Their users get errors unless their servers are ready for it\n"
-            f"  fix: to keep it: pulumi config set --path honeydue:dns.ssl {now}"
+            ". Requests to them will fail unless their origin servers support this mode\n"
+            f"  fix: to keep the current mode: {keep}"
         )
     return warning
 
 
 def before_creating(
-    resource: pulumi.CustomResource, setting: str, check: Callable[[], str]
+    resource: pulumi.CustomResource, setting: str, check: Callable[[], str | Leftover]
 ) -> None:
-    """Ends a preview that creates a resource which Cloudflare would refuse. `check` says why."""
+    """Fail the preview if it will create `resource` and `check` returns an error message."""
 
-    async def ask() -> None:
+    async def run_check() -> None:
         problem = await asyncio.to_thread(check)
-        if problem == LEFT:  # `ops repair` begins with a preview, too
-            pulumi.log.warn(f"the rule of honeydue:dns.{setting} {problem}")
+        if problem is LEFTOVER:  # Only warn, because `ops repair` also starts with a preview.
+            pulumi.log.warn(
+                f"the rule for honeydue:dns.{setting} already exists at Cloudflare, probably from "
+                f"an interrupted run\n  fix: {commands.ops('repair')}"
+            )
         elif problem:
             raise pulumi.RunError(f"honeydue:dns.{setting} {problem}")
 
     if pulumi.runtime.is_dry_run() and not is_rollback():
-        when_unknown(resource.id, ask)
+        when_unknown(resource.id, run_check)
 
 
-def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str:
-    """Says why the zone cannot get our rate limit. Empty when it can, or Cloudflare is silent."""
-    off = f"pulumi config set -s {stack} --path honeydue:dns.clientLimit 0"
-    ruleset, lacks = _query(lambda: zone.client().ruleset("http_ratelimit"))
-    if lacks:
-        return f"{lacks}\n  To do without a limit: {off}"
+def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Leftover:
+    """Return why the rate limit cannot be created, or "" if it can or Cloudflare is down."""
+    disable = f"pulumi config set -s {stack} --path honeydue:dns.clientLimit 0"
+    ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))
+    if denied:
+        return f"{denied}\n  To disable the rate limit instead: {disable}"
     if not ruleset:
         return ""
     if ruleset.name == cluster or not ruleset.rules:
-        return LEFT
+        return LEFTOVER
     return (
-        "would take the place of the zone's own rate limiting rules, and the free plan has one\n"
-        f"  fix: {off}"
+        "would replace the zone's own rate limiting rules (the free plan allows only one)\n"
+        f"  fix: {disable}"
     )
 
 
-def access_problem(zone: ZoneAccess, stack: str, host: str) -> str:
-    """Says why Cloudflare Access would not protect the host. Empty when it would, or is silent."""
-    application, lacks = _query(lambda: zone.client().access_application_id(host))
-    if lacks:
+def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
+    """Return why Access cannot protect the host, or "" if it can or Cloudflare is down."""
+    application, denied = _query(lambda: zone.client().access_application_id(host))
+    if denied:
         return (
-            f"{lacks}\n  If it has that: choose a team and the free plan at "
-            "https://one.dash.cloudflare.com\n  To do without: "
+            f"{denied}\n  If it already has that permission, create a team "
+            "on the free plan at "
+            "https://one.dash.cloudflare.com\n  To disable the login instead: "
             f"pulumi config rm -s {stack} --path honeydue:dns.adminEmails"
         )
-    return LEFT if application else ""
+    return LEFTOVER if application else ""
 
 
 def _query(request: Callable[[], Result]) -> tuple[Result | None, str]:
-    """Returns Cloudflare's answer or None, and the permission that the token lacks or ""."""
+    """Return the response (None on failure), and an error message if permission was denied."""
     try:
         return request(), ""
     except RefusedError as error:
-        lacks = f"needs one more permission of the Cloudflare token\n  fix: {error.fix}"
-        return None, lacks if error.code == "forbidden" else ""
+        denied = f"requires an additional Cloudflare token permission\n  fix: {error.fix}"
+        return None, denied if error.code == "forbidden" else ""
     except UnreachableError:
         return None, ""

@@ -1,4 +1,4 @@
-"""Keeps the shell's own credentials for Cloudflare away from this stack's zone."""
+"""Prevents Cloudflare credentials in the environment from being used for this stack's zone."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ OTHER_CREDENTIALS: Final = (
     "CLOUDFLARE_EMAIL",
     "CLOUDFLARE_API_USER_SERVICE_KEY",
 )
-"""The plugin sends these variables of the shell beside our token. No input switches that off."""
+"""The provider always sends these environment variables along with the configured token."""
 
 
 def refuse_other_credentials() -> pulumi.ResourceOptions:
@@ -24,7 +24,9 @@ def refuse_other_credentials() -> pulumi.ResourceOptions:
         return pulumi.ResourceOptions()
 
     def refuse(_: pulumi.ResourceHookArgs) -> None:
-        raise OpsError(f"Pulumi would send {names} of this shell to Cloudflare", f"unset {names}")
+        raise OpsError(
+            f"Pulumi would send {names} from your environment to Cloudflare", f"unset {names}"
+        )
 
     options = pulumi.ResourceHookOptions(on_dry_run=True)
     hooks: Any = [pulumi.ResourceHook("cloudflare-credentials", refuse, options)]

@@ -1,4 +1,4 @@
-"""Production at Cloudflare: the zone's TLS settings and the DNS records."""
+"""The top-level Cloudflare component: the zone's TLS settings, protection and DNS records."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ class EdgeArgs:
     cluster: str
     operator_cidrs: Sequence[OperatorNetwork]
     shared: bool
-    """An old cluster uses the zone too (docs/moving-in.md)."""
+    """True if the cluster being migrated from also uses the zone (docs/moving-in.md)."""
     parked: Mapping[str, str]
-    """A host that it still serves → the name of our records meanwhile."""
+    """The temporary DNS record name for each host that the old cluster still serves."""
 
 
 class Edge(pulumi.ComponentResource):
-    """The zone and its protection. `send_users` adds the DNS records later."""
+    """The zone and its protection. `route_traffic` adds the DNS records later."""
 
     origin: OriginPair | None
-    """The nodes' certificate. None when Cloudflare speaks http to them."""
+    """The nodes' origin certificate, or None if Cloudflare connects to them over HTTP."""
 
     def __init__(
         self, name: str, args: EdgeArgs, opts: pulumi.ResourceOptions | None = None
@@ -62,7 +62,7 @@ class Edge(pulumi.ComponentResource):
         Protection(name, protection_args, child)
         self.register_outputs({})
 
-    def send_users(
+    def route_traffic(
         self,
         addresses: Sequence[NodeAddress],
         servers: Mapping[str, pulumi.Resource],
@@ -70,7 +70,7 @@ class Edge(pulumi.ComponentResource):
         after: pulumi.Resource,
         down: Collection[str] = (),
     ) -> None:
-        """Makes the DNS records, once the nodes answer for these hosts (`after`).
+        """Create the DNS records once `after` is ready, meaning that the nodes serve the hosts.
 
         Pulumi orders deletions by direct dependencies only, so each record depends on the Ingress
         itself.

@@ -1,9 +1,11 @@
-"""Cloudflare's own addresses: the only ones that may speak http(s) to a node, and the only proxies
-that Traefik believes about a client's address.
+"""Fetches Cloudflare's IP ranges.
 
-They are asked for at every run, because Cloudflare changes them, and are measured against a pinned
-copy, because an empty or mangled answer would either close production or open it. Without a usable
-answer, the last known ones stay.
+Only these addresses may connect to a node over HTTP(S), and Traefik trusts forwarded client
+addresses only from them.
+
+The ranges are fetched on every run because Cloudflare changes them. They are validated against a
+pinned copy, because an empty or corrupt response could block all traffic or open the firewall. If
+there is no valid response, the last known ranges are kept.
 """
 
 from __future__ import annotations
@@ -50,21 +52,21 @@ PINNED: Final = (
     "2c0f:f248::/32",
 )
 
-# A prefix shorter than these is no CDN's: 0.0.0.0/0 in the answer would open the firewall.
-SHORTEST: Final = {4: 10, 6: 24}
-# One Hetzner rule takes 100 sources at most (and a firewall 500 effective rules).
-MOST: Final = 100
+# Shorter prefixes are implausible for a CDN, and 0.0.0.0/0 would open the firewall.
+MIN_PREFIX_LENGTH: Final = {4: 10, 6: 24}
+# Hetzner allows 100 sources per rule, and 500 effective rules per firewall.
+MAX_RANGES: Final = 100
 
 
 class UnusableRangesError(ValueError):
-    """Cloudflare's answer cannot be believed; the message says why and what to do."""
+    """Cloudflare's list of IP ranges failed validation."""
 
 
 def checked(live: Sequence[str]) -> list[str]:
-    """The ranges, valid and in one order (so that a shuffled answer is no change).
+    """Validate the ranges and return them sorted, so that their order never causes a diff.
 
-    Raises UnusableRangesError for anything but networks of a plausible size, for too many of them,
-    and when more than half of the pinned ones are missing.
+    Raise UnusableRangesError if an entry is not a public network of plausible size, if there are
+    too many entries, or if more than half of the pinned ranges are missing.
     """
     networks = set()
     for text in live:
@@ -72,27 +74,27 @@ def checked(live: Sequence[str]) -> list[str]:
             network = ip_network(text)
         except ValueError:
             raise UnusableRangesError(
-                f"Cloudflare's list of its ranges has {text!r}, which is not a network. "
+                f"Cloudflare's list of IP ranges has {text!r}, which is not a network. "
                 "Compare with https://www.cloudflare.com/ips"
             ) from None
-        if network.prefixlen < SHORTEST[network.version] or not network.is_global:
+        if network.prefixlen < MIN_PREFIX_LENGTH[network.version] or not network.is_global:
             raise UnusableRangesError(
-                f"Cloudflare's list of its ranges has {text}, which no firewall should let in. "
+                f"Cloudflare's list of IP ranges has {text}, which is too large or not public. "
                 "Compare with https://www.cloudflare.com/ips"
             )
         networks.add(str(network))
     kept = len(networks.intersection(PINNED))
-    if kept * 2 < len(PINNED) or len(networks) > MOST:
+    if kept * 2 < len(PINNED) or len(networks) > MAX_RANGES:
         raise UnusableRangesError(
-            f"Cloudflare's list of its ranges has {len(networks)} networks, {kept} of the "
-            f"{len(PINNED)} known ones. If https://www.cloudflare.com/ips says the same, bring "
-            "PINNED in honeydue/cloudflare/fetch_ranges.py up to date"
+            f"Cloudflare's list of IP ranges has {len(networks)} networks, including {kept} of the "
+            f"{len(PINNED)} known ones. If https://www.cloudflare.com/ips confirms this, update "
+            "PINNED in honeydue/cloudflare/fetch_ranges.py"
         )
     return sorted(networks, key=lambda text: (ip_network(text).version, int(ip_network(text)[0])))
 
 
 def ranges() -> pulumi.Output[list[str]]:
-    """Today's ranges of both families, or else the last known ones."""
+    """Return Cloudflare's current IPv4 and IPv6 ranges, falling back to the last known ones."""
     return pulumi.Output.all().apply(lambda _: _current())
 
 
@@ -102,8 +104,8 @@ async def _current() -> list[str]:
     try:
         return checked(await asyncio.to_thread(published))
     except (httpx.HTTPError, ValueError, LookupError, TypeError) as error:
-        cause = error if isinstance(error, UnusableRangesError) else "Cloudflare does not answer"
-        pulumi.log.warn(f"{cause}. The firewall keeps Cloudflare's last known ranges.")
+        cause = error if isinstance(error, UnusableRangesError) else "Cloudflare did not respond"
+        pulumi.log.warn(f"{cause}. The firewall will keep Cloudflare's last known IP ranges.")
     return _last_known()
 
 
@@ -113,12 +115,15 @@ def _last_known() -> list[str]:
     last = next((rule["sourceIps"] for rule in rules if rule.get("port") == "443"), PINNED)
     try:
         return checked(last)
-    except UnusableRangesError:  # `pulumi refresh` has read what somebody set by hand.
+    except UnusableRangesError:  # `pulumi refresh` has picked up manually edited rules.
         return checked(PINNED)
 
 
 def published() -> list[str]:
-    """Needs no token. Importing Cloudflare's client for this would slow every preview."""
+    """Download the ranges from Cloudflare's public endpoint, which needs no token.
+
+    This avoids the Cloudflare SDK, because importing it would slow down every preview.
+    """
     url = f"{os.environ.get('CLOUDFLARE_BASE_URL', API).rstrip('/')}/ips"
     response = httpx.get(url, headers=HEADERS, timeout=OPTIONAL_SECONDS, verify=trusted_cas())
     response.raise_for_status()

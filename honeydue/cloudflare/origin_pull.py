@@ -1,4 +1,4 @@
-"""How the nodes recognize Cloudflare."""
+"""The CA that verifies Cloudflare's client certificate (Authenticated Origin Pulls)."""
 
 from __future__ import annotations
 
@@ -6,12 +6,15 @@ import os
 from pathlib import Path
 from typing import Final
 
-_GIVEN: Final = Path(os.environ.get("HONEYDUE_ORIGIN_PULL_CA") or "-")
+_OVERRIDE: Final = Path(os.environ.get("HONEYDUE_ORIGIN_PULL_CA") or "-")
 ORIGIN_PULL_CA_URL: Final = (
     "https://developers.cloudflare.com/ssl/static/authenticated_origin_pull_ca.pem"
 )
 ORIGIN_PULL_CA: Final = (
-    _GIVEN if _GIVEN.is_file() else Path(__file__).with_name("origin_pull_ca.pem")
+    _OVERRIDE if _OVERRIDE.is_file() else Path(__file__).with_name("origin_pull_ca.pem")
 ).read_text()
-"""The CA of the client certificate that Cloudflare shows to the nodes. It expires on 2029-11-01.
-HONEYDUE_ORIGIN_PULL_CA names another file, where a stand-in plays Cloudflare."""
+"""The CA of the client certificate that Cloudflare presents to the nodes.
+
+It expires on 2029-11-01. HONEYDUE_ORIGIN_PULL_CA overrides the file, for use with a fake
+Cloudflare.
+"""

@@ -1,4 +1,4 @@
-"""Optional protection at Cloudflare: a rate limit for the API, and a login before the panel."""
+"""Optional Cloudflare protection: a rate limit for the API and a login for admin hosts."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class ProtectionArgs:
 
 
 class Protection(pulumi.ComponentResource):
-    """Declares nothing unless honeydue:dns has `clientLimit` or `adminEmails`."""
+    """The rate limit (honeydue:dns.clientLimit) and admin login (`adminEmails`), if configured."""
 
     def __init__(
         self, name: str, args: ProtectionArgs, opts: pulumi.ResourceOptions | None = None
@@ -43,10 +43,10 @@ class Protection(pulumi.ComponentResource):
         self.register_outputs({})
 
     def _require_access_login(self, name: str, host: str) -> None:
-        """Cloudflare sends a code to these addresses, and lets nobody else see the panel.
+        """Restrict the host to `adminEmails`, who log in with a one-time code sent by email.
 
-        From where the operator's commands run, nothing is asked: they look whether the panel itself
-        answers.
+        The operator's IP ranges bypass the login, so that health checks reach the application
+        itself.
         """
         args = self._args
         operator: list[Rule] = [{"ip": {"ip": str(cidr)}} for cidr in args.operator_cidrs]
@@ -57,7 +57,7 @@ class Protection(pulumi.ComponentResource):
             name=host,
             domain=host,
             type="self_hosted",
-            policies=[  # Cloudflare has stored their names since version 1.0.
+            policies=[  # These names date from version 1.0, and are stored at Cloudflare.
                 {"name": "verbs", "decision": "bypass", "precedence": 1, "includes": operator},
                 {"name": "people", "decision": "allow", "precedence": 2, "includes": people},
             ],
@@ -67,13 +67,16 @@ class Protection(pulumi.ComponentResource):
         check_zone.before_creating(application, "adminEmails", check)
 
     def _limit_clients(self, name: str, requests: int) -> None:
-        """The free plan has one rule for the whole zone. It can look at the path only, count by
-        address only, and for ten seconds only
-        (https://developers.cloudflare.com/waf/rate-limiting-rules/#availability)."""
+        """Limit each client IP address to `requests` API requests per ten seconds.
+
+        The free plan allows one rule per zone, which can only match on the path, count by IP
+        address, and use a ten-second period
+        (https://developers.cloudflare.com/waf/rate-limiting-rules/#availability).
+        """
         rule: cloudflare.RulesetRuleArgsDict = {
             "action": "block",
             "description": "One address asks the API too often",
-            # The application's own paths are not known here. All of the API's begin with this.
+            # Individual routes are not known here, but all API paths have this prefix.
             "expression": 'starts_with(http.request.uri.path, "/api/")',
             "ratelimit": {
                 "characteristics": ["cf.colo.id", "ip.src"],
@@ -85,7 +88,7 @@ class Protection(pulumi.ComponentResource):
         ruleset = cloudflare.Ruleset(
             name,
             zone_id=self._args.dns.zone_id,
-            name=self._args.cluster,  # a staging must not take production's for its own
+            name=self._args.cluster,  # Keeps a staging stack from adopting production's ruleset.
             kind="zone",
             phase="http_ratelimit",
             rules=[rule],

@@ -10,7 +10,7 @@ from pydantic import SecretStr
 def cloudflare_provider(
     token: SecretStr, opts: pulumi.ResourceOptions | None = None
 ) -> cloudflare.Provider:
-    """The state holds the token encrypted. CLOUDFLARE_BASE_URL points it at another server."""
+    """Create the provider, with the token as a secret. CLOUDFLARE_BASE_URL overrides the URL."""
     return cloudflare.Provider(
         "cloudflare", api_token=pulumi.Output.secret(token.get_secret_value()), opts=opts
     )

@@ -1,4 +1,4 @@
-"""The names of production: proxied A and AAAA records, one per name and node."""
+"""The DNS records: one proxied A record and one AAAA record per hostname and node."""
 
 from __future__ import annotations
 
@@ -18,20 +18,23 @@ from honeydue.hetzner.addresses import NodeAddress
 class DnsArgs:
     zone_id: str
     hosts: Mapping[str, str]
-    """Public host → DNS name of its records: the same name, or `standby-…` until `ops move`."""
+    """The DNS record name for each host: the host itself, or `standby-…` until `ops move`."""
     addresses: Sequence[NodeAddress]
     servers: Mapping[str, pulumi.Resource]
-    """Node name → its server."""
+    """The servers, by node name."""
     down: Collection[str]
-    """The nodes that must get no users. Their records are parked under another name."""
+    """The nodes that must receive no traffic. Their records are renamed to `NODE.HOST`."""
     stack: str
     after: Sequence[pulumi.Input[pulumi.Resource]]
-    """The resources that must exist before users come."""
+    """The resources that must exist before traffic arrives."""
 
 
 class Dns(pulumi.ComponentResource):
-    """Cloudflare spreads requests over all records of a name and retries the next on a refused
-    connection, so every node is in every name."""
+    """DNS records that point every hostname to every node.
+
+    Cloudflare distributes requests across a hostname's records, and tries the next one if a
+    connection is refused.
+    """
 
     urls: tuple[str, ...]
     records: list[cloudflare.DnsRecord]

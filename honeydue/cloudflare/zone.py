@@ -1,4 +1,4 @@
-"""The zone's TLS: between the client and Cloudflare, and between Cloudflare and the nodes."""
+"""The zone's TLS settings, for connections from clients to Cloudflare and on to the nodes."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ import pulumi_tls as tls
 from honeydue.cloudflare import check_zone
 from honeydue.config.dns import DnsSettings
 
-ORIGIN_DAYS: Final = 5475  # fifteen years, the longest that Cloudflare's Origin CA gives
+ORIGIN_DAYS: Final = 5475  # fifteen years, the maximum for Cloudflare's Origin CA
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -22,25 +22,27 @@ class ZoneArgs:
     hosts: Sequence[str]
     token: str = field(repr=False)
     shared: bool
-    """The old cluster uses the zone too, so only the settings that the nodes need are set."""
+    """True if the cluster being migrated from uses the zone. Only required settings are applied."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class OriginPair:
-    """The nodes' certificate for Cloudflare, and its secret key. Both are PEM."""
+    """The origin certificate that the nodes present to Cloudflare, and its private key, as PEM."""
 
     certificate: pulumi.Output[str]
     private_key: pulumi.Output[str]
 
 
 class Zone(pulumi.ComponentResource):
-    """`strict`: Cloudflare speaks https to the nodes, checks their certificate and shows its own.
-    `flexible`: it speaks http to them, so the Ingress must never redirect http to https, which
-    would loop for ever; the redirect is made at the edge, by always_use_https.
+    """The zone's settings and the origin certificate.
+
+    In `strict` mode, Cloudflare connects to the nodes with mutual TLS. In `flexible` mode it uses
+    HTTP, so an HTTPS redirect in the Ingress would loop forever. Cloudflare performs that redirect
+    instead (always_use_https).
     """
 
     origin: OriginPair | None
-    """None in `flexible` mode."""
+    """The origin certificate and key, or None in `flexible` mode."""
 
     def __init__(
         self, name: str, args: ZoneArgs, opts: pulumi.ResourceOptions | None = None
@@ -50,18 +52,18 @@ class Zone(pulumi.ComponentResource):
         self._args = args
         self.origin = None if args.dns.ssl == "flexible" else self._origin(name, args.dns)
         if args.dns.manage_zone and (self.origin or not args.shared):
-            # Cloudflare shows the nodes a client certificate, the same for all its customers.
+            # Cloudflare presents a client certificate, which all its customers share.
             self._setting("tls_client_auth", "on")
         if args.dns.manage_zone and not args.shared:
             self._setting("min_tls_version", "1.2")
             self._setting("always_use_https", "on")
-            # 0: browsers keep a file as long as the application says. A new zone makes that four
-            # hours at least, and a release would reach them late.
+            # 0 respects the application's cache headers. By default, a zone makes browsers cache
+            # files for at least four hours, which would delay a release.
             self._setting("browser_cache_ttl", 0)
         self.register_outputs({})
 
     def set_ssl(self, *, after: pulumi.Resource) -> pulumi.Resource:
-        """Tells Cloudflare how to speak to the nodes, once they answer that way (`after`)."""
+        """Set the zone's SSL mode once `after` is ready, meaning that the nodes support it."""
         dns = self._args.dns
         return self._setting("ssl", dns.ssl, after) if dns.manage_zone else after
 
@@ -82,9 +84,9 @@ class Zone(pulumi.ComponentResource):
         key = tls.PrivateKey(
             f"{name}-origin-key", algorithm="ECDSA", ecdsa_curve="P256", opts=child
         )
-        # For every host that the zone can have: a renamed one needs no other certificate.
+        # Cover the whole zone, so that renaming a host needs no new certificate.
         names = [f"*.{dns.zone}", dns.zone]
-        if not dns.manage_zone and self._args.hosts:  # It must not be valid for another production.
+        if not dns.manage_zone and self._args.hosts:  # It must not cover another product's hosts.
             names = sorted(self._args.hosts)
         # The API token needs Zone > SSL and Certificates > Edit for this one.
         request = tls.CertRequest(
@@ -98,7 +100,7 @@ class Zone(pulumi.ComponentResource):
         certificate = cloudflare.OriginCaCertificate(
             f"{name}-origin",
             csr=request.cert_request_pem,
-            # Cloudflare gives them back sorted, and another order would be a replacement
+            # Cloudflare returns them sorted, and any other order would force a replacement
             # (terraform-provider-cloudflare issues 5392 and 6239).
             hostnames=names,
             request_type="origin-ecc",

@@ -1,2 +1,5 @@
-"""Production at Hetzner. A module that is named by a noun declares resources. One that is named
-by a verb asks or changes Hetzner or the cluster while Pulumi runs."""
+"""The Hetzner infrastructure.
+
+Modules named after a noun declare resources. Modules named after a verb query or change Hetzner or
+the cluster while Pulumi runs.
+"""

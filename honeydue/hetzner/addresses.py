@@ -1,8 +1,8 @@
-"""One public IPv4 and IPv6 address per node, as resources of their own.
+"""One public IPv4 and one IPv6 address per node, managed separately from the servers.
 
-They outlive the servers: DNS records, firewall lists of third parties, certificates and the
-kubeconfig stay right when a node, or every node, is lost. That is also why DNS waits for these and
-not for servers.
+The addresses outlive the servers, so DNS records, third-party allowlists, certificates and the
+kubeconfig stay valid even if every node is lost. For the same reason, DNS records take their values
+from these resources and not from the servers.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from honeydue.config.cluster import ClusterSettings
 
 @dataclass(frozen=True, kw_only=True)
 class NodeAddress:
-    """One node's public addresses, as text, and Hetzner's ids of them."""
+    """A node's public IP addresses and their Hetzner IDs."""
 
     name: str
     ipv4: pulumi.Output[str]
@@ -39,7 +39,7 @@ class Addresses(pulumi.ComponentResource):
     """The primary IPs of all nodes."""
 
     nodes: tuple[NodeAddress, ...]
-    """In the order of the settings."""
+    """The addresses of each node, in the order of honeydue:cluster.nodes."""
 
     def __init__(
         self, name: str, args: AddressesArgs, opts: pulumi.ResourceOptions | None = None
@@ -52,13 +52,13 @@ class Addresses(pulumi.ComponentResource):
                 name=f"{node}-{family}",
                 type=family,
                 location=location,
-                auto_delete=False,  # deleting a server must not take its address along
+                auto_delete=False,  # Keep the address when its server is deleted.
                 delete_protection=args.protect,
                 labels=args.labels,
                 opts=pulumi.ResourceOptions(
                     parent=self,
-                    # It cannot move. Hetzner protects it until its node has left, because a
-                    # deleted IP cannot be recovered (leave_cluster.py).
+                    # A primary IP cannot change location. It stays protected until its node has
+                    # left the cluster, because a deleted IP cannot be recovered (leave_cluster.py).
                     ignore_changes=["location"],
                 ),
             )
@@ -84,7 +84,7 @@ class Addresses(pulumi.ComponentResource):
 
 
 def host_address(primary_ipv6: str) -> str:
-    """The address that a server uses of its /64: the first one.
+    """Return the first address in a server's /64 network, which is the one that it uses.
 
     Hetzner's primary IPv6 is the network (`2001:db8:1:2::`); its images configure `…::1`.
     """

@@ -1,4 +1,4 @@
-"""A preview's checks of the servers: its refusals and its warnings."""
+"""Checks the planned servers during a preview, and reports errors and warnings."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from hcloud.server_types import ServerType
 from hcloud.servers import Server
 from pydantic import SecretStr
 
+from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.hetzner import CONSOLE, Hetzner
 from honeydue.clients.objects import filled
@@ -30,7 +31,7 @@ NEW_ACCOUNT_LIMIT: Final = 5  # servers, according to user reports. No API shows
 
 @dataclass(frozen=True)
 class Project:
-    """The servers in Hetzner's project: the `names` of all, and this stack's own by name."""
+    """The servers in a Hetzner project: all their `names`, and this stack's servers (`ours`)."""
 
     names: frozenset[str]
     ours: Mapping[str, Server]
@@ -54,7 +55,11 @@ class Project:
 async def read_project(
     token: SecretStr, cluster: ClusterSettings, labels: Mapping[str, str]
 ) -> Project | None:
-    """None when Hetzner does not answer and this run creates no server. Raises OpsError."""
+    """Fetch the project's servers from Hetzner.
+
+    Return None during a rollback, or if the request fails and this run will create no server.
+    Otherwise a failed request raises OpsError.
+    """
     if is_rollback():
         return None
     secret = token.get_secret_value()
@@ -68,7 +73,7 @@ async def read_project(
 
 
 def new_servers(cluster: ClusterSettings) -> set[str]:
-    """The names of the servers that this run creates."""
+    """Return the names of the servers that this run will create."""
     known = {server["name"] for server in state.of_type("server:Server")}
     return {node.name for node in cluster.nodes} - known - outage.skipped_servers(cluster).keys()
 
@@ -76,7 +81,7 @@ def new_servers(cluster: ClusterSettings) -> set[str]:
 async def check(
     project: Project, cluster: ClusterSettings, k3s: str, pki: Pki, hetzner: Hetzner
 ) -> None:
-    """All checks of a preview. Raises NodeError."""
+    """Run all preview checks on the servers. Raise NodeError if one fails."""
     if not await is_known(pki.password):
         refuse_new_keys(project, pulumi.get_stack())
     refuse_changed(cluster, project)
@@ -84,47 +89,52 @@ async def check(
 
 
 def refuse_new_keys(project: Project, stack: str) -> None:
-    """Refuses a plan that makes the cluster's keys, while the cluster has servers."""
+    """Reject a plan that generates new cluster keys if the cluster already has servers."""
     if project.ours and not is_rebuild():  # A rebuild reinstalls them with the new keys.
+        servers = ", ".join(sorted(project.ours))
         raise NodeError(
-            f"this plan makes new keys for the cluster on {', '.join(sorted(project.ours))}, and "
-            "would lose the way into it: this is another backend, or the state is lost",
+            f"this plan would generate new keys for the cluster on {servers}, "
+            "which would lock you out of it. Either you are logged in to the wrong Pulumi "
+            "backend, or the state was lost",
             f"ops status --stack {stack}",
         )
 
 
 def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
-    """A server stays what it was made as: Hetzner would switch it off for another type, and its
-    addresses are bound to their location."""
+    """Raise NodeError if the config changes an existing server's role, type or location.
+
+    Hetzner powers a server off to change its type, and primary IPs are bound to their location.
+    """
     numbers = count(max(node.number for node in cluster.nodes) + 1)
-    wrong = []
+    errors = []
     for node in cluster.nodes:
         if server := project.ours.get(node.name):
-            now = {
+            values = {
                 "role": (filled(server.labels)["role"], node.role),
                 "serverType": (filled(server.server_type).name, node.server_type),
                 "location": (filled(server.location).name, cluster.location_of(node)),
             }
             if changes := [
-                f"the {setting} of {node.name} is {old}, and cannot become {new}"
-                for setting, (old, new) in now.items()
+                f"the {setting} of {node.name} cannot be changed from {old} to {new}"
+                for setting, (old, new) in values.items()
                 if old != new
             ]:
-                wrong.append(
-                    f"{'; '.join(changes)}\n  fix: call it {cluster.name}-{next(numbers)} in the "
-                    f"settings. This new server joins, and then {node.name} leaves. To keep the "
-                    "server instead, write its current values into honeydue:cluster.nodes"
+                errors.append(
+                    f"{'; '.join(changes)}\n  fix: rename it to {cluster.name}-{next(numbers)} in "
+                    f"the config. A new server will join, and then {node.name} will be removed. To "
+                    "keep the server instead, restore its current values in honeydue:cluster.nodes"
                 )
-    if wrong:
-        raise NodeError("\n\n".join(wrong))
+    if errors:
+        raise NodeError("\n\n".join(errors))
 
 
 async def describe_new(
     cluster: ClusterSettings, k3s: str, project: Project, hetzner: Hetzner
 ) -> None:
-    """Says what the new servers cost. Warns when they are sold out, or their K3s is old."""
+    """Log the cost of new servers, and warn about availability, limits and an outdated K3s."""
     if not project.ours and (old := end_of_life_warning(k3s)):
-        pulumi.log.warn(f"{old}\n  fix: pulumi config rm honeydue:k3s && ops init")
+        fix = f"{commands.pulumi('config rm honeydue:k3s')} && {commands.ops('init')}"
+        pulumi.log.warn(f"{old}\n  fix: {fix}")
     created = new_servers(cluster) - project.names
     new = {
         node.name: (node.server_type, cluster.location_of(node))
@@ -143,26 +153,28 @@ async def describe_new(
                 pulumi.log.warn(warning)
             pricing = await asyncio.to_thread(hetzner.pricing)
             pulumi.log.info(
-                f"The new servers cost {pricing['currency']} {cost(new, pricing):.2f} a month "
-                "with their addresses (today's prices, without VAT)."
+                f"The new servers will cost {pricing['currency']} {cost(new, pricing):.2f} a month "
+                "including their IP addresses (current prices, excluding VAT)."
             )
 
 
 def sold_out(wanted: Mapping[str, tuple[str, str]], types: Sequence[ServerType]) -> Iterator[str]:
-    """Names the server types that are sold out, and the alternatives. `wanted`: node → its server
-    type and location."""
+    """Yield a warning with alternatives for each node whose server type is sold out.
+
+    `wanted` maps each node name to its server type and location.
+    """
     for name, placement in wanted.items():
         if not stock.is_available(stock.Placement(*placement), types):
             offers = stock.alternatives(stock.Placement(*placement), types)
             listed = ", ".join(f"{one.placement} ({one.price:.2f} a month)" for one in offers)
             yield (
                 f"{stock.Placement(*placement)} is unavailable for {name}\n"
-                f"  fix: set another serverType or location: {listed or 'there is none today'}"
+                f"  fix: set another serverType or location: {listed or 'none is available now'}"
             )
 
 
 def cost(wanted: Mapping[str, tuple[str, str]], pricing: Mapping[str, Any]) -> float:
-    """The price of a month for these servers and their IPv4 addresses."""
+    """Return the monthly price of these servers and their IPv4 addresses."""
     return sum(
         stock.monthly_price(product["prices"], location)
         for server_type, location in wanted.values()

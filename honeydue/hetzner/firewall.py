@@ -1,4 +1,4 @@
-"""Who reaches a node's public addresses. Everything that no rule names is dropped by Hetzner.
+"""The firewall for the nodes' public addresses. Inbound traffic that matches no rule is dropped.
 
 Traffic between the nodes runs over the private network, which Hetzner's firewall never sees.
 """
@@ -19,7 +19,7 @@ ANYWHERE = ("0.0.0.0/0", "::/0")
 def rules(operator: Operator, cloudflare: Sequence[str]) -> list[hcloud.FirewallRuleArgs]:
     """Return the whole inbound policy. A port without a source stays closed.
 
-    Hetzner counts effective rules (one per source, 500 in all); this makes about fifty.
+    Hetzner allows 500 effective rules and counts one per source. This policy uses about 50.
     """
     inbound = (
         ("ping", "icmp", None, ANYWHERE),
@@ -51,8 +51,10 @@ class FirewallArgs:
 
 
 class Firewall(pulumi.ComponentResource):
-    """The one firewall of all nodes; servers name it when they are created, not afterwards, so that
-    no node is ever on the internet without it."""
+    """The firewall that all nodes share.
+
+    It is attached when a server is created, so a node is never exposed to the internet without it.
+    """
 
     id: pulumi.Output[int]
 

@@ -1,4 +1,4 @@
-"""A new server becomes a node: what `up` does before it creates one, and what it waits for then."""
+"""Prepares the cluster for new servers during `pulumi up`, and waits for them to join."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import Final
 import pulumi
 from hcloud.servers import Server
 
+from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cluster import WHERE_TO_LOOK, Cluster, Node
 from honeydue.clients.hetzner import CONSOLE, Hetzner, is_protected
@@ -26,16 +27,18 @@ from honeydue.hetzner.check_plan import Project, new_servers
 from honeydue.k3s.releases import K3s, check_step
 
 BOOT_SECONDS: Final = 1800
-"""A new node takes two to four minutes."""
+"""How long to wait for a new node to join. It usually takes two to four minutes."""
 NODE_MONITOR_SECONDS: Final = 90
-"""A cluster calls a node Ready for 40 seconds after its server is lost."""
+"""How long to wait for a lost node to become NotReady. Kubernetes takes 40 seconds to notice."""
 TRAEFIK_SECONDS: Final = 120
-"""A new node pulls its image. If it does not start, `up` goes on: it may repair it."""
+"""How long to wait for Traefik on a new node. The update then continues, as it may hold the fix."""
 
 
 def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
-    """True when a new first manager has a cluster to join. True also when Hetzner is silent:
-    such a run creates no server."""
+    """Return True if a new bootstrap node must join an existing cluster instead of creating one.
+
+    Also return True if Hetzner is unreachable, because such a run creates no server.
+    """
     if outage.is_discarded(state.resources()):
         return False
     if project is None:
@@ -44,8 +47,10 @@ def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
-    """Name → private address of each manager that a new node may join. Those that leave in this
-    run count too: they may be the only ones that know the cluster."""
+    """Return the private IP of each manager through which a new node can join, by name.
+
+    This includes managers that this run will remove, because they may be the only current members.
+    """
     wanted = {node.name: cluster.private_ip(node) for node in cluster.managers}
     running = {
         name: IPv4Address(network.ip)
@@ -62,7 +67,7 @@ async def check_cluster_and_remove_lost_nodes(
     client: pulumi.Output[Cluster],
     at_hetzner: pulumi.Output[Project | None],
 ) -> None:
-    """Make the running cluster ready for new servers. Raises NodeError."""
+    """Prepare the running cluster for new servers. Raise NodeError if the plan is unsafe."""
     nodes = await peek(running) or {}  # unknown in the first preview
     _warn_of_unready_nodes(nodes)
     if is_rollback() or outage.is_discarded(state.resources()):
@@ -73,18 +78,22 @@ async def check_cluster_and_remove_lost_nodes(
     if project and project.ours and api:
         refuse_undrained_deletion(cluster, project.ours, nodes)
         for name in _nodes_to_remove(cluster, nodes.keys() - project.names):
-            await asyncio.to_thread(remove_lost_node, api, name, _say)
+            await asyncio.to_thread(remove_lost_node, api, name, _log_progress)
 
 
 def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
     for node in nodes.values():
         if not node.ready:
-            why = "If the worker's pod is there, no new worker starts before that node is back"
-            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: ops status")
+            why = "If it hosts the worker pod, no new worker will start until the node recovers"
+            pulumi.log.warn(f"{node.name} is not Ready. {why}\n  fix: {commands.ops('status')}")
 
 
 def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
-    """A lost node that the settings still have is only in the way of new nodes."""
+    """Return the lost nodes to remove from the cluster.
+
+    A lost node that is still configured is removed only if this run will create servers, because it
+    would prevent them from joining.
+    """
     if pulumi.runtime.is_dry_run():
         return []
     if lost and not new_servers(cluster):
@@ -93,36 +102,43 @@ def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
 
 
 def remove_lost_node(api: Cluster, name: str, report: Report) -> None:
-    """K3s refuses a new node as long as etcd has a member with its name."""
+    """Remove a node whose server no longer exists, unless the node remains Ready.
+
+    K3s rejects a new node while etcd has a member with the same name.
+    """
 
     def still_ready() -> list[str]:
         node = api.nodes().get(name)
-        return [f"{name} has no server, and is Ready"] if node and node.ready else []
+        return [f"{name} has no server but is still Ready"] if node and node.ready else []
 
     if wait_until(still_ready, NODE_MONITOR_SECONDS, report):
-        return  # its server lives, and has another name at Hetzner
-    report(f"{name} has no server any more, and is removed from the cluster")
+        return  # Its server is still running, under a different name at Hetzner.
+    report(f"removing {name} from the cluster because its server no longer exists")
     api.remove(name, report)
 
 
-def _say(line: str) -> None:
+def _log_progress(line: str) -> None:
     pulumi.log.info(line, ephemeral=True)
 
 
 def refuse_undrained_deletion(
     cluster: ClusterSettings, servers: Mapping[str, Server], nodes: Mapping[str, Node]
 ) -> None:
-    """Only a server that was protected has the hook by which its node leaves the cluster.
-    `nodes` is empty when the cluster does not answer. Then every server counts as a node."""
-    stay = [node.name for node in cluster.nodes]
+    """Raise NodeError if a server would be deleted before its node has left the cluster.
+
+    Only protected servers have the hook that drains and removes the node. If the cluster is
+    unreachable, `nodes` is empty and every server is assumed to be a node.
+    """
+    configured = [node.name for node in cluster.nodes]
     for name, server in servers.items():
         is_node = name in nodes or not nodes
-        if name not in stay and is_node and not is_protected(server):
+        if name not in configured and is_node and not is_protected(server):
+            protect = commands.pulumi("config set honeydue:protect true")
             raise NodeError(
                 f"{name} was removed from honeydue:cluster.nodes, and would be deleted before it "
                 "has left the cluster, because honeydue:protect is false\n"
-                "  fix: add its entry again. Then: pulumi config set honeydue:protect true; "
-                "pulumi up. Then remove the entry"
+                f"  fix: restore its entry, then: {protect}; {commands.pulumi('up')}. "
+                "After that, remove the entry again"
             )
 
 
@@ -133,14 +149,14 @@ async def wait(
     api: Cluster,
     agent_key: str,
 ) -> Mapping[str, str]:
-    """Returns `ids` (node → its server's id) when each new server is a node that users can be sent
-    to. A node that has joined once, or is old, stops no `up`, even when it is unhealthy.
+    """Wait until every new server has joined and can serve traffic, then return `ids`.
 
-    `project`: as it was when this run began.
+    A node that has joined before, or is older than BOOT_SECONDS, never blocks an update, even if it
+    is unhealthy. `ids` maps node names to server IDs. `project` was read when this run started.
     """
     joined = outage.joined_servers(state.resources()).values()
     names = [name for name in ids if ids[name] not in joined]
-    if names and is_rebuild():  # It is about to send users to them, whatever their age.
+    if names and is_rebuild():  # A rebuild will route traffic to them, whatever their age.
         await asyncio.to_thread(_wait, api, names, BOOT_SECONDS, agent_key)
     elif project and not all(_is_old(project, name) for name in names):
         await _wait_for_new(hetzner, names, api, agent_key)
@@ -167,27 +183,28 @@ async def reinstall(
     """Reinstall the servers of a discarded cluster, and wait for every node."""
 
     def reinstall_one(name: str) -> None:
-        _say(f"reinstalling {name}")
+        _log_progress(f"reinstalling {name}")
         server = hetzner.server_by_id(int(ids[name]))
         hetzner.protect(server, on=False)
         hetzner.reinstall(server, NODE_IMAGE, user_data[name])
         hetzner.protect(hetzner.server_by_id(int(ids[name])), on=is_protected(server))
 
     old = ids.keys() & {server["name"] for server in state.of_type("server:Server")}
-    await asyncio.to_thread(power_off, hetzner, old, _say)
+    await asyncio.to_thread(power_off, hetzner, old, _log_progress)
     await asyncio.gather(*(asyncio.to_thread(reinstall_one, name) for name in old))
     await asyncio.to_thread(_wait, api, [*ids], BOOT_SECONDS, agent_key)
     return ids
 
 
 def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
-    """Power off these servers, so that no old node meets the new cluster. Raises NodeError."""
+    """Power off these servers so that they cannot contact the new cluster. Raises NodeError."""
     for name, server in hetzner.servers().items():
         if name in names and server.status != Server.STATUS_OFF:
             try:
                 hetzner.power(server, "poweroff")
             except OpsError as error:
-                fix = f"if its host is down, delete {name} at {CONSOLE}; then: ops rebuild"
+                rebuild = commands.ops("rebuild")
+                fix = f"if its physical host is down, delete {name} at {CONSOLE}; then: {rebuild}"
                 raise NodeError(error.what, fix) from None
             report(f"{name} is powered off.")
 
@@ -197,7 +214,7 @@ def _is_old(project: Project, name: str) -> bool:
 
 
 def _age(server: Server) -> float:
-    """In seconds."""
+    """Return the number of seconds since the server was created."""
     return (datetime.now(UTC) - filled(server.created)).total_seconds()
 
 
@@ -209,10 +226,11 @@ def _wait(api: Cluster, new: Sequence[str], seconds: float, agent_key: str) -> N
     def pods() -> list[str]:
         return [pod for name in new for pod in api.unready_pods(name)]
 
-    if left := wait_until(problems, seconds, _say):
+    if left := wait_until(problems, seconds, _log_progress):
         raise NodeError(
             f"the cluster is not up. {'; '.join(left)}\n  fix: {WHERE_TO_LOOK}. Rerun the command "
-            "to resume. If one server never joins, delete it there, then: ops rebuild\n"
-            "       If this cluster has never been up: ops rebuild --new-keys"
+            "to resume. If a server never joins, delete it in the Hetzner Console, then: "
+            f"{commands.ops('rebuild')}\n"
+            f"       If this cluster has never been up: {commands.ops('rebuild --new-keys')}"
         )
-    wait_until(pods, TRAEFIK_SECONDS, _say)
+    wait_until(pods, TRAEFIK_SECONDS, _log_progress)

@@ -1,9 +1,10 @@
-"""A node that was removed from honeydue:cluster.nodes leaves before Pulumi deletes its server.
+"""Removes a node that is no longer configured from the cluster before Pulumi deletes its server.
 
     its DNS records are deleted → its pods start on other nodes → it leaves etcd
     → its server and its addresses lose their protection, and are deleted
 
-Pulumi keeps this order, since the records depend on the server. What comes between is a hook.
+Pulumi deletes the records first because they depend on the server. A `before_delete` hook on the
+server performs the steps in between.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from collections.abc import Mapping
 
 import pulumi
 
+from honeydue import commands
 from honeydue.clients.cluster import Cluster, Node, quorum_problem
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.pulumi_internals import peek
@@ -21,7 +23,7 @@ from honeydue.errors import NodeError
 
 
 class NodeRemoval:
-    """`running`: the cluster's nodes when this run began."""
+    """Drains and removes nodes one at a time. `running` holds the nodes at the start of the run."""
 
     def __init__(
         self,
@@ -35,10 +37,10 @@ class NodeRemoval:
         self._api = api
         self._running = running
         self._one_at_a_time = asyncio.Lock()
-        self._gone: set[str] = set()
+        self._removed: set[str] = set()
 
     def hooks(self) -> pulumi.ResourceHookBinding:
-        """The hooks of each server."""
+        """Return the resource hooks to attach to every server."""
         options = pulumi.ResourceHookOptions(on_dry_run=True)
         hook = pulumi.ResourceHook("leave", self._leave, options)
         return pulumi.ResourceHookBinding(before_delete=[hook])
@@ -47,31 +49,36 @@ class NodeRemoval:
         name = server.name
         if name in [node.name for node in self._cluster.nodes]:
             raise NodeError(
-                f"the settings have {name}, so nothing may delete or replace its server\n  fix: to "
+                f"server {name} cannot be deleted or replaced while it is in the config\n  fix: to "
                 "delete everything: docs/book/02-nodes-and-network.md#delete-everything"
             )
         async with self._one_at_a_time:
             if pulumi.runtime.is_dry_run():
-                self._refuse(name, await peek(self._running) or {})
+                self._check_quorum(name, await peek(self._running) or {})
             else:
                 cluster = await peek(self._api)
-                assert cluster  # `up` knows its own keys and addresses
+                assert cluster  # Its keys and addresses are unknown only in a preview.
                 await asyncio.to_thread(self._drain_and_remove, name, cluster)
-            self._gone.add(name)
+            self._removed.add(name)
 
-    def _refuse(self, name: str, nodes: Mapping[str, Node]) -> None:
-        """Checks etcd's majority in a preview. New managers count, because they join first."""
+    def _check_quorum(self, name: str, nodes: Mapping[str, Node]) -> None:
+        """Fail the preview if removing the node would break etcd's quorum.
+
+        New managers count toward the quorum, because they join first.
+        """
         new = {
             node.name: Node(node.name, manager=True, ready=True, problem="")
             for node in self._cluster.managers
         }
-        then = {other: node for other, node in {**new, **nodes}.items() if other not in self._gone}
-        if why := quorum_problem(then, name, leaves=True):
-            raise NodeError(f"{name} cannot leave: {why}\n  fix: ops status")
+        remaining = {
+            other: node for other, node in {**new, **nodes}.items() if other not in self._removed
+        }
+        if why := quorum_problem(remaining, name, leaves=True):
+            raise NodeError(f"{name} cannot be removed: {why}\n  fix: {commands.ops('status')}")
 
     def _drain_and_remove(self, name: str, cluster: Cluster) -> None:
         def say(line: str) -> None:
-            pulumi.log.info(f"{name} leaves: {line}", ephemeral=True)
+            pulumi.log.info(f"removing {name}: {line}", ephemeral=True)
 
         cluster.require_quorum_without(name, say, leaves=True)
         if name in (nodes := cluster.nodes()):

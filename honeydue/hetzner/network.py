@@ -1,4 +1,4 @@
-"""The private network, the placement group and the ssh key: what servers are put into."""
+"""The private network that connects the servers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ class Network(pulumi.ComponentResource):
 
     id: pulumi.Output[int]
     subnet: hcloud.NetworkSubnet
-    """Servers must depend on it: attaching to a network without a subnet is refused."""
+    """Servers must depend on this, because they cannot attach to a network without a subnet."""
 
     def __init__(
         self, name: str, args: NetworkArgs, opts: pulumi.ResourceOptions | None = None
@@ -39,7 +39,8 @@ class Network(pulumi.ComponentResource):
             opts=pulumi.ResourceOptions(
                 parent=self,
                 protect=args.protect,  # deleting it detaches every node at once
-                # Everything has the cluster's name. So another one is refused, and no new cluster.
+                # All resource names derive from the cluster name. With `protect`, this makes a
+                # rename fail instead of creating a second cluster.
                 replace_on_changes=["name"],
             ),
         )
@@ -52,7 +53,7 @@ class Network(pulumi.ComponentResource):
             ip_range=str(networks.NODES),
             opts=pulumi.ResourceOptions(
                 parent=self,
-                protect=args.protect,  # every change of it is a replacement
+                protect=args.protect,  # any change would replace the subnet
             ),
         )
         self.register_outputs({"id": self.id})

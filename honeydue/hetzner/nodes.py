@@ -44,10 +44,10 @@ class NodesArgs:
 
 
 class Nodes(pulumi.ComponentResource):
-    """Everything that the nodes need at Hetzner. `up` waits here until new nodes have joined."""
+    """The nodes' Hetzner resources. `pulumi up` waits here until new nodes have joined."""
 
     servers: Mapping[str, hcloud.Server]
-    """Node name → its server."""
+    """The servers, by node name."""
     ready: pulumi.Input[Sequence[pulumi.Resource]]
     """The servers. Resolves once every new server has joined."""
 
@@ -71,7 +71,7 @@ class Nodes(pulumi.ComponentResource):
             labels=args.labels,
         )
         firewall = Firewall(name, firewall_args, child)
-        leaving = NodeRemoval(cluster, hetzner, args.api, args.running)
+        removal = NodeRemoval(cluster, hetzner, args.api, args.running)
         servers_args = ServersArgs(
             cluster=cluster,
             labels=args.labels,
@@ -91,14 +91,14 @@ class Nodes(pulumi.ComponentResource):
                     cluster, args.k3s, args.running, args.api, project
                 )
             ),
-            # `pulumi destroy` refuses a resource that has hooks.
-            hooks=leaving.hooks() if args.protect else None,
+            # `pulumi destroy` fails on a resource that has hooks.
+            hooks=removal.hooks() if args.protect else None,
         )
         declared = Servers(name, servers_args, child)
         self.servers = declared.by_name
         servers = [*self.servers.values()]
         if is_rollback():
-            self.ready = []  # A server that is lost must not stop it.
+            self.ready = []  # A lost server must not block a rollback.
             return  # Without new outputs, the state keeps `joined`.
         ids: pulumi.Output[Any] = pulumi.Output.all(
             **skipped, **{name: server.id for name, server in self.servers.items()}
@@ -126,7 +126,7 @@ class Nodes(pulumi.ComponentResource):
 
 
 def _when_done(work: Awaitable[None]) -> pulumi.Output[list[pulumi.Resource]]:
-    """Return a dependency on this work, and on no resource.
+    """Return an empty `depends_on` value that resolves when `work` has finished.
 
     With `apply`, Pulumi would record everything that the work waits for as a dependency.
     """

@@ -1,4 +1,4 @@
-"""What the state records about lost nodes and unfinished rebuilds.
+"""Reads lost nodes and unfinished rebuilds from the Pulumi state.
 
 Only `ops rebuild` replaces a lost server. Every other run works around it, so that the operator can
 deploy a fix while servers are sold out.
@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import pulumi
 
+from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cloudflare import is_parked, node_of_record
 from honeydue.clients.cluster import Cluster
@@ -57,12 +58,15 @@ def _without_server(cluster: ClusterSettings) -> set[str]:
 def require_usable_cluster(cluster: ClusterSettings) -> None:
     """Warn about lost nodes. Raise NodeError if only a rebuild can proceed."""
     if is_discarded(state.resources()) and not is_rebuild():
-        raise NodeError("a rebuild of the cluster is unfinished", "ops rebuild")
+        raise NodeError("a rebuild of the cluster is unfinished", commands.ops("rebuild"))
     lost = skipped_servers(cluster)
     if 2 * sum(node.name in lost for node in cluster.managers) > len(cluster.managers):
-        raise NodeError(f"the cluster has lost its quorum without {', '.join(lost)}", "ops rebuild")
+        raise NodeError(
+            f"the cluster has lost its quorum without {', '.join(lost)}", commands.ops("rebuild")
+        )
     for name in lost:
-        pulumi.log.warn(f"{name} has no server, and this run will skip it\n  fix: ops rebuild")
+        fix = commands.ops("rebuild")
+        pulumi.log.warn(f"{name} has no server, and this run will skip it\n  fix: {fix}")
 
 
 def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:

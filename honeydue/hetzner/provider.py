@@ -1,4 +1,4 @@
-"""The provider of every resource at Hetzner."""
+"""The Pulumi provider for all Hetzner resources."""
 
 import pulumi
 import pulumi_hcloud as hcloud
@@ -8,7 +8,7 @@ from pydantic import SecretStr
 def hetzner_provider(
     token: SecretStr, opts: pulumi.ResourceOptions | None = None
 ) -> hcloud.Provider:
-    """The state holds the token encrypted. HCLOUD_ENDPOINT points it at another server."""
+    """Create the provider, with the token as a secret. HCLOUD_ENDPOINT overrides the API URL."""
     return hcloud.Provider(
         "hcloud", token=pulumi.Output.secret(token.get_secret_value()), opts=opts
     )

@@ -1,4 +1,4 @@
-"""The servers. Managers are the control plane and etcd, and run pods; agents only run pods."""
+"""The servers. Managers run the control plane, etcd and workloads. Agents run only workloads."""
 
 from __future__ import annotations
 
@@ -29,16 +29,16 @@ class ServersArgs:
     addresses: Sequence[NodeAddress]
     pki: Pki
     cluster_exists: pulumi.Input[bool]
-    """Then nobody founds one: the first manager joins, as the others do."""
+    """If True, the bootstrap node joins the existing cluster instead of initializing a new one."""
     managers: pulumi.Input[Mapping[str, IPv4Address]]
-    """Name → private address of those that a new node may join."""
+    """The private IP of each manager through which a new node can join, by name."""
     registry: Credentials | None
     ssh_public_key: str
     protect: bool
     after: pulumi.Output[list[pulumi.Resource]]
-    """No server is made before this is known."""
+    """No server is created until this output resolves."""
     skipped: Collection[str]
-    """The lost nodes whose servers this run does not order."""
+    """The lost nodes whose servers this run will not recreate."""
     hooks: pulumi.ResourceHookBinding | None
 
 
@@ -46,7 +46,7 @@ class Servers(pulumi.ComponentResource):
     """A server for each node, with the placement groups and the operator's ssh key."""
 
     by_name: dict[str, hcloud.Server]
-    """In the order of the settings."""
+    """The servers by node name, in the order of honeydue:cluster.nodes."""
 
     def __init__(
         self, name: str, args: ServersArgs, opts: pulumi.ResourceOptions | None = None
@@ -58,7 +58,7 @@ class Servers(pulumi.ComponentResource):
             suffix: hcloud.PlacementGroup(
                 f"{name}-spread{suffix}",
                 name=f"{cluster.name}{suffix}",
-                type="spread",  # no two nodes on one host
+                type="spread",  # Each node runs on a different physical host.
                 labels=args.labels,
                 opts=child,
             )
@@ -72,8 +72,9 @@ class Servers(pulumi.ComponentResource):
             labels=args.labels,
             opts=pulumi.ResourceOptions(
                 parent=self,
-                # Hetzner allows each name once, so the old one must go first. The plugin knows this
-                # only of its older resources (pulumi-terraform-bridge issues 823 and 930).
+                # Names are unique, so the old key must be deleted first. The provider does this by
+                # default only for its older resource types (pulumi-terraform-bridge issues 823 and
+                # 930).
                 delete_before_replace=True,
             ),
         )
@@ -109,11 +110,11 @@ class Servers(pulumi.ComponentResource):
                     hcloud.ServerNetworkArgs(
                         network_id=args.network.id,
                         ip=str(cluster.private_ip(node)),
-                        # Without this, every `up` wants to change it.
+                        # Without this, every `pulumi up` shows a diff.
                         alias_ips=[],
                     )
                 ],
-                # Only a node that has left loses this protection (leave_cluster.py).
+                # Protection is disabled once the node has left the cluster (leave_cluster.py).
                 delete_protection=args.protect,
                 rebuild_protection=args.protect,
                 # A dead node never shuts down. etcd and pods must survive a power cut anyway.
@@ -122,26 +123,30 @@ class Servers(pulumi.ComponentResource):
                     parent=self,
                     depends_on=args.after.apply(lambda first: [*first, args.network.subnet, key]),
                     hooks=args.hooks,
-                    # A server stays what it was made as. A preview says so (check_plan.py).
+                    # These are fixed at creation. The preview rejects a changed type or location
+                    # (check_plan.py).
                     ignore_changes=["image", "location", "serverType", "sshKeys", "userData"],
                 ),
             )
-        # A server keeps its first user_data in the state. `ops nodes` rebuilds it with this one.
+        # The state keeps a server's original user data, so export the current version for `ops
+        # nodes` to reinstall it with.
         self.register_outputs({"userData": self.user_data})
 
 
 def _group(node: NodeSettings) -> str:
-    """The end of its placement group's name. A group holds ten servers. A node's number never
-    changes, and so neither does its group."""
+    """Return the name suffix of the node's placement group.
+
+    A group holds at most ten servers. A node's number never changes, so neither does its group.
+    """
     group = (node.number - 1) // 10 + 1
     return f"-{group}" if group > 1 else ""
 
 
 def _user_data(node: NodeSettings, address: NodeAddress, args: ServersArgs) -> pulumi.Output[str]:
-    """Secret, because it holds the cluster's keys and Pulumi keeps it in the state.
+    """Return the node's cloud-init user data, as a secret because it contains the cluster's keys.
 
-    It has this node's public addresses only. With those of all nodes, replacing one address would
-    replace every server, as with the ssh key above.
+    It includes only this node's public addresses. If it included those of all nodes, replacing one
+    address would make Pulumi replace every server.
     """
     pki = args.pki
     agent = node.role == "agent"

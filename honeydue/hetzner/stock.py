@@ -1,4 +1,4 @@
-"""Which servers Hetzner can supply now, and at what price. The input is `GET /server_types`."""
+"""Determines which server types Hetzner currently has available, and at what price."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from honeydue.config.cluster import ZONES
 
 CORES: Final = 4
 MEMORY_GB: Final = 8
-"""Together, the smallest size that is suggested as an alternative."""
+"""CORES and MEMORY_GB are the minimum size of a server type that is suggested as an alternative."""
 _SUGGESTIONS: Final = 3  # in the same location, and as many elsewhere
 
 
@@ -25,7 +25,7 @@ class Placement(NamedTuple):
 
 
 class Offer(NamedTuple):
-    """`price`: per month, without VAT, in the account's currency."""
+    """An available server type. `price` is monthly, excluding VAT, in the account's currency."""
 
     price: float
     placement: Placement

@@ -1,1 +1,1 @@
-"""Reads Hetzner, Cloudflare, the registry, the backups' bucket and K3s's releases."""
+"""Access to Hetzner, Cloudflare, the image registry, the backup bucket and K3s releases."""

@@ -1,4 +1,4 @@
-"""The backups of the users' data in their bucket, and whether they are well."""
+"""Lists the database backups in their bucket, and checks their health."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from typing import Any, Final
 import httpx
 from lightkube.resources.batch_v1 import CronJob
 
+from honeydue import commands
 from honeydue.application.database_jobs import restic_variables
 from honeydue.application.database_runs import BOOK
 from honeydue.clients.diagnosis import Finding
@@ -26,8 +27,8 @@ from honeydue.config.timeouts import OPTIONAL_SECONDS
 from honeydue.errors import OpsError, UnreachableError
 from ops.pulumi.stack import Stack
 
-TIMEOUT_SECONDS: Final = 20  # seconds until the bucket answers
-# What restic calls them (database.sh).
+TIMEOUT_SECONDS: Final = 20  # for restic to list the snapshots
+# The restic snapshot paths of backups and of restore tests (database.sh).
 BACKUP: Final = "/database"
 TEST: Final = "/rows"
 _PURPOSE: Final = "purpose="
@@ -38,42 +39,46 @@ TEST_LIMIT: Final = timedelta(hours=200)
 
 @dataclass(frozen=True)
 class ResticSnapshot:
-    """`note`: the size of the backed-up database; of a test, what had vanished since the last."""
+    """A restic snapshot of a backup or of a restore test.
+
+    For a backup, `note` is the database size. For a restore test, it describes the rows that have
+    disappeared since the previous test.
+    """
 
     id: str
     at: datetime
     note: str
     purpose: str
-    """Of a backup: "nightly", "by hand", or "before 237c6b8"."""
+    """Why the backup was taken: "nightly", "by hand", or "before 237c6b8"."""
 
 
 def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
-    """BACKUP and TEST → their snapshots in the bucket, newest first."""
+    """Return the bucket's snapshots by path (BACKUP or TEST), newest first."""
     settings = stack.settings.backups
     if not settings:
-        raise OpsError("no backups are set up", f"set honeydue:database.backups ({BOOK})")
+        raise OpsError("backups are not configured", f"set honeydue:database.backups ({BOOK})")
     credentials = restic_variables(settings, f"{stack.settings.cluster_name}-{stack.name}")
-    if s3 := os.environ.get("HONEYDUE_S3"):  # another address of the vendor
+    if s3 := os.environ.get("HONEYDUE_S3"):  # overrides the S3 endpoint
         credentials["RESTIC_REPOSITORY"] = re.sub(
             "https://[^/]+", s3, credentials["RESTIC_REPOSITORY"]
         )
     by_path: dict[str, list[ResticSnapshot]] = {BACKUP: [], TEST: []}
-    for entry in reversed(_ask_restic(credentials)):
+    for entry in reversed(_list_snapshots(credentials)):
         by_path.setdefault(entry["paths"][0], []).append(_snapshot(entry))
     return by_path
 
 
-@waiting_for("the bucket of the backups")
-def _ask_restic(credentials: Mapping[str, str]) -> list[Any]:
-    _must_answer(credentials["RESTIC_REPOSITORY"].removeprefix("s3:"))
-    words = ("snapshots", "--json", "--no-lock")
+@waiting_for("the backup bucket")
+def _list_snapshots(credentials: Mapping[str, str]) -> list[Any]:
+    _require_reachable(credentials["RESTIC_REPOSITORY"].removeprefix("s3:"))
+    arguments = ("snapshots", "--json", "--no-lock")
     try:
-        done = run("restic", *words, variables=credentials, timeout=TIMEOUT_SECONDS)
+        result = run("restic", *arguments, variables=credentials, timeout=TIMEOUT_SECONDS)
     except subprocess.TimeoutExpired:
-        raise _silence() from None
-    if done.returncode not in (0, 10):  # 10: nothing has been saved yet
-        raise OpsError(f"restic: {done.stderr.strip()}", "check honeydue:database.backups")
-    return list(json.loads(done.stdout or "[]"))
+        raise _unreachable() from None
+    if result.returncode not in (0, 10):  # 10: the repository does not exist yet
+        raise OpsError(f"restic: {result.stderr.strip()}", "check honeydue:database.backups")
+    return list(json.loads(result.stdout or "[]"))
 
 
 def _snapshot(entry: Mapping[str, Any]) -> ResticSnapshot:
@@ -87,32 +92,38 @@ def _snapshot(entry: Mapping[str, Any]) -> ResticSnapshot:
     )
 
 
-def _must_answer(url: str) -> None:
-    """restic would try again for minutes. Without credentials, a bucket answers 403."""
+def _require_reachable(url: str) -> None:
+    """Raise UnreachableError if the bucket is down, because restic would retry for minutes.
+
+    The request has no credentials, so HTTP 403 counts as reachable.
+    """
     try:
         is_down = httpx.head(url, timeout=OPTIONAL_SECONDS).is_server_error
     except httpx.HTTPError:
         is_down = True
     if is_down:
-        raise _silence()
+        raise _unreachable()
 
 
-def _silence() -> UnreachableError:
-    what = "the bucket of the database's backups does not answer"
+def _unreachable() -> UnreachableError:
+    what = "the database backup bucket is unreachable"
     return UnreachableError(
-        what, "look at its vendor's status page, and at honeydue:database.backups"
+        what, "check the storage provider's status page and honeydue:database.backups"
     )
 
 
 def is_recent(cron_job: CronJob) -> bool:
-    """True when the cluster says that the last backup has succeeded, or none was due yet."""
+    """Return True if the backup CronJob succeeded recently, or has not been due yet."""
     last = filled(cron_job.status).lastSuccessfulTime or created(cron_job)
     return datetime.now(UTC) - last < BACKUP_LIMIT
 
 
 def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
-    """Returns the backups' line of `status`, and findings. It asks the bucket: whoever has
-    taken over the cluster has its key, and may have deleted there."""
+    """Return the backup summary line for `ops status`, and any problems found.
+
+    This queries the bucket instead of trusting the cluster, because an attacker who controls the
+    cluster has the bucket's key and may have deleted backups.
+    """
     jobs = [entry for entry in resources if "::database-backup" in entry["urn"]]
     if not jobs:
         return "", []
@@ -124,7 +135,7 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
         last = by_path[kind][0].at if by_path[kind] else None
         line.append(f"{action} {ago(last)}" if last else f"no {action} yet")
         if datetime.now(UTC) - (last or since) > limit:
-            fix = f"ops database {action}"
+            fix = commands.ops(f"database {action}")
             findings.append(Finding(f"the database's {action}", "late", "", line[-1], fix))
     return ", ".join(line), [*findings, *_losses(by_path, since)]
 
@@ -134,9 +145,12 @@ def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) ->
     now = datetime.now(UTC)
     oldest = by_path[BACKUP][-1].at if by_path[BACKUP] else now
     if oldest - since > timedelta(days=2) and now - oldest < timedelta(days=12):
-        cause = f"they are kept for 14 days, and the oldest is of {oldest:%d %b}: was one deleted?"
-        fix = f"bring deleted files of the bucket back: {BOOK}#deleted-backups"
+        cause = f"retention is 14 days, but the oldest is from {oldest:%d %b}: were some deleted?"
+        fix = f"restore the bucket's deleted files: {BOOK}#deleted-backups"
         yield Finding("the database's backups", "missing", "", cause, fix)
     if by_path[TEST] and (lost := by_path[TEST][0].note):
-        fix = f"restore a backup: {BOOK}; if you deleted the rows: ops database verify"
-        yield Finding("the database", "lost rows", lost, "the last test had them", fix)
+        verify = commands.ops("database verify")
+        fix = f"restore a backup: {BOOK}; if you deleted the rows on purpose: {verify}"
+        yield Finding(
+            "the database", "lost rows", lost, "they existed in the previous restore test", fix
+        )

@@ -12,6 +12,7 @@ from typing import Final
 import httpx
 from hcloud.firewalls import Firewall, FirewallRule
 
+from honeydue import commands
 from honeydue.clients.hetzner import Hetzner
 from honeydue.clients.objects import filled
 from honeydue.clients.waiting import waiting_for
@@ -22,7 +23,6 @@ from ops.pulumi.stack import Stack
 from ops.terminal import say
 
 API_CIDRS: Final = "honeydue:operator.apiCidrs"
-ALLOW_IP: Final = "ops allow-ip"
 
 
 @waiting_for("Cloudflare")
@@ -35,7 +35,8 @@ def own_address() -> str:
         (address,) = re.findall(r"(?m)^ip=([\d.]+)$", trace)
         return str(ip_address(address))
     what = "Cloudflare did not report this machine's public address"
-    raise UnreachableError(what, f"look it up at https://ifconfig.me/ip, then: {ALLOW_IP} ADDRESS")
+    fix = f"look it up at https://ifconfig.me/ip, then: {commands.ops('allow-ip ADDRESS')}"
+    raise UnreachableError(what, fix)
 
 
 def contains(cidrs: Iterable[object], address: str) -> bool:
@@ -74,7 +75,10 @@ def allow(stack: Stack, address: str) -> None:
 
 
 def _find(stack: Stack) -> tuple[Hetzner, Firewall | None]:
-    """Use the token in the config file, or if that is unreadable, the last applied one."""
+    """Return a Hetzner client and the stack's firewall, if it exists.
+
+    The token comes from the config file or, if that is unreadable, from the last applied config.
+    """
     try:
         config = stack.settings.decrypted()
     except OpsError:

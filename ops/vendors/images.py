@@ -1,4 +1,4 @@
-"""Finds images that the registry lacks."""
+"""Finds deployed images that are missing from the registry."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _IMAGE: Final = re.compile(r'"([\w./:-]+@sha256:[0-9a-f]{64})"')
 
 
 def missing(stack: Stack, cluster: Cluster) -> list[str]:
-    """Images of the running release that a new node could not pull. Asks with the nodes' token."""
+    """Return the deployed images that a new node could not pull with the nodes' registry token."""
     if not (credentials := stack.settings.registry()):
         return []
     credentials = replace(credentials, timeout=OPTIONAL_SECONDS)
@@ -32,6 +32,6 @@ def missing(stack: Stack, cluster: Cluster) -> list[str]:
         return [image for image in sorted(ours) if not credentials.has(image)]
     except RegistryError as error:
         raise UnreachableError(
-            f"{credentials.server} does not say whether it has the images that run: {error}",
-            "what runs keeps running; docs/book/08-registry-and-images.md",
+            f"could not check whether {credentials.server} has the deployed images: {error}",
+            "running pods are not affected; see docs/book/08-registry-and-images.md",
         ) from None

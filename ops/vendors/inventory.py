@@ -1,7 +1,8 @@
-"""Finds a resource at Hetzner or Cloudflare by its name, and tells whether it is this stack's.
+"""Looks up a resource at Hetzner or Cloudflare, and determines whether this stack owns it.
 
-Only for what a killed run or a lost answer can leave behind. Kubernetes' plugin takes over objects
-that exist already; a zone's settings always exist; keys, passwords and commands have no vendor.
+This covers only resources that an interrupted run or a lost response can orphan. The Kubernetes
+provider adopts existing objects, zone settings always exist, and keys, passwords and commands exist
+only in the state.
 """
 
 from __future__ import annotations
@@ -34,20 +35,23 @@ _GET_BY_NAME: Final[Mapping[str, Callable[[Hetzner, str], Any]]] = {
 }
 """The lookup method for each Hetzner resource type that has unique names."""
 Inputs = Mapping[str, Any]
-"""A resource's, as Pulumi's state has them."""
+"""A resource's inputs, as stored in the Pulumi state."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Existing:
-    """`id`: as Pulumi's state has it. `lacks`: the labels or the comment without which it is
-    somebody else's; "" for ours."""
+    """A resource that exists at a vendor, with its `id` in the format of the Pulumi state.
+
+    `missing` describes the ownership labels or comment that the resource does not have. It is empty
+    if this stack owns the resource.
+    """
 
     id: str
-    lacks: str = ""
+    missing: str = ""
 
 
 class Vendors:
-    """Asks with the stack's own tokens, at the addresses that Pulumi's plugins use too."""
+    """Queries Hetzner and Cloudflare with the same tokens and endpoints as the Pulumi providers."""
 
     def __init__(self, stack: Stack) -> None:
         self._settings = stack.settings
@@ -55,24 +59,28 @@ class Vendors:
         self._cloudflare = self._settings.cloudflare()
 
     def unavailable(self, types: Iterable[str] = VENDORS) -> dict[str, OpsError]:
-        """Asks the vendors of these resource types, briefly. Returns the prefix of each one that
-        is silent or refuses the token, and its error."""
+        """Probe the vendor APIs that these resource types need, with a short timeout.
+
+        Return the error of each API that is unreachable or rejects the token, by type prefix.
+        """
         settings = self._settings
-        questions: dict[str, Callable[[], object]] = {
+        probes: dict[str, Callable[[], object]] = {
             HETZNER: lambda: settings.hetzner(optional=True).servers(),
             CLOUDFLARE: lambda: settings.cloudflare(optional=True).setting("ssl"),
         }
         errors = {}
-        for prefix in sorted({f"{type_.partition(':')[0]}:" for type_ in types} & questions.keys()):
+        for prefix in sorted({f"{type_.partition(':')[0]}:" for type_ in types} & probes.keys()):
             try:
-                questions[prefix]()
+                probes[prefix]()
             except OpsError as error:
                 errors[prefix] = error
         return errors
 
     def find(self, resource: Mapping[str, Any]) -> Existing | None:
-        """`resource`: an entry of Pulumi's state. None: there is nothing by that name, or nothing
-        that could be lost."""
+        """Look up the real resource for an entry in the Pulumi state.
+
+        Return None if it does not exist, or if resources of its type cannot be orphaned.
+        """
         type_ = resource["type"]
         inputs = resource.get("inputs") or {}
         if type_ in _GET_BY_NAME:
@@ -82,7 +90,7 @@ class Vendors:
             "cloudflare:index/dnsRecord:DnsRecord": self._record,
             "cloudflare:index/ruleset:Ruleset": self._ruleset,
             "cloudflare:index/originCaCertificate:OriginCaCertificate": self._certificate,
-            "cloudflare:index/zeroTrustAccessApplication:ZeroTrustAccessApplication": self._panel,
+            "cloudflare:index/zeroTrustAccessApplication:ZeroTrustAccessApplication": self._login,
         }.get(type_)
         return find(inputs) if find else None
 
@@ -91,8 +99,10 @@ class Vendors:
         if resource is None:
             return None
         wanted = {key: inputs["labels"][key] for key in ("cluster", "stack")}
-        lacks = [f"{k}={v}" for k, v in wanted.items() if resource.labels.get(k) != v]
-        return Existing(id=str(resource.id), lacks=f"labels {', '.join(lacks)}" if lacks else "")
+        missing = [f"{k}={v}" for k, v in wanted.items() if resource.labels.get(k) != v]
+        return Existing(
+            id=str(resource.id), missing=f"labels {', '.join(missing)}" if missing else ""
+        )
 
     def _subnet(self, inputs: Inputs) -> Existing | None:
         id_ = int(inputs["networkId"])
@@ -101,34 +111,34 @@ class Vendors:
         return next((Existing(id=f"{id_}-{cidr}") for s in subnets if s.ip_range == cidr), None)
 
     def _record(self, inputs: Inputs) -> Existing | None:
-        """Find it by its comment, because it may be parked or point to a former address."""
+        """Find a DNS record by its comment, because its name or IP address may have changed."""
         for record in self._records:
             if (public_name(record), record.type) != (public_name(inputs), inputs["type"]):
                 continue
             if record.comment == inputs["comment"]:
                 return Existing(id=record.id)
             if record.content == inputs["content"]:
-                return Existing(id=record.id, lacks=f"comment {inputs['comment']}")
+                return Existing(id=record.id, missing=f"comment {inputs['comment']}")
         return None
 
     @cached_property
     def _records(self) -> list[Record]:
         return self._cloudflare.records()
 
-    def _panel(self, inputs: Inputs) -> Existing | None:
-        """The login in front of the admin panel. Each host has at most one."""
+    def _login(self, inputs: Inputs) -> Existing | None:
+        """Find the Cloudflare Access application for a host. Each host has at most one."""
         id_ = self._cloudflare.access_application_id(inputs["domain"])
         return Existing(id=id_) if id_ else None
 
     def _ruleset(self, inputs: Inputs) -> Existing | None:
-        """A zone has one ruleset for each phase. An empty one belongs to nobody."""
+        """Find the zone's only ruleset for a phase, if it has the expected name or is empty."""
         ruleset = self._cloudflare.ruleset(inputs["phase"])
         if ruleset and (ruleset.name == inputs["name"] or not ruleset.rules):
             return Existing(id=ruleset.id)
         return None
 
     def _certificate(self, inputs: Inputs) -> Existing | None:
-        """Found by its public key: Cloudflare does not give the signing request back."""
+        """Find an origin certificate by its public key, as Cloudflare does not return the CSR."""
         ours = x509.load_pem_x509_csr(inputs["csr"].encode()).public_key()
         for certificate in self._cloudflare.origin_certificates():
             pem = filled(certificate.certificate).encode()
@@ -138,7 +148,7 @@ class Vendors:
 
 
 def require_vendors(stack: Stack, types: Iterable[str]) -> None:
-    """Before the first change: raises the error of a vendor that these resource types need."""
+    """Raise OpsError if a vendor API that these resource types need is unavailable."""
     if needed := [type_ for type_ in types if type_.startswith(VENDORS)]:
         for error in Vendors(stack).unavailable(needed).values():
             raise error

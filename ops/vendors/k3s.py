@@ -1,4 +1,4 @@
-"""K3s's releases, from where its own installer gets them. HONEYDUE_K3S names another server."""
+"""Fetches K3s releases from the same URLs as the K3s installer. HONEYDUE_K3S overrides the host."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from urllib.parse import quote, unquote
 
 import httpx
 
+from honeydue import commands
 from honeydue.clients.https import HEADERS
 from honeydue.clients.waiting import waiting_for
 from honeydue.config.versions import K3S_NEWEST_ON, K3S_PATTERN, SUPPORTED_UNTIL
@@ -18,47 +19,52 @@ from ops.terminal import say
 
 
 def newest(channel: str, *known: K3s) -> K3s:
-    """`channel`: "v1.36", or a whole version. The result is not older than the releases
-    of that channel that are `known` or that this program carries."""
-    fitting = [
+    """Return the newest release in `channel`, which is a minor version ("v1.36") or a full one.
+
+    The result is never older than a matching release that is in `known` or pinned in this project.
+    """
+    candidates = [
         release
         for release in (CARRIED, *known)
         if channel in (release.version, release.version.rpartition(".")[0])
     ]
     try:
-        fitting.insert(0, published(channel if "+" in channel else _version_of(channel)))
+        candidates.insert(0, published(channel if "+" in channel else _version_of(channel)))
     except UnreachableError as error:
-        if not fitting:
+        if not candidates:
             raise
         days = (date.today() - K3S_NEWEST_ON).days
-        say(f"{error.what}. This program carries {CARRIED.version}, of {days} days ago.", "yellow")
-    latest = max(fitting, key=lambda release: numbers(release.version))
+        say(f"{error.what}. This project pinned {CARRIED.version} {days} days ago.", "yellow")
+    latest = max(candidates, key=lambda release: numbers(release.version))
     if f"v1.{minor(latest.version)}" not in SUPPORTED_UNTIL:
         say(
-            f"K3s {latest.version} was not tried with this program: begin with a staging.", "yellow"
+            f"K3s {latest.version} is untested with this project. Try it on staging first.",
+            "yellow",
         )
     return latest
 
 
 def newest_tried() -> K3s:
-    """The newest patch of the newest minor version that this program was tried with."""
+    """Return the latest patch release of the newest minor version that has been tested."""
     return newest(max(SUPPORTED_UNTIL, key=minor))
 
 
 def verify(k3s: K3s) -> None:
-    """Before a node is deleted. A new one must be able to download K3s, and with another checksum
-    it would refuse its binary for ever."""
-    if k3s != (right := published(k3s.version)):
-        what = f"honeydue:k3s does not have the checksum that K3s publishes for {k3s.version}"
-        raise OpsError(what, f"pulumi config set --plaintext honeydue:k3s {right}")
+    """Raise OpsError unless K3s can be downloaded and its checksum matches the configured one.
+
+    Call this before deleting a node, because its replacement could not install K3s otherwise.
+    """
+    if k3s != (official := published(k3s.version)):
+        what = f"the checksum in honeydue:k3s does not match the published one for {k3s.version}"
+        raise OpsError(what, commands.pulumi(f"config set --plaintext honeydue:k3s {official}"))
 
 
 def published(version: str) -> K3s:
-    """The release with the checksum that K3s publishes. Raises OpsError."""
+    """Return the release with its published checksum. Raise OpsError if there is none."""
     path = f"/k3s-io/k3s/releases/download/{quote(version)}/sha256sum-amd64.txt"
     checksum = re.search(r"(?m)^([0-9a-f]{64}) +k3s$", _get("github.com", path, follow=True).text)
     if not checksum:
-        raise OpsError(f"K3s publishes no checksum for {version}", "take another release")
+        raise OpsError(f"K3s publishes no checksum for {version}", "choose another release")
     return K3s(version, checksum[1])
 
 
@@ -67,17 +73,17 @@ def _version_of(channel: str) -> str:
     version = unquote(page).rpartition("/")[2]
     if not re.fullmatch(K3S_PATTERN, version):
         what = f"K3s has no release {channel}"
-        raise OpsError(what, "take one of https://github.com/k3s-io/k3s/releases")
+        raise OpsError(what, "choose one from https://github.com/k3s-io/k3s/releases")
     return version
 
 
-@waiting_for("the list of K3s's releases")
+@waiting_for("the list of K3s releases")
 def _get(host: str, path: str, *, follow: bool = False) -> httpx.Response:
     url = os.environ.get("HONEYDUE_K3S", f"https://{host}") + path
     try:
-        answer = httpx.get(url, headers=HEADERS, follow_redirects=follow, timeout=10)
-        if answer.is_error and answer.status_code != 404:
-            answer.raise_for_status()
+        response = httpx.get(url, headers=HEADERS, follow_redirects=follow, timeout=10)
+        if response.is_error and response.status_code != 404:
+            response.raise_for_status()
     except httpx.HTTPError:
-        raise UnreachableError(f"{host} does not answer", "try again later") from None
-    return answer
+        raise UnreachableError(f"{host} is unreachable", "try again later") from None
+    return response

@@ -1,8 +1,8 @@
-"""Pulumi's state after a killed run, or when it is lost.
+"""Repairs the Pulumi state after an interrupted run, or reconstructs it if it was lost.
 
-Pulumi writes a new resource into its state when the vendor has answered. Without that answer the
-resource exists and is billed, and every later `up` fails because its name is taken. So this looks
-at each vendor for what the program would create, and adds to the state what exists already.
+Pulumi records a new resource only after the vendor's API responds. If that response is lost, the
+resource exists and is billed, but every later `pulumi up` fails because its name is taken. This
+module looks up each resource that the program would create, and adds existing ones to the state.
 """
 
 from __future__ import annotations
@@ -23,22 +23,25 @@ from ops.terminal import say
 from ops.vendors.inventory import VENDORS, Existing, Vendors
 
 Resource = dict[str, Any]
-"""An entry of the state."""
+"""A resource entry in the Pulumi state."""
 Resources = dict[str, Resource]
-"""Entries by their URNs."""
+"""State entries by URN."""
 DEPLOYMENT: Final = "kubernetes:apps/v1:Deployment"
 _NOT_IDENTIFYING: Final = {"userData", "content"}
-"""A server is found without its new keys, and a DNS record without its new address."""
+"""Inputs that are not needed to look up a server or a DNS record, and so may be unknown."""
 TOKENS: Final = {
     "pulumi:providers:hcloud": ("token", "honeydue:hcloudToken"),
     "pulumi:providers:cloudflare": ("apiToken", "honeydue:cloudflareToken"),
 }
-"""A provider's input with its token, and the setting that it comes from."""
+"""For each provider type, the name of its token input and the config key that supplies it."""
 
 
 def complete_state(stack: Stack) -> None:
-    """Makes the state what the vendors have, and changes nothing there. It can be killed at any
-    moment and run again. A vendor is needed only for what is created or was interrupted there."""
+    """Update the state to match Hetzner and Cloudflare, without changing anything there.
+
+    It is safe to interrupt and rerun. A vendor's API is required only if resources will be created
+    there, or if an operation there was interrupted.
+    """
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
     vendors = Vendors(stack)
     state = stack.backend.export()
@@ -47,31 +50,31 @@ def complete_state(stack: Stack) -> None:
     for prefix, error in unavailable.items():
         if any(type_.startswith(prefix) for type_ in pending_types(state)):
             raise error
-        say(f"{error.what}. Its part of the state stays as it is.", "yellow")
-    asked = tuple(prefix for prefix in VENDORS if prefix not in unavailable)
-    _refresh(stack, state, asked)
+        say(f"{error.what}. Its resources will not be refreshed.", "yellow")
+    reachable = tuple(prefix for prefix in VENDORS if prefix not in unavailable)
+    _refresh(stack, state, reachable)
     # Some resources are found only by the id of an earlier one, so this takes several rounds.
     while True:
         planned = {entry["urn"]: entry for entry in stack.engine.planned()}
         state = stack.backend.export()
-        lost = list(_lost(planned, interrupted, vendors, state))
+        lost = list(_orphaned(planned, interrupted, vendors, state))
         if not lost:
             return
         print("Added to the state:", ", ".join(sorted(map(_name, lost))), flush=True)
         for resource in (*_parents(planned), *lost):
             put(state, resource)
-        drop_dead_links(state)
-        _refresh(stack, state, asked)
+        drop_dangling_dependencies(state)
+        _refresh(stack, state, reachable)
 
 
 def pending_types(state: Mapping[str, Any] | None) -> list[str]:
-    """The types of the resources that a run of Pulumi is changing, or was when it was killed."""
+    """Return the types of the resources with pending operations, whether running or interrupted."""
     operations = (state or {}).get("pending_operations") or ()
     return [pending["resource"]["type"] for pending in operations]
 
 
 def _interrupted(state: Exported) -> Resources:
-    """The creations that a killed run had begun, with the settings of that run."""
+    """Return the resources that an interrupted run was creating, with that run's inputs."""
     begun = [
         pending
         for pending in state.get("pending_operations") or ()
@@ -80,10 +83,10 @@ def _interrupted(state: Exported) -> Resources:
     return {pending["resource"]["urn"]: pending["resource"] for pending in begun}
 
 
-def _lost(
+def _orphaned(
     planned: Resources, interrupted: Resources, vendors: Vendors, state: Exported
 ) -> Iterator[Resource]:
-    """Resources that the vendor has and the state lacks, each with the vendor's id."""
+    """Yield the resources that exist at a vendor but are missing from the state, with their IDs."""
     known = {(entry["type"], entry.get("id")) for entry in state["resources"]}
     complete = {
         urn: {**entry, "inputs": entry["inputs"] | dict.fromkeys(unknown, "unknown")}
@@ -93,8 +96,8 @@ def _lost(
     for resource in (complete | interrupted).values():
         existing = vendors.find(resource)
         if existing and (resource["type"], existing.id) not in known:
-            if existing.lacks:
-                raise _somebody_elses(resource, existing)
+            if existing.missing:
+                raise _name_conflict(resource, existing)
             yield {**resource, "id": existing.id}
 
 
@@ -105,8 +108,10 @@ def _unknown_inputs(resource: Resource, planned: Collection[str]) -> set[str]:
 
 
 def _parents(planned: Resources) -> Iterator[Resource]:
-    """Components and providers exist in the state alone, and the entry of each resource names its
-    own. They are missing when the state is lost."""
+    """Yield the planned components and providers, which are missing if the state was lost.
+
+    They exist only in the state, and other entries refer to them.
+    """
     for resource in planned.values():
         is_provider = resource["type"].startswith("pulumi:providers:")
         if not resource["custom"]:
@@ -115,13 +120,13 @@ def _parents(planned: Resources) -> Iterator[Resource]:
             yield {**resource, "id": str(uuid.uuid4())}
 
 
-def _somebody_elses(resource: Resource, existing: Existing) -> OpsError:
+def _name_conflict(resource: Resource, existing: Existing) -> OpsError:
     kind = resource["type"].rpartition(":")[2]
     return OpsError(
-        f"{kind} {_name(resource)} cannot be created: {existing.id} has that name already, and "
-        f"without the {existing.lacks} it is not this stack's",
-        "rename or delete it at its vendor; if it is this stack's after all, add what it lacks. "
-        "Then run this again",
+        f"{kind} {_name(resource)} cannot be created: resource {existing.id} already has that "
+        f"name, and is missing the {existing.missing} that would mark it as this stack's",
+        "rename or delete it in the vendor's console or, if it does belong to this stack, add "
+        "what is missing. Then rerun the command",
     )
 
 
@@ -130,21 +135,21 @@ def _name(resource: Resource) -> str:
 
 
 def put(state: Exported, resource: Resource) -> None:
-    """Adds an entry, with its inputs as outputs. `refresh` reads the rest."""
+    """Add a state entry, using its inputs as outputs until `pulumi refresh` reads the real ones."""
     entry = {**resource, "outputs": {**resource["inputs"], "id": resource.get("id")}}
     resources = state["resources"]
     provider = str(resource.get("provider")).rpartition("::")[0]  # a planned one has no id yet
     for candidate in resources:
         if candidate["urn"] == provider:
             entry["provider"] = f"{provider}::{candidate['id']}"
-    for place, old in enumerate(resources):
+    for index, old in enumerate(resources):
         if old["urn"] == entry["urn"] and not old.get("delete"):
-            # It was being replaced: the old one is deleted already, or `up` deletes it.
+            # It was being replaced: the old one is already deleted, or `pulumi up` will delete it.
             if old.get("pendingReplacement"):
-                resources[place] = entry
+                resources[index] = entry
             else:
                 old["delete"] = True
-                resources.insert(place, entry)
+                resources.insert(index, entry)
             return
     resources.append(entry)
 
@@ -189,12 +194,14 @@ def forget(state: Exported, *types: str, names: Collection[str] = ()) -> None:
         if is_named or entry["type"].startswith(types) or entry.get("deletedWith") in removed:
             removed.add(entry["urn"])
     state["resources"] = [entry for entry in state["resources"] if entry["urn"] not in removed]
-    drop_dead_links(state)
+    drop_dangling_dependencies(state)
 
 
-def drop_dead_links(state: Exported) -> None:
-    """Pulumi refuses a resource that depends on one that is not before it. The next `up` writes
-    down the dependencies again."""
+def drop_dangling_dependencies(state: Exported) -> None:
+    """Remove dependencies on resources that do not appear earlier in the state.
+
+    Pulumi rejects such a state. The next `pulumi up` records the dependencies again.
+    """
     before: set[str] = set()
     for entry in state["resources"]:
         entry["dependencies"] = [urn for urn in entry.get("dependencies") or [] if urn in before]
@@ -208,11 +215,11 @@ def drop_dead_links(state: Exported) -> None:
 
 
 def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
-    """Makes `state` the stack's, and reads into it what the vendors have. What is in the cluster is
-    left out, because the cluster may not answer.
+    """Import `state` into the stack, and refresh the resources of these vendors.
 
-    `pulumi refresh` asks with the tokens in the state. These can be revoked by now, so those of the
-    settings take their place.
+    Kubernetes resources are skipped, because the cluster may be unreachable. `pulumi refresh` uses
+    the tokens in the state, which may have been revoked, so they are replaced with those in the
+    config.
     """
     settings = stack.settings.decrypted()
     for provider in state["resources"]:
@@ -228,5 +235,5 @@ def _refresh(stack: Stack, state: Exported, vendors: tuple[str, ...]) -> None:
 
 
 def _secret(text: str) -> dict[str, str]:
-    """Marks a value as a secret, so that `pulumi stack import` encrypts it."""
+    """Mark a value as a secret, so that `pulumi stack import` encrypts it."""
     return {**SECRET, "plaintext": json.dumps(text)}

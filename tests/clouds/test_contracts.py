@@ -20,7 +20,7 @@ def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) 
     lab = Lab(tmp_path)
     contracts = Contract("hetzner", lab.hetzner.app), Contract("cloudflare", lab.cloudflare.app)
     with (lab.program / "__main__.py").open("a") as program:
-        program.write("edge.send_users(addresses, nodes.servers, after=nodes)\n")
+        program.write("edge.route_traffic(addresses, nodes.servers, after=nodes)\n")
     with lab.serving():
         stack = lab.stack
         stack.settings.set("honeydue:dns.adminEmails", ["me@honeydue.test"])

@@ -15,6 +15,10 @@ import httpx
 import pytest
 import requests
 from cloudflare.types.dns.record_response import ARecord
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.hashes import SHA256
+from cryptography.hazmat.primitives.serialization import Encoding
 from hcloud.firewalls import FirewallRule
 from hcloud.servers import Server
 from werkzeug.wrappers import Request, Response
@@ -196,6 +200,34 @@ def test_vendor_clients_read_all_pages_of_a_list(hetzner: Running) -> None:
         address = {"name": f"ip-{number}", "type": "ipv6", "location": "nbg1"}
         hetzner.ask("POST", "/primary_ips", address)
     assert len(Hetzner(TOKEN).primary_ips()) == 51
+
+
+def test_cloudflare_lookups_find_what_an_interrupted_run_created(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cloud = cloudflare.FakeCloudflare(tmp_path / "cloudflare.json", None, ZONES)
+    url = f"{Listener(cloud.wsgi_app).start().url}/client/v4"
+    monkeypatch.setenv("CLOUDFLARE_BASE_URL", url)
+    ((zone_id, host),) = ZONES.items()
+    zone = Cloudflare("c" * 40, zone_id)
+
+    def create(path: str, **body: object) -> Any:
+        headers = {"Authorization": "Bearer " + "c" * 40}
+        return httpx.post(url + path, json=body, headers=headers).json()["result"]["id"]
+
+    assert zone.missing_permissions() == []
+    assert zone.setting("ssl") == cloud.app.store.snapshot()["settings"][zone_id]["ssl"]["value"]
+    assert zone.ruleset("http_ratelimit") is None
+    id_ = create(f"/zones/{zone_id}/rulesets", name="ours", kind="zone", phase="http_ratelimit")
+    ruleset = filled(zone.ruleset("http_ratelimit"))
+    assert (ruleset.id, bool(ruleset.rules)) == (id_, False)
+    id_ = create(f"/zones/{zone_id}/access/apps", domain=f"admin.{host}", type="self_hosted")
+    assert zone.access_application_id(f"admin.{host}") == id_
+    assert zone.access_application_id(host) is None
+    request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([]))
+    csr = request.sign(ec.generate_private_key(ec.SECP256R1()), SHA256()).public_bytes(Encoding.PEM)
+    id_ = create("/certificates", csr=csr.decode(), hostnames=[host], request_type="origin-ecc")
+    assert [certificate.id for certificate in zone.origin_certificates()] == [id_]
 
 
 def test_cloudflare_sdk_is_not_imported_until_a_client_is_created() -> None:

@@ -100,7 +100,7 @@ def test_status_does_not_wait_for_a_silent_bucket(
 ) -> None:
     monkeypatch.setattr(backups, "TIMEOUT_SECONDS", 1)
     monkeypatch.setenv("HONEYDUE_S3", "http://127.0.0.1:1")
-    with pytest.raises(OpsError, match="does not answer"):
+    with pytest.raises(OpsError, match="bucket is unreachable"):
         bucket.findings(days=30)
 
 

@@ -218,7 +218,7 @@ def test_an_upgrade_writes_the_newest_release_with_its_own_checksum(
     assert lab.stack.settings.written()["honeydue:k3s"] == f"v1.37.2+k3s1@sha256:{'37' * 32}"
     assert lab.applied == {"honeydue:k3s": lab.stack.settings.written()["honeydue:k3s"]}
     assert lab.events == [event for name in NODES for event in one(name, "is new")]
-    assert "not tried" in capsys.readouterr().out
+    assert "is untested" in capsys.readouterr().out
 
 
 def test_no_node_is_drained_for_a_k3s_that_it_could_not_install(

@@ -214,7 +214,7 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
     assert "there is no old cluster" in mover.run(*MOVE).err
     mover.must("pulumi", "config", "set", "--path", "honeydue:dns.ssl", "strict")
     assert re.search(
-        r"from flexible to strict, also for .*servers\.", mover.must("pulumi", "preview")
+        r"from flexible to strict, which also affects .*servers\.", mover.must("pulumi", "preview")
     )
     file.write_text(current)
 

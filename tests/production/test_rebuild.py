@@ -26,7 +26,7 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
     operator.rehearsal("lose", "state")
     operator.must("pulumi", "stack", "init", "rehearsal")
     refused = operator.run("pulumi", "up", "--yes")
-    assert "this plan makes new keys for the cluster on honeydue-1" in refused.text
+    assert "this plan would generate new keys for the cluster on honeydue-1" in refused.text
 
     state = operator.must("pulumi", "stack", "export")
     refused = operator.run(*OPS, "rebuild", "--yes")

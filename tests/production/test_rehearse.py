@@ -21,7 +21,7 @@ def test_a_newcomer_sees_what_is_planned_what_is_made_and_what_runs(
     planned, _, rest = begun[1].partition("Deploying (pulumi up)")
     created, _, running = rest.partition("Current status")
     assert f"Servers               {', '.join(NODES)}" in planned
-    assert re.search(r"The new servers cost EUR [1-9].* a month", planned)
+    assert re.search(r"The new servers will cost EUR [1-9].* a month", planned)
     for part in ("Servers", "Services", "DNS and Cloudflare"):
         assert re.search(rf"\d:\d\d  {part}", created), created
     assert "a second preview shows no changes" in created.lower()

@@ -43,7 +43,7 @@ SLIPS: Final = {
     f"{SECOND_STATE}; ops repair --yes": "state has no cluster keys",
     f"{SECOND_STATE}; ops status": "pulumi login",
     f"{SECOND_STATE}; ops deploy --yes": "has no cluster",
-    f"{SECOND_STATE}; pulumi up --yes": "this plan makes new keys",
+    f"{SECOND_STATE}; pulumi up --yes": "this plan would generate new keys",
     "ops rebuild --new-keys --yes": "only when you type the stack's name",
     # Settings
     "with secrets.STRIPE_KEY in-clear-text; pulumi up --yes": "is not encrypted",
@@ -54,7 +54,7 @@ SLIPS: Final = {
     "with protekt false; ops rebuild": "write protect instead of protekt",
     "with 'operator.apiCidrs[0]' 192.168.1.7/32; pulumi up --yes": "is not a public network",
     "with 'cluster.nodes[3].name' honeydue-4; pulumi up --yes": "etcd needs a majority",
-    "with 'cluster.nodes[0].serverType' cx43; pulumi up --yes": "cannot become cx43",
+    "with 'cluster.nodes[0].serverType' cx43; pulumi up --yes": "changed from cx33 to cx43",
     "with kubeconfigs.colleague 1; pulumi preview | grep -q delete || echo all stay": "all stay",
     "with 'services.admin.hosts[0]' panel; ops deploy --yes": "--yes does not cover",
     "with dns.clientLimit 77; CLOUDFLARE_EMAIL=a@b.c pulumi up --yes": "unset CLOUDFLARE_EMAIL",

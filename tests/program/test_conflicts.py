@@ -38,11 +38,11 @@ def test_conflicting_records_are_reported_with_their_effect() -> None:
         record("mail.myhoneydue.com", "192.0.2.8"),
     ]
     left, cname, by_hand, staging = HostClaim(DNS, HOSTS, "prod", "honeydue").warnings(records)
-    assert "192.0.2.1, which a broken run" in left
-    assert "192.0.2.9, which gets a part of your users" in by_hand
-    assert "192.0.2.5, of the stack staging" in staging
+    assert "192.0.2.1, left over from an interrupted run" in left
+    assert "192.0.2.9, which receives part of your traffic" in by_hand
+    assert "192.0.2.5 in stack staging" in staging
     assert "beside a CNAME" in cname
-    with pytest.raises(OpsError, match=r"192.0.2.1, of the stack prod.*\n.*Pulumi.try.yaml"):
+    with pytest.raises(OpsError, match=r"192.0.2.1 in stack prod.*\n.*Pulumi.try.yaml"):
         HostClaim(DNS, HOSTS, "try", "honeydue-try").warnings(records)
 
 
@@ -67,17 +67,17 @@ def test_zone_check_names_missing_permissions_and_spares_foreign_rules(
     zone_has(monkeypatch, None)
     assert rate_limit_problem() == access_problem(PANEL) == ""
     zone_has(monkeypatch, RefusedError("Cloudflare refuses", "give the token more", "forbidden"))
-    assert "give the token more" in rate_limit_problem()
-    assert "give the token more" in access_problem(PANEL)
+    assert "give the token more" in str(rate_limit_problem())
+    assert "give the token more" in str(access_problem(PANEL))
     for theirs in ("default", "honeydue-staging"):
         zone_has(monkeypatch, SimpleNamespace(name=theirs, rules=["theirs"]))
-        assert "the zone's own rate limiting rules" in rate_limit_problem()
+        assert "the zone's own rate limiting rules" in str(rate_limit_problem())
 
 
 def test_leftover_zone_rules_do_not_block_repair(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, SimpleNamespace(name="honeydue", rules=["ours"]))
-    assert rate_limit_problem() == check_zone.LEFT
+    assert rate_limit_problem() == check_zone.LEFTOVER
     zone_has(monkeypatch, "application-id")
-    assert access_problem(PANEL) == check_zone.LEFT
+    assert access_problem(PANEL) == check_zone.LEFTOVER

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
-from honeydue.cloudflare.fetch_ranges import MOST, PINNED, UnusableRangesError, checked
+from honeydue.cloudflare.fetch_ranges import MAX_RANGES, PINNED, UnusableRangesError, checked
 from tests.settings import sample
 
 from .test_whole_program import run
@@ -70,10 +70,10 @@ def test_a_shuffled_list_of_ranges_is_no_change() -> None:
     ("live", "message"),
     [
         (PINNED[:10], "has 10 networks, 10 of the 22 known ones"),
-        ([*PINNED, "::/0"], "has ::/0, which no firewall should let in"),
-        ([*PINNED, "10.0.0.0/16"], "has 10.0.0.0/16, which no firewall should let in"),
+        ([*PINNED, "::/0"], "has ::/0, which is too large or not public"),
+        ([*PINNED, "10.0.0.0/16"], "has 10.0.0.0/16, which is too large or not public"),
         ([*PINNED, "<html>"], "has '<html>', which is not a network"),
-        ([*PINNED, *(f"199.{i}.0.0/16" for i in range(MOST))], "has 122 networks"),
+        ([*PINNED, *(f"199.{i}.0.0/16" for i in range(MAX_RANGES))], "has 122 networks"),
     ],
 )
 def test_ranges_that_would_close_production_or_open_it_are_refused(

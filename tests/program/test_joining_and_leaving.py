@@ -78,7 +78,9 @@ def test_preview_refuses_another_type_role_or_location_of_a_server(
     check_plan.refuse_changed(sample.settings().cluster, project())
     for key, value in (("serverType", "cx43"), ("location", "fsn1")):
         changed = sample.settings(sample.config(f"cluster.nodes.1.{key}", value)).cluster
-        with pytest.raises(NodeError, match=f"the {key} of honeydue-2 is.*\n.*call it honeydue-4"):
+        with pytest.raises(
+            NodeError, match=f"the {key} of honeydue-2 cannot.*\n.*rename it to honeydue-4"
+        ):
             check_plan.refuse_changed(changed, project())
 
 
@@ -264,11 +266,13 @@ def test_a_preview_refuses_to_leave_too_few_managers(
     leave("honeydue-3")
     leaving(fake_cluster, nodes(4))("honeydue-1")
     fake_cluster.health["honeydue-1"] = SILENT
-    with pytest.raises(NodeError, match=r"honeydue-2 cannot leave(.|\n)*honeydue-1: no response"):
+    with pytest.raises(
+        NodeError, match=r"honeydue-2 cannot be removed(.|\n)*honeydue-1: no response"
+    ):
         leaving(fake_cluster, nodes(1))("honeydue-2")
     assert [*fake_cluster.nodes()] == [*NODES], "nothing was changed"
 
 
 def test_no_plan_replaces_a_server(fake_cluster: FakeCluster) -> None:
-    with pytest.raises(NodeError, match="nothing may delete or replace its server"):
+    with pytest.raises(NodeError, match="cannot be deleted or replaced"):
         leaving(fake_cluster)("honeydue-2")

@@ -237,7 +237,7 @@ def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
     monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: "cannot be had")
     with pytest.raises(pulumi.RunError, match="clientLimit cannot be had"):
         run_again(monkeypatch, preview=True, outputs=planned)
-    monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: check_zone.LEFT)
+    monkeypatch.setattr(check_zone, "rate_limit_problem", lambda *_: check_zone.LEFTOVER)
     run_again(monkeypatch, preview=True, outputs=planned)  # `ops repair` begins with a preview
 
 
