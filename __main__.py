@@ -1,37 +1,38 @@
-"""honeyDue's production, in the order in which it comes to life."""
+"""Declares the production stack, in the order in which its parts are created."""
 
-# ruff: noqa: E402 - the state is exported while the providers are imported
+from honeydue import fast_imports
 from honeydue.clients import state
 
-state.start_reading()
+state.start_reading()  # Runs in the background during the imports, which take seconds.
 
-import pulumi
-import pulumi_command
-import pulumi_random
-import pulumi_tls
+with fast_imports():
+    import pulumi
+    import pulumi_command
+    import pulumi_random
+    import pulumi_tls
 
-from honeydue.alerts.heartbeat import Heartbeat, HeartbeatArgs
-from honeydue.application.application import Application, ApplicationArgs
-from honeydue.clients.pulumi_cli import warn_of_a_newer_cli
-from honeydue.clients.pulumi_internals import hide_abandoned_program
-from honeydue.clients.registry import read_only_credentials
-from honeydue.cloudflare.edge import Edge, EdgeArgs
-from honeydue.cloudflare.fetch_ranges import ranges
-from honeydue.cloudflare.provider import cloudflare_provider
-from honeydue.hetzner.addresses import Addresses, AddressesArgs
-from honeydue.hetzner.nodes import Nodes, NodesArgs
-from honeydue.hetzner.outage import nodes_out_of_dns, require_usable_cluster
-from honeydue.hetzner.provider import hetzner_provider
-from honeydue.images.images import Images
-from honeydue.k3s.pki import Pki
-from honeydue.kubernetes import provider
-from honeydue.kubernetes.access import Access
-from honeydue.kubernetes.coredns import CoreDns
-from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
-from honeydue.moving import standby
-from honeydue.release.begin import read_plan
-from honeydue.release.run import ReleaseRun
-from honeydue.release.smoke_test import public_urls
+    from honeydue.alerts.heartbeat import Heartbeat, HeartbeatArgs
+    from honeydue.application.application import Application, ApplicationArgs
+    from honeydue.clients.pulumi_cli import warn_of_a_newer_cli
+    from honeydue.clients.pulumi_internals import hide_abandoned_program
+    from honeydue.clients.registry import read_only_credentials
+    from honeydue.cloudflare.edge import Edge, EdgeArgs
+    from honeydue.cloudflare.fetch_ranges import ranges
+    from honeydue.cloudflare.provider import cloudflare_provider
+    from honeydue.hetzner.addresses import Addresses, AddressesArgs
+    from honeydue.hetzner.nodes import Nodes, NodesArgs
+    from honeydue.hetzner.outage import nodes_out_of_dns, require_usable_cluster
+    from honeydue.hetzner.provider import hetzner_provider
+    from honeydue.images.images import Images
+    from honeydue.k3s.pki import Pki
+    from honeydue.kubernetes import provider
+    from honeydue.kubernetes.access import Access
+    from honeydue.kubernetes.coredns import CoreDns
+    from honeydue.kubernetes.kubeconfigs import Kubeconfigs, KubeconfigsArgs
+    from honeydue.moving import standby
+    from honeydue.release.begin import read_plan
+    from honeydue.release.run import ReleaseRun
+    from honeydue.release.smoke_test import public_urls
 
 hide_abandoned_program()
 warn_of_a_newer_cli()
