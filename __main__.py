@@ -45,10 +45,10 @@ cluster = settings.cluster
 labels = settings.labels
 protect = settings.protect
 
-# Nothing changes before the history has a pending revision for this run.
+# No resource changes until this run has a pending revision in the release history.
 started = release.start()
 
-# Pulumi.yaml switches default providers off, so no credentials of this machine are ever used.
+# Pulumi.yaml disables default providers, so ambient credentials are never used.
 providers = [
     hetzner_provider(settings.hcloud_token, started),
     cloudflare_provider(settings.cloudflare_token, started),
@@ -66,7 +66,7 @@ addresses_args = AddressesArgs(cluster=cluster, labels=labels, protect=protect)
 addresses = Addresses("addresses", addresses_args, options).nodes
 access = Access(cluster, addresses, pki)
 
-# The zone at Cloudflare.
+# The Cloudflare zone.
 edge_args = EdgeArgs(
     dns=settings.dns,
     hosts=settings.hosts,
@@ -79,7 +79,7 @@ edge_args = EdgeArgs(
 )
 edge = Edge("edge", edge_args, options)
 
-# The servers at Hetzner, which become the nodes of K3s.
+# The Hetzner servers, which become the K3s nodes.
 nodes_args = NodesArgs(
     cluster=cluster,
     labels=labels,
@@ -105,7 +105,7 @@ kubeconfigs_args = KubeconfigsArgs(people=settings.kubeconfigs, pki=pki)
 kubeconfigs = Kubeconfigs("kubeconfigs", kubeconfigs_args, in_cluster)
 CoreDns("coredns", len(cluster.nodes), in_cluster)
 
-# The application: the backup, the migration, and the rollout of every row of honeydue:services.
+# The application: the backup, the migration, and the rollout of every service.
 application_args = ApplicationArgs(
     settings=settings,
     images=images,
@@ -118,9 +118,9 @@ application_args = ApplicationArgs(
 )
 application = Application("honeydue", application_args, in_cluster)
 
-# Users come last, when the nodes answer.
+# The DNS records are created last, once the nodes serve traffic.
 edge.route_traffic(
-    addresses, nodes.servers, after=application.answers, down=nodes_out_of_dns(cluster)
+    addresses, nodes.servers, after=application.serving, down=nodes_out_of_dns(cluster)
 )
 
 # The heartbeat, which alerts the operator.
@@ -130,11 +130,11 @@ heartbeat_args = HeartbeatArgs(
 )
 Heartbeat("heartbeat", heartbeat_args, in_cluster)
 
-# The smoke test, the record of the release, and the pruning of old ones.
+# Run the smoke test, record the revision, and prune old revisions.
 release.finish()
 
 pulumi.export("nodes", {node.name: {"ipv4": node.ipv4, "ipv6": node.ipv6} for node in addresses})
-pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # of the commands
+pulumi.export("adminKubeconfig", access.admin_kubeconfig)  # used by `ops`
 for person, kubeconfig in people.items():
     pulumi.export(f"kubeconfig-{person}", kubeconfig)
 pulumi.export("urls", public_urls(settings.services))

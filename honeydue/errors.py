@@ -1,4 +1,4 @@
-"""Errors for the operator, of the program and of the commands. None is shown with a stack trace."""
+"""Errors that the program and `ops` show to the operator, without a stack trace."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ FIX: Final = "\n  fix: "
 
 
 class OpsError(RunError):
-    """`what` is wrong and why, and the line that fixes it. Neither text may hold a secret."""
+    """An error with a description (`what`) and a remedy (`fix`). Neither may contain a secret."""
 
     def __init__(self, what: str, fix: str = "") -> None:
         super().__init__(what + FIX + fix if fix else what)
@@ -26,11 +26,11 @@ class OpsError(RunError):
 
 
 class UnreachableError(OpsError):
-    """A vendor or the cluster gave no usable answer, however often it was asked."""
+    """A vendor API or the cluster returned no usable response, even after retries."""
 
 
 class RefusedError(OpsError):
-    """A request is refused. `code` is a vendor's reason, such as `forbidden`, or HTTP's status."""
+    """An API rejected a request. `code` is its error code (`forbidden`) or the HTTP status."""
 
     def __init__(self, what: str, fix: str, code: str) -> None:
         super().__init__(what, fix)
@@ -38,4 +38,4 @@ class RefusedError(OpsError):
 
 
 class NodeError(OpsError):
-    """A node may not be changed now, or did not do what it should."""
+    """An operation on a node failed, or is currently unsafe."""

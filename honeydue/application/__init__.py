@@ -1,1 +1,1 @@
-"""What the table of services declares in the cluster."""
+"""The Kubernetes resources that are generated from the services config."""

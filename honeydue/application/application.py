@@ -1,4 +1,4 @@
-"""The application in the cluster: all that lives in its namespace, and its Ingress."""
+"""Composes the application: its namespace, policies, workloads and Ingresses."""
 
 from __future__ import annotations
 
@@ -39,16 +39,16 @@ class ApplicationArgs:
     running: pulumi.Input[Mapping[str, Node]]
     cloudflare_cidrs: pulumi.Input[Sequence[str]]
     stopped: Sequence[str] = ()
-    """The rows that get no pods for now."""
+    """The services that are temporarily scaled to zero or suspended."""
 
 
 class Application(pulumi.ComponentResource):
-    """Rules come before pods, and Redis and the configuration before the pods that need them."""
+    """The application's resources. Policies, Redis and configuration precede the workloads."""
 
     namespace: pulumi.Output[str]
-    """Its name. An object that uses it is created after the namespace."""
-    answers: pulumi.Resource
-    """When this resource exists, the nodes answer for the public hosts."""
+    """The namespace's name. Resources that use this output depend on the namespace."""
+    serving: pulumi.Resource
+    """A resource that is created once the nodes serve the public hosts."""
 
     def __init__(
         self, name: str, args: ApplicationArgs, opts: pulumi.ResourceOptions | None = None
@@ -56,7 +56,7 @@ class Application(pulumi.ComponentResource):
         super().__init__("honeydue:kubernetes:Application", name, None, opts)
         child = pulumi.ResourceOptions(parent=self)
         settings = args.settings
-        table = settings.services
+        declared = settings.services
         namespace = Namespace(name, child)
         policies = Policies("policies", namespace, settings, child)
         traefik_args = TraefikArgs(
@@ -72,11 +72,11 @@ class Application(pulumi.ComponentResource):
             namespace=namespace, settings=settings, api=args.api, after=running
         )
         middlewares = Middlewares(middlewares_args, self)
-        others = _foreign_images(table) + ([PYTHON_IMAGE] if settings.alerts else [])
+        others = _third_party_images(declared) + ([PYTHON_IMAGE] if settings.alerts else [])
         admission_args = AdmissionArgs(prefix=settings.image_prefix, others=others)
         admission = Admission("admission", admission_args, child)
         redis = None
-        if services.has_redis(table):
+        if services.has_redis(declared):
             redis_args = RedisArgs(
                 namespace=namespace,
                 settings=settings.redis,
@@ -110,12 +110,12 @@ class Application(pulumi.ComponentResource):
         ingress_args = IngressArgs(
             namespace=namespace,
             routes=middlewares.chains,
-            rows=workloads.ready,
+            services=workloads.ready,
             steps=args.steps,
             origin=args.origin,
             after=[*running, *middlewares.load(workloads.ready)],
         )
-        self.answers = Ingress("ingress", ingress_args, child).answers
+        self.serving = Ingress("ingress", ingress_args, child).serving
         self.namespace = namespace.namespace
         self.register_outputs({})
 
@@ -123,7 +123,7 @@ class Application(pulumi.ComponentResource):
 def _oldest_k3s(
     settings: Settings, running: pulumi.Input[Mapping[str, Node]]
 ) -> pulumi.Output[str]:
-    """During an upgrade the setting is ahead of the nodes."""
+    """Return the oldest configured or running K3s version. They differ during an upgrade."""
 
     def oldest(nodes: Mapping[str, Node]) -> str:
         versions = [node.k3s for node in nodes.values() if node.k3s]
@@ -132,8 +132,8 @@ def _oldest_k3s(
     return pulumi.Output.unsecret(pulumi.Output.from_input(running).apply(oldest))
 
 
-def _foreign_images(table: Services) -> list[str]:
-    """Every image that the table names itself, also as another container in a `patch`."""
-    patches = json.dumps([service.patch for service in table.values()])
-    named = {service.image for service in table.values() if service.image}
+def _third_party_images(declared: Services) -> list[str]:
+    """Return every prebuilt image in the services config, including those added by a `patch`."""
+    patches = json.dumps([service.patch for service in declared.values()])
+    named = {service.image for service in declared.values() if service.image}
     return sorted(named.union(re.findall(f'"image": "({IMAGE})"', patches)))

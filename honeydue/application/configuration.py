@@ -1,4 +1,4 @@
-"""The ConfigMaps and Secrets of the rows, named by their content (docs/decisions.md)."""
+"""The services' ConfigMaps and Secrets, named by a hash of their content (docs/decisions.md)."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ class ConfigurationArgs:
     namespace: Namespace
     settings: Settings
     generated: Mapping[str, pulumi.Output[str]]
-    """The secrets that the stack makes itself: those of its Redis."""
+    """The secrets that the stack generates: the Redis password and URL."""
 
 
 class Configuration(pulumi.ComponentResource):
-    """`honeydue-config-<row>-<hash>`, `honeydue-secrets-<hash>` and the pull secret.
+    """`honeydue-config-<service>-<hash>`, `honeydue-secrets-<hash>` and the image pull secret.
 
-    Those named by content are immutable. New content is a new name, made before the Deployments
-    that read it roll, and the roll is Kubernetes' own: nobody has to remember `kubectl rollout
-    restart`. The rows with all secrets share one Secret. A row with a list has its own, so that no
-    other secret restarts it.
+    Objects with a hash in their name are immutable. Changing the content creates a new object and
+    triggers a rollout, so `kubectl rollout restart` is never needed. Services that receive all
+    secrets share one Secret. A service that lists its secrets gets its own, so that changes to
+    other secrets do not restart it.
     """
 
     def __init__(
@@ -46,12 +46,12 @@ class Configuration(pulumi.ComponentResource):
         settings = args.settings
         in_namespace = pulumi.ResourceOptions(
             parent=self,
-            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
+            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
             deleted_with=args.namespace.resource,
         )
-        # Earlier revisions' ReplicaSets still name it: `kubectl rollout undo` must find it.
-        self._kept = in_namespace.merge(pulumi.ResourceOptions(retain_on_delete=True))
-        # The key is random and stays in the state, encrypted. Losing it costs one rollout.
+        # Old ReplicaSets still reference these objects, and `kubectl rollout undo` needs them.
+        self._retained = in_namespace.merge(pulumi.ResourceOptions(retain_on_delete=True))
+        # The HMAC key for Secret names is encrypted in the state. Losing it causes one rollout.
         self._key = random.RandomPassword(
             f"{name}-name-key", length=48, special=False, opts=pulumi.ResourceOptions(parent=self)
         ).result
@@ -62,8 +62,8 @@ class Configuration(pulumi.ComponentResource):
             pod.name: self._declare(pod) for pod in services.with_pre_deploy_jobs(settings.services)
         }
         if credentials := read_only_credentials(settings):
-            # Its name is fixed and its content is not: a rotated token must reach the pods of
-            # every revision without rolling one of them (the provider's `enable_secret_mutable`).
+            # This Secret is updated in place (`enable_secret_mutable`), so that a rotated token
+            # applies to every revision without a rollout.
             core.Secret(
                 f"{name}-pull",
                 metadata=metadata(PULL_SECRET, args.namespace.namespace, "configuration"),
@@ -93,7 +93,7 @@ class Configuration(pulumi.ComponentResource):
         )
 
     def _config_map(self, title: str, data: Mapping[str, str]) -> pulumi.Output[str] | None:
-        """Returns its name. An empty one is not made."""
+        """Declare an immutable ConfigMap and return its name. Return None if `data` is empty."""
         if not data:
             return None
         name = f"honeydue-{title}-{content_hash(data)}"
@@ -102,12 +102,15 @@ class Configuration(pulumi.ComponentResource):
             metadata=metadata(name, self._args.namespace.namespace, "configuration"),
             immutable=True,
             data=data,
-            opts=self._kept,
+            opts=self._retained,
         )
         return name_of(config_map)
 
     def _secret(self, title: str, service: Service) -> pulumi.Output[str] | None:
-        """Returns its name, which is unknown in the very first preview: the key does not exist."""
+        """Declare the service's Secret and return its name. Return None if it has no secrets.
+
+        The name is unknown in the first preview, because the HMAC key does not exist yet.
+        """
         names = self._args.settings.secrets_of(service)
         if names and title not in self._secrets:
             values: dict[str, pulumi.Input[str]] = {**self._args.settings.secret_values_of(service)}
@@ -116,8 +119,8 @@ class Configuration(pulumi.ComponentResource):
                 pulumi.Output.all(**{name: values[name] for name in names})
             )
             digest = pulumi.Output.all(chosen, self._key).apply(lambda pair: keyed_hash(*pair))
-            # Forty bits of an HMAC say nothing about what was hashed, and a name that is marked
-            # secret would hide every Deployment's diff.
+            # Forty bits of an HMAC reveal nothing about the values, and a name marked as secret
+            # would hide every Deployment's diff.
             name = pulumi.Output.unsecret(pulumi.Output.concat(f"honeydue-{title}-", digest))
             secret = core.Secret(
                 f"{self._name}-{title}",
@@ -125,7 +128,7 @@ class Configuration(pulumi.ComponentResource):
                 immutable=True,
                 type="Opaque",
                 data=chosen.apply(lambda data: {key: encoded(data[key]) for key in data}),
-                opts=self._kept,
+                opts=self._retained,
             )
             self._secrets[title] = name_of(secret)
         return self._secrets.get(title)

@@ -1,7 +1,7 @@
-"""The backups of the database, which itself is outside of the cluster.
+"""Declares the CronJobs that back up, verify and restore the external database.
 
-Each night PostgreSQL's own `pg_dump` writes one, and restic keeps it in a bucket. Each Sunday the
-newest one is restored as a test. `ops database` starts the same jobs at any time.
+Every night, `pg_dump` creates a backup and restic stores it in a bucket. Every Sunday, the newest
+backup is restored as a test. `ops database` runs the same jobs on demand.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, BACKUP, DATABASE, encoded, labels
 from honeydue.kubernetes.namespace import Namespace
 
-Credentials = dict[str, dict[str, str]]  # name of a Secret → its variables, for libpq or for restic
+Credentials = dict[str, dict[str, str]]  # Secret name → libpq or restic environment variables
 SCRIPT: Final = Path(__file__).with_name("database.sh")
-DISK: Final = "30Gi"  # of the node's 80: the dump, and in a test the database that it becomes
+DISK: Final = "30Gi"  # holds the dump and the test restore; a node has 80 GB
 USER: Final = 70  # `postgres` in PostgreSQL's image
 
-# Name → when (UTC), and its steps. Only `ops database restore` starts the last one.
+# Job name → schedule (UTC) and steps. Only `ops database restore` starts the restore job.
 JOBS: Final = {
     "database-backup": ("30 2 * * *", ("dump", "store")),
     "database-verify": ("0 4 * * 0", ("fetch", "test", "record")),
     "database-restore": ("", ("fetch", "restore")),
 }
-# Step → its image, and the Secret that it gets: a hole in one program opens nothing else.
+# Step → image and Secret. Each step gets only the credentials it needs, to limit a compromise.
 STEPS: Final = {
     "dump": ("postgres", "database-login"),
     "restore": ("postgres", "database-login"),
@@ -44,7 +44,7 @@ STEPS: Final = {
 
 
 class Database(pulumi.ComponentResource):
-    """The jobs, with their script and their Secrets. Nothing when there are no `credentials`."""
+    """The backup CronJobs with their script and Secrets. Empty if there are no `credentials`."""
 
     def __init__(
         self,
@@ -60,7 +60,7 @@ class Database(pulumi.ComponentResource):
         child = pulumi.ResourceOptions(
             parent=self,
             depends_on=opts.depends_on,
-            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
+            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
             deleted_with=namespace.resource,
         )
 
@@ -81,7 +81,7 @@ class Database(pulumi.ComponentResource):
                 data={key: encoded(value) for key, value in variables.items()},
                 opts=child,
             )
-        # A lease: the API server admits one such pod at a time, so restic's other locks are dead.
+        # The quota admits one writer at a time, so any restic lock that a writer finds is stale.
         writers: core.ScopedResourceSelectorRequirementArgsDict = {
             "scope_name": "PriorityClass",
             "operator": "In",
@@ -99,7 +99,7 @@ class Database(pulumi.ComponentResource):
 
 
 def job_credentials(settings: Settings) -> Credentials:
-    """The Secrets of the backup jobs. Empty without honeydue:database.backups."""
+    """Return the backup jobs' Secrets. Empty unless honeydue:database.backups is set."""
     backups = settings.database.backups
     if not backups:
         return {}
@@ -108,7 +108,7 @@ def job_credentials(settings: Settings) -> Credentials:
 
 
 def restic_variables(backups: DatabaseBackups, folder: str) -> dict[str, str]:
-    """They lead to this stack's `folder` in the bucket."""
+    """Return the environment variables that point restic to `folder` in the backup bucket."""
     return {
         "RESTIC_REPOSITORY": f"s3:https://{backups.endpoint}/{backups.bucket}/{folder}",
         "RESTIC_PASSWORD": backups.password.get_secret_value(),
@@ -119,10 +119,14 @@ def restic_variables(backups: DatabaseBackups, folder: str) -> dict[str, str]:
 
 
 def libpq_variables(settings: Settings) -> dict[str, str]:
-    """They lead to the database's direct host. Raises KeyError when it is not declared."""
+    """Return the environment variables for a direct (unpooled) database connection.
+
+    Raises KeyError if no database is configured.
+    """
     database = settings.direct_connection
     backups = settings.database.backups
-    # PostgreSQL's image has the public authorities. With `require`, libpq would check them too.
+    # The PostgreSQL image includes the public CAs. Omit them for `require`, because libpq verifies
+    # the server certificate whenever a CA file is set.
     public = "/etc/ssl/certs/ca-certificates.crt" if database["sslMode"] != "require" else ""
     return {
         "PGHOST": database["host"],
@@ -164,7 +168,7 @@ def _cron_job(schedule: str, containers: list[core.ContainerArgsDict]) -> batch.
         "automount_service_account_token": False,
         "priority_class_name": BACKUP if schedule else BACKGROUND,  # a restore only reads
         "security_context": manifests.pod_security(user=USER, group=USER),
-        "init_containers": containers[:-1],  # one after the other
+        "init_containers": containers[:-1],  # run sequentially
         "containers": containers[-1:],
         "volumes": [
             {"name": "tmp", "empty_dir": {"size_limit": DISK}},

@@ -1,4 +1,4 @@
-"""Starts one of the database's jobs now, and follows it (database_jobs.py declares them)."""
+"""Runs a backup, verification or restore job on demand. database_jobs.py declares the jobs."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from lightkube.models.meta_v1 import ObjectMeta
 from lightkube.resources.batch_v1 import CronJob, Job
 from lightkube.resources.core_v1 import Pod, Secret
 
+from honeydue import commands
 from honeydue.application import job_runs
 from honeydue.application.database_jobs import job_credentials
 from honeydue.clients import jobs
@@ -27,64 +28,45 @@ from honeydue.kubernetes.manifests import DATABASE
 
 BOOK: Final = "docs/book/14-backups-and-restores.md"
 START_SECONDS: Final = 120
-"""How long the pod of a job may take to begin a step."""
-FIXES: Final = (
-    ("password authentication failed", "correct the database's password in the settings"),
-    ("is a pooler", f"set honeydue:database.directHost: {BOOK}#set-it-up"),
-    ("hides rows", "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS"),
-    (
-        "the dump gave way",
-        "if that was a migration, run the same again. If the application does it all the time, "
-        "let it DELETE, or let it wait longer: pulumi config set --path "
-        "honeydue:database.backups.lockSeconds 600",
-    ),
-    ("server version mismatch", "make update, then: pulumi up"),
-    ("permission denied to create database", "on the server: ALTER ROLE … CREATEDB"),
-    ("already exists", "choose another name, or use that one if an earlier run has made it"),
-    ("No space left on device", f"a disk is full, of the server or the pod ({BOOK}#sizes)"),
-    (
-        "does not come back whole",
-        "correct the cause of each ERROR, in the server or the present database. To restore it as "
-        "far as it goes, add --force to `ops database restore`",
-    ),
-    ("locale", "take a server with that locale; or, for the server's own, add --force"),
-)
-"""Words in the log of a failed step → the fix."""
+"""How long a job's pod may take to start a step."""
 
 
 def run(cluster: Cluster, settings: Settings, action: str, report: Report, **variables: str) -> str:
-    """Start this job, unless it runs already. Return what its steps said. Raises OpsError."""
+    """Run the database job for `action` and return its logs. Raises OpsError.
+
+    If the job is already running with the same variables, wait for that run instead.
+    """
     name = f"database-{action}-now"
     cron_job = cluster.find(CronJob, f"database-{action}")
     secrets = job_credentials(settings)
     if not cron_job or not secrets:
-        raise OpsError("no backups are set up", f"{BOOK}#set-it-up")
+        raise OpsError("backups are not configured", f"{BOOK}#set-it-up")
     if last := cluster.find(Job, name):
         if not jobs.has_ended(last):
-            report("This job runs already.")
-            if _is_for(last, variables):
+            report("This job is already running. Waiting for it to finish.")
+            if _has_variables(last, variables):
                 return _follow(cluster, last, report)
-            with suppress(OpsError):  # It is about another backup, or began before this release.
+            with suppress(OpsError):  # That run is for another backup, or predates this release.
                 _follow(cluster, last, report)
         jobs.delete(cluster, last)
-    # The cluster's Secrets may have yesterday's password, so this job gets those of the settings.
+    # The cluster's Secrets may be outdated, so give this job the credentials from the config.
     for secret, credentials in secrets.items():
-        about = ObjectMeta(name=f"{secret}-{action}")
-        cluster.delete(Secret, filled(about.name))
-        cluster.create(Secret(metadata=about, stringData=dict(credentials)))
+        meta = ObjectMeta(name=f"{secret}-{action}")
+        cluster.delete(Secret, filled(meta.name))
+        cluster.create(Secret(metadata=meta, stringData=dict(credentials)))
     job = Job(metadata=ObjectMeta(name=name), spec=_spec(cron_job, action, variables))
     return _follow(cluster, cluster.create(job), report)
 
 
 def back_up(cluster: Cluster, settings: Settings, purpose: str, report: Report) -> str:
-    """Take a backup. Return restic's id of it, or "" if the log is unreadable. Raises OpsError."""
+    """Take a backup and return its restic ID, or "" if the log is unreadable. Raises OpsError."""
     found = re.search(r"\bid=(\w+)", run(cluster, settings, "backup", report, PURPOSE=purpose))
     return found[1] if found else ""
 
 
 def _spec(cron_job: CronJob, action: str, variables: Mapping[str, str]) -> JobSpec:
     spec = filled(filled(cron_job.spec).jobTemplate.spec)
-    spec.backoffLimit = 0  # Somebody waits, and hears at once why it failed.
+    spec.backoffLimit = 0  # The operator is waiting, so report the first failure.
     pod = filled(spec.template.spec)
     added = [EnvVar(name=name, value=value) for name, value in variables.items()]
     for container in (*filled(pod.initContainers), *pod.containers):
@@ -95,53 +77,81 @@ def _spec(cron_job: CronJob, action: str, variables: Mapping[str, str]) -> JobSp
     return spec
 
 
-def _is_for(job: Job, variables: Mapping[str, str]) -> bool:
+def _has_variables(job: Job, variables: Mapping[str, str]) -> bool:
     container = filled(filled(job.spec).template.spec).containers[0]
     given = {entry.name: entry.value or "" for entry in container.env or ()}
     return variables.items() <= given.items()
 
 
 def _follow(cluster: Cluster, job: Job, report: Report) -> str:
-    """Say when each step begins, and return what the steps have said."""
-    is_under_way = partial(_is_under_way, cluster, job, report)
+    """Wait for the Job, report each step as it starts, and return the steps' logs."""
+    is_active = partial(_is_active, cluster, job, report)
     reported = 0
     title = name_of(job).removesuffix("-now")
-    for now in job_runs.follow(
-        cluster, job, title, is_under_way=is_under_way, start_seconds=START_SECONDS
+    for progress in job_runs.follow(
+        cluster, job, title, is_active=is_active, start_seconds=START_SECONDS
     ):
-        steps = _begun_steps(now.pods)
+        steps = _started_steps(progress.pods)
         for step in steps[reported:] or steps[-1:]:
             report(f"database: {step}")
         reported = len(steps)
-    if now.has_failed:
-        raise _failure(cluster, now.pods)
-    return _quoted("".join(cluster.log(name_of(now.pods[0]), container=step) for step in steps))
+    if progress.has_failed:
+        raise _failure(cluster, progress.pods)
+    return _quoted(
+        "".join(cluster.log(name_of(progress.pods[0]), container=step) for step in steps)
+    )
 
 
-def _is_under_way(cluster: Cluster, own: Job, report: Report, pods: Sequence[Pod]) -> bool:
-    """Its steps are init containers, so its pod is Pending while they work."""
+def _is_active(cluster: Cluster, own: Job, report: Report, pods: Sequence[Pod]) -> bool:
+    """Return True if the Job is running a step, or is queued behind another database job.
+
+    The pod's phase does not show this: it stays Pending while init containers run the steps.
+    """
     if pods:
         return any(state_of(one).running for pod in pods for one in container_statuses(pod))
     others = [job for job in cluster.all(Job) if label(filled(job.spec).template) == DATABASE]
     is_busy = any(name_of(job) != name_of(own) and filled(job.status).active for job in others)
     if is_busy:
-        report("waiting until another backup or test has ended")
+        report("waiting for another database job to finish")
     return is_busy
 
 
-def _begun_steps(pods: Sequence[Pod]) -> list[str]:
+def _started_steps(pods: Sequence[Pod]) -> list[str]:
     containers = (status for pod in pods for status in container_statuses(pod))
     return [status.name for status in containers if not state_of(status).waiting]
 
 
 def _failure(cluster: Cluster, pods: Sequence[Pod]) -> OpsError:
-    if not (steps := _begun_steps(pods)):
-        return OpsError("its pod does not start", "ops status")
+    if not (steps := _started_steps(pods)):
+        return OpsError("the database job's pod did not start", commands.ops("status"))
     log = cluster.log(name_of(pods[-1]), container=steps[-1], tailLines=20)
-    fix = next((fix for message, fix in FIXES if message in log), "correct that, and try again")
-    return OpsError(f"the step {steps[-1]} failed\n{_quoted(log)}", fix)
+    return OpsError(f"the {steps[-1]} step failed\n{_quoted(log)}", _fix_for(log))
+
+
+def _fix_for(log: str) -> str:
+    """Return advice for a failed step, based on what PostgreSQL or database.sh has logged."""
+    wait_longer = commands.pulumi("config set --path honeydue:database.backups.lockSeconds 600")
+    fixes = {
+        "password authentication failed": "correct the database password in the stack config",
+        "is a pooler": f"set honeydue:database.directHost: {BOOK}#set-it-up",
+        "hides rows": "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS",
+        "the dump gave way": (
+            "if a migration needed the lock, rerun the command. If the application often locks "
+            f"tables, use DELETE instead of TRUNCATE, or let it wait longer: {wait_longer}"
+        ),
+        "server version mismatch": f"{commands.make('update')}, then: {commands.pulumi('up')}",
+        "permission denied to create database": "on the database server: ALTER ROLE … CREATEDB",
+        "already exists": "choose another name, or use that database if an earlier run restored it",
+        "No space left on device": f"the database server or the pod needs more disk ({BOOK}#sizes)",
+        "does not come back whole": (
+            "resolve each ERROR on the server or in the current database. To accept a partial "
+            "restore, add --force to `ops database restore`"
+        ),
+        "locale": "use a server that has this locale, or add --force to use the server's default",
+    }
+    return next((fix for message, fix in fixes.items() if message in log), job_runs.RETRY_ADVICE)
 
 
 def _quoted(log: str) -> str:
-    """Marks each line as a pod's, so that nobody takes it for advice of this program."""
+    """Prefix each log line with `|`, so that it is not mistaken for this program's advice."""
     return "\n".join(f"  | {sanitize(line)}" for line in log.strip().splitlines())

@@ -1,4 +1,4 @@
-"""The Ingresses, which lead each public host to its Service: one for each route."""
+"""Declares one Ingress per route, which sends a public host and path to a Service."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ from honeydue.kubernetes.manifests import encoded, metadata
 from honeydue.kubernetes.namespace import Namespace
 
 TLS_SECRET: Final = "honeydue-origin-tls"
-TRAEFIK_SECONDS: Final = 5  # until every node has read a changed object; Traefik looks every two
+TRAEFIK_SECONDS: Final = 5  # for a change to reach all nodes; Traefik reloads every 2 seconds
 
 
 class Origin(Protocol):
-    """The nodes' certificate for Cloudflare, and its key. Both are PEM."""
+    """The PEM-encoded origin certificate that the nodes present to Cloudflare, and its key."""
 
     @property
     def certificate(self) -> pulumi.Output[str]: ...
@@ -36,31 +36,34 @@ class Origin(Protocol):
 
 @dataclass(frozen=True, kw_only=True)
 class IngressArgs:
-    """`origin`: the nodes' certificate in `strict` mode; without it the origin speaks http.
-    `routes`: with the names of their middlewares. `rows`: once each serves. `after`: once Traefik
-    runs, and has loaded these middlewares."""
+    """The inputs of the Ingress component.
+
+    `origin` is the origin certificate in `strict` mode; without it, the nodes serve plain HTTP.
+    `routes` maps each route to its middleware names. Each value of `services` resolves when that
+    service is ready. `after` resolves when Traefik is running and has loaded the middlewares.
+    """
 
     namespace: Namespace
     routes: Mapping[Route, tuple[str, ...]]
-    rows: Mapping[str, pulumi.Input[pulumi.Resource]]
+    services: Mapping[str, pulumi.Input[pulumi.Resource]]
     steps: Steps
     origin: Origin | None
     after: Sequence[pulumi.Input[pulumi.Resource]]
 
 
 class Ingress(pulumi.ComponentResource):
-    """The Ingress of the chosen mode: on port 80, or on 443 with the origin's certificate.
+    """The Ingresses, on port 443 if there is an origin certificate and on port 80 otherwise.
 
-    Other middlewares are an update in place, so that the smoke test meets them.
+    Middleware changes update an Ingress in place, so that the smoke test covers them.
 
-    Another mode or another host is another Ingress, so that both are there while Cloudflare changes
-    from one to the other: the new one is made first, and Pulumi deletes last. Each is a resource of
-    its own. As replacements of one resource, a change that broke off and is taken back would delete
-    the Ingress that is in use: Pulumi deletes what was replaced by its name in the cluster.
+    Changing the host or SSL mode creates a new Ingress, and Pulumi deletes the old one last, so
+    both exist while Cloudflare switches over. The new Ingress is a separate Pulumi resource, not a
+    replacement. Pulumi deletes replaced objects by name, so reverting an interrupted replacement
+    would delete the Ingress that is in use.
     """
 
-    answers: pulumi.Resource
-    """Once it is there, the nodes answer as `dns.ssl` says."""
+    serving: pulumi.Resource
+    """A resource that is created once the nodes serve traffic in the `dns.ssl` mode."""
 
     def __init__(
         self, name: str, args: IngressArgs, opts: pulumi.ResourceOptions | None = None
@@ -68,17 +71,19 @@ class Ingress(pulumi.ComponentResource):
         super().__init__("honeydue:kubernetes:Ingress", name, None, opts)
         child = pulumi.ResourceOptions(
             parent=self,
-            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
+            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
             deleted_with=args.namespace.resource,
         )
-        # A host goes to a row only when that row runs.
-        first = [*args.after, *(args.rows[route.service_name] for route in args.routes)]
+        # Route traffic to a service only after it is ready.
+        prerequisites = [*args.after, *(args.services[route.service_name] for route in args.routes)]
         tls = args.origin is not None
         if args.origin is not None:
-            first.append(self._certificate(f"{name}-tls", args.namespace, args.origin, child))
+            prerequisites.append(
+                self._certificate(f"{name}-tls", args.namespace, args.origin, child)
+            )
             name = f"{name}-https"
         ingresses: dict[Route, Done] = {}
-        # Longer paths come first: without its route, a path would take the one to `/`.
+        # Create longer paths first, or their requests would briefly match the route for `/`.
         for route in sorted(args.routes, key=lambda route: -len(route.path)):
             title = name_of(route, tls=tls)
             longer = [ingresses[other] for other in ingresses if other.host == route.host]
@@ -89,17 +94,19 @@ class Ingress(pulumi.ComponentResource):
                     "annotations": _annotations(args.routes[route], tls=tls),
                 },
                 spec=spec(route, tls=tls),
-                opts=child.merge(pulumi.ResourceOptions(depends_on=[*first, *longer])),
+                opts=child.merge(pulumi.ResourceOptions(depends_on=[*prerequisites, *longer])),
             )
             ingresses[route] = args.steps.route(ingress)
-        self.answers = command.local.Command(
+        self.serving = command.local.Command(
             f"{name}-answers",
             create=f"sleep {TRAEFIK_SECONDS}",
-            # This is deleted after the records that lead to its Ingress, and before the Ingress and
-            # its certificate: some of Cloudflare's machines still use them for a while.
+            # Wait between deleting the DNS records and deleting the Ingress and its certificate,
+            # because some Cloudflare edge servers keep using the old records for a while.
             delete=f"sleep {EDGE_SECONDS}",
             triggers=sorted(name_of(route, tls=tls) for route in ingresses),
-            opts=child.merge(pulumi.ResourceOptions(depends_on=[*ingresses.values()] or first)),
+            opts=child.merge(
+                pulumi.ResourceOptions(depends_on=[*ingresses.values()] or prerequisites)
+            ),
         )
         self.register_outputs({})
 
@@ -120,25 +127,27 @@ class Ingress(pulumi.ComponentResource):
 
 
 def name_of(route: Route, *, tls: bool) -> str:
-    """Return a name that changes with the host, the path and the mode."""
+    """Return the Ingress name, which is unique to the host, path and TLS mode."""
     return f"honeydue-{'https-' if tls else ''}{content_hash({route.host: route.path})}"
 
 
 def _annotations(chain: Sequence[str], *, tls: bool) -> dict[str, str]:
-    """The routers live on port 443 alone with `tls`, else on 80 alone. There is no redirect to
-    https: at the origin it would loop for ever under Cloudflare's flexible mode."""
+    """Return the annotations that select an Ingress's middlewares and its port (443 or 80).
+
+    There is no redirect to HTTPS, because it would loop in Cloudflare's flexible mode.
+    """
     names = ",".join(f"{NAMESPACE}-{name}@kubernetescrd" for name in chain)
     return {
         **({ANNOTATION: names} if chain else {}),
         "traefik.ingress.kubernetes.io/router.entrypoints": "websecure" if tls else "web",
-        # Pulumi would wait for a load balancer's address, which Traefik in the host's network,
-        # without a Service, never publishes; the records in DNS point at the nodes themselves.
+        # Pulumi would wait for a load balancer address. Traefik never publishes one, because it
+        # uses hostNetwork and DNS points directly to the nodes.
         "pulumi.com/skipAwait": "true",
     }
 
 
 def spec(route: Route, *, tls: bool) -> networking.IngressSpecArgsDict:
-    """`tls`: with the origin's certificate."""
+    """Return the Ingress spec for a route. With `tls`, it uses the origin certificate."""
     path: networking.HTTPIngressPathArgsDict = {
         "path": route.path,
         "path_type": "Prefix",

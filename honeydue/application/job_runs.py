@@ -1,4 +1,4 @@
-"""Follows a Job to its end: a migration, a backup, a restore, or the test of a backup."""
+"""Polls a migration, backup, restore or backup verification Job until it finishes."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from typing import Final
 from lightkube.resources.batch_v1 import Job
 from lightkube.resources.core_v1 import Event, Pod
 
+from honeydue import commands
 from honeydue.application.rollout import FAILURE_SECONDS, explain
 from honeydue.clients import jobs
 from honeydue.clients.cluster import Cluster
@@ -18,12 +19,12 @@ from honeydue.clients.objects import is_true, name_of, status_of, uid_of
 from honeydue.config.timeouts import ROLLOUT_SECONDS
 from honeydue.errors import OpsError
 
-AGAIN: Final = "correct that, then run the same again"
+RETRY_ADVICE: Final = "resolve the error, then rerun the command"
 
 
 @dataclass(frozen=True)
 class Progress:
-    """A Job at one moment. `seconds`: how long it has been followed."""
+    """A snapshot of a Job and its pods, taken `seconds` after polling started."""
 
     job: Job
     pods: Sequence[Pod]
@@ -34,7 +35,7 @@ class Progress:
         return is_true(self.job, "Failed")
 
 
-def _has_begun(pods: Sequence[Pod]) -> bool:
+def _has_started(pods: Sequence[Pod]) -> bool:
     return any(status_of(pod).phase != "Pending" for pod in pods)
 
 
@@ -43,36 +44,36 @@ def follow(
     started: Job,
     title: str,
     *,
-    is_under_way: Callable[[Sequence[Pod]], bool] = _has_begun,
+    is_active: Callable[[Sequence[Pod]], bool] = _has_started,
     start_seconds: float = ROLLOUT_SECONDS,
 ) -> Iterator[Progress]:
-    """Yield its progress once a second. The last one is that of its end.
+    """Yield the Job's progress once a second, up to and including its final state.
 
-    Raises OpsError when the Job is deleted, or when its pod cannot start: when it has failed for
-    good, or has not been under way for `start_seconds`.
+    Raises OpsError if the Job is deleted, if a permanent error keeps its pod from starting, or if
+    it has been idle for `start_seconds`.
     """
-    began = time.monotonic()
-    worked_at = began
+    started_at = time.monotonic()
+    active_at = started_at
     while True:
         job = cluster.find(Job, name_of(started))
         if not job or uid_of(job) != uid_of(started):
-            raise OpsError(f"the Job of {title} was deleted", AGAIN)
+            raise OpsError(f"the Job for {title} was deleted before it finished", RETRY_ADVICE)
         pods = jobs.pods_of(cluster, job)
-        yield Progress(job, pods, time.monotonic() - began)
+        yield Progress(job, pods, time.monotonic() - started_at)
         if jobs.has_ended(job):
             return
-        if is_under_way(pods):
-            worked_at = time.monotonic()
-        if (idle := time.monotonic() - worked_at) > FAILURE_SECONDS:
-            _require_start(cluster, job, pods, title, is_late=idle > start_seconds)
+        if is_active(pods):
+            active_at = time.monotonic()
+        if (idle := time.monotonic() - active_at) > FAILURE_SECONDS:
+            _require_start(cluster, job, pods, title, timed_out=idle > start_seconds)
         time.sleep(1)
 
 
 def _require_start(
-    cluster: Cluster, job: Job, pods: Sequence[Pod], title: str, *, is_late: bool
+    cluster: Cluster, job: Job, pods: Sequence[Pod], title: str, *, timed_out: bool
 ) -> None:
     problem = next(iter(diagnose(Objects(pods=pods, events=cluster.all(Event)))), None)
-    if is_late or (problem and problem.permanent):
+    if timed_out or (problem and problem.permanent):
         error = explain(cluster, f"{title} cannot start", problem)
-        jobs.delete(cluster, job)  # It must not begin later.
-        raise error if problem else OpsError(error.what, "ops status")
+        jobs.delete(cluster, job)  # Prevent it from starting later, unattended.
+        raise error if problem else OpsError(error.what, commands.ops("status"))

@@ -1,12 +1,13 @@
-"""Who may talk to whom: the namespace's NetworkPolicies.
+"""Renders the NetworkPolicies of the application's namespace.
 
-K3s enforces them with its embedded kube-router controller. Default is deny, both ways; what follows
-is the whole list of what is allowed. Traffic from a pod's own node (kubelet's probes) is always
-allowed, by the NetworkPolicy API's own definition.
+K3s enforces them with its embedded kube-router. Ingress and egress are denied by default, and this
+module lists every exception. Kubernetes always allows traffic from a pod's own node, such as
+kubelet probes.
 
-No policy is ever changed. Other rules are another policy, which Pulumi creates before the new pods
-and deletes after the old ones. A call needs two of them: the callee's says who may call, and
-`allow-ports` says at which port. So an old caller also reaches a new pod with another port.
+Policies are never updated in place. Changed rules become a new policy: Pulumi creates it before the
+rollout and deletes the old one afterwards. A call between services needs two policies. An ingress
+policy allows the caller, and `allow-ports` allows the port, so an old caller can still reach a new
+pod whose port has changed.
 """
 
 from __future__ import annotations
@@ -31,39 +32,40 @@ Peer = networking.NetworkPolicyPeerArgsDict
 Rule = networking.NetworkPolicyEgressRuleArgsDict
 
 API_SERVER: Final = 6443
-LINK_LOCAL: Final = "169.254.0.0/16"  # holds 169.254.169.254: user_data, and so the cluster's CAs
-# Outside means outside: neither nodes nor their API server, etcd and kubelet, neither pods nor
-# services, nor the metadata service.
-_INSIDE: Final = [*map(str, (networks.PRIVATE, networks.PODS, networks.SERVICES)), LINK_LOCAL]
-_OUTSIDE: Final[Peer] = {"ip_block": {"cidr": "0.0.0.0/0", "except_": _INSIDE}}
+LINK_LOCAL: Final = "169.254.0.0/16"  # the metadata service, whose user_data has the cluster CAs
+# Internet egress excludes the nodes (API server, etcd, kubelet), pods, Services and the metadata
+# service.
+_INTERNAL_CIDRS: Final = [
+    *map(str, (networks.PRIVATE, networks.PODS, networks.SERVICES)),
+    LINK_LOCAL,
+]
+_INTERNET: Final[Peer] = {"ip_block": {"cidr": "0.0.0.0/0", "except_": _INTERNAL_CIDRS}}
 _NODES: Final[Peer] = {"ip_block": {"cidr": str(networks.NODES)}}
 _DNS: Final[Peer] = {
     "namespace_selector": {"match_labels": {"kubernetes.io/metadata.name": "kube-system"}},
     "pod_selector": {"match_labels": {"k8s-app": "kube-dns"}},
 }
-_EVERYBODY: Final = "policies"
+_SHARED: Final = "policies"
 
 
 def flannel_addresses() -> list[str]:
-    """The address of flannel's device on every node that could ever be: `x.y.z.0/32` of each /24.
+    """Return every possible address of a node's flannel interface: `x.y.z.0/32` of each pod /24.
 
-    Traefik runs in the host's network. Its packets to a pod on *another* node leave through
-    flannel's own device and carry that device's address, the first one of the sending node's
-    share of the pod CIDR, and not the node's private address (kube-router issue 332 describes the
-    same). A replaced node gets the next free share, so today's three addresses would not be right
-    for long; and as no pod is ever given a network's first address, all of them together still
-    admit nodes only.
+    Traefik uses hostNetwork. Its packets to a pod on another node have the flannel interface's
+    source address, not the node's private IP (see kube-router issue 332). A replacement node gets
+    the next free subnet, so listing only the current nodes is not enough. No pod is assigned the
+    first address of a subnet, so the list matches only nodes.
     """
-    return [f"{share.network_address}/32" for share in networks.PODS.subnets(new_prefix=24)]
+    return [f"{subnet.network_address}/32" for subnet in networks.PODS.subnets(new_prefix=24)]
 
 
 def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
-    """Name of each policy → the workload that needs it, and its spec."""
+    """Return a map from each NetworkPolicy's name to its workload and spec."""
     deny: Policy = {"pod_selector": {}, "policy_types": ["Ingress", "Egress"]}
-    policies = {"default-deny": (_EVERYBODY, deny)}
-    table = settings.services
-    rules = [*_outgoing(settings), *_from_traefik(table), *_from_rows(table)]
-    if settings.alerts and services.has_redis(table):
+    policies = {"default-deny": (_SHARED, deny)}
+    declared = settings.services
+    rules = [*_outgoing(settings), *_from_traefik(declared), *_from_services(declared)]
+    if settings.alerts and services.has_redis(declared):
         rules.append(
             ("heartbeat", HEARTBEAT, _ingress([REDIS.name], [_peer(HEARTBEAT, HEARTBEAT)]))
         )
@@ -76,7 +78,7 @@ def network_policies(settings: Settings) -> dict[str, tuple[str, Policy]]:
 def heartbeat_policy(ping_ports: Iterable[int]) -> Policy:
     """Return the only policy of the heartbeat's namespace. It allows no ingress."""
     rules: list[Rule] = [
-        {"to": [_OUTSIDE], "ports": _ports(*{80, 443, *ping_ports})},  # A URL may redirect to 80.
+        {"to": [_INTERNET], "ports": _ports(*{80, 443, *ping_ports})},  # A URL may redirect to 80.
         {"to": [_NODES], "ports": _ports(API_SERVER)},
         {"to": [_peer(NAMESPACE, REDIS.name)], "ports": _ports(REDIS.port)},
     ]
@@ -91,43 +93,52 @@ def _peer(namespace: str, name: str) -> Peer:
 
 
 def _outgoing(settings: Settings) -> Iterator[tuple[str, str, Policy]]:
-    table = settings.services
-    for pod in services.with_pre_deploy_jobs(table):
-        rules: list[Rule] = [{"to": [_OUTSIDE], "ports": _ports(*settings.egress_of(pod))}]
+    declared = settings.services
+    for pod in services.with_pre_deploy_jobs(declared):
+        rules: list[Rule] = [{"to": [_INTERNET], "ports": _ports(*settings.egress_of(pod))}]
         if pod.reads_pods:  # Policies see the address behind the Service `kubernetes`.
             rules.append({"to": [_NODES], "ports": _ports(API_SERVER)})
         yield f"from-{pod.name}", pod.name, _egress(pod.name, rules)
-    # A database to restore into, and a bucket, may have any port.
-    yield f"from-{DATABASE}", DATABASE, _egress(DATABASE, [{"to": [_OUTSIDE]}])
-    ports = {name: {row.port, *row.expose} for name, row in sorted(table.items()) if row.port}
-    if services.has_redis(table):
+    # A restore target or a bucket may use any port.
+    yield f"from-{DATABASE}", DATABASE, _egress(DATABASE, [{"to": [_INTERNET]}])
+    ports = {
+        name: {service.port, *service.expose}
+        for name, service in sorted(declared.items())
+        if service.port
+    }
+    if services.has_redis(declared):
         ports[REDIS.name] = {REDIS.port}
         files = _to(REDIS.name, REDIS.files_port)
         yield f"from-{REDIS.name}", REDIS.name, _egress(REDIS.name, [files])
     if rules := [_to(name, *own) for name, own in ports.items()]:
-        yield "ports", _EVERYBODY, {"pod_selector": {}, "policy_types": ["Egress"], "egress": rules}
+        yield "ports", _SHARED, {"pod_selector": {}, "policy_types": ["Egress"], "egress": rules}
 
 
-def _from_traefik(table: Services) -> Iterator[tuple[str, str, Policy]]:
-    # Traefik by its addresses, as policies cannot select pods in the host's network: the node's
-    # private one (what host-gw or a masquerading kube-proxy would show) and flannel's.
+def _from_traefik(declared: Services) -> Iterator[tuple[str, str, Policy]]:
+    # Policies cannot select hostNetwork pods, so match Traefik by source address: the node's
+    # private IP (seen with host-gw or a masquerading kube-proxy) or its flannel address.
     flannel: list[Peer] = [{"ip_block": {"cidr": cidr}} for cidr in flannel_addresses()]
-    asked = {row.name for row in table.values() if row.hosts}
-    asked |= {entry.callee for row in table.values() for entry in row.middlewares if entry.callee}
-    if asked:
-        yield "traefik", _EVERYBODY, _ingress(asked, [_NODES, *flannel])
+    backends = {service.name for service in declared.values() if service.hosts}
+    backends |= {
+        entry.callee
+        for service in declared.values()
+        for entry in service.middlewares
+        if entry.callee
+    }
+    if backends:
+        yield "traefik", _SHARED, _ingress(backends, [_NODES, *flannel])
 
 
-def _from_rows(table: Services) -> Iterator[tuple[str, str, Policy]]:
-    calls = {pod.name: pod.calls for pod in services.with_pre_deploy_jobs(table) if pod.calls}
-    if services.has_redis(table):  # A new pod replicates the old one, and then the other way round.
+def _from_services(declared: Services) -> Iterator[tuple[str, str, Policy]]:
+    calls = {pod.name: pod.calls for pod in services.with_pre_deploy_jobs(declared) if pod.calls}
+    if services.has_redis(declared):  # The old and new Redis pods replicate from each other.
         calls[REDIS.name] = (REDIS.name,)
     for caller, callees in calls.items():
         yield f"calls-of-{caller}", caller, _ingress(callees, [{"pod_selector": _pods_of(caller)}])
 
 
 def _to(name: str, *ports: int) -> Rule:
-    """The port is the pod's, and not that of its Service."""
+    """Return an egress rule to a workload. `ports` are container ports, not Service ports."""
     return {"to": [{"pod_selector": _any_of([name])}], "ports": _ports(*ports)}
 
 
@@ -145,7 +156,7 @@ def _ingress(names: Iterable[str], peers: Sequence[Peer]) -> Policy:
 
 
 def _pods_of(name: str) -> LabelSelectorArgsDict:
-    """Also the pods of `ops run`."""
+    """Return a selector for a workload's pods, including those started by `ops run`."""
     return _any_of([name, name + RUN])
 
 

@@ -1,4 +1,4 @@
-"""The pod of a row. Its Deployment, its CronJob and its `preDeploy` all run this one."""
+"""Renders the pod spec that a service's Deployment, CronJob and `preDeploy` Job share."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ from honeydue.config.versions import REDIS_IMAGE
 from honeydue.kubernetes import manifests
 from honeydue.kubernetes.manifests import BACKGROUND, SERVING, TOLERATIONS
 
-CA_FILE: Final = posixpath.basename(CA_PATH)  # in its ConfigMap, and in the pods
+CA_FILE: Final = posixpath.basename(CA_PATH)  # both the ConfigMap key and the mounted file name
 PROBE_SECONDS: Final = 5  # the period of the startup and readiness probes
 COMMAND_SECONDS: Final = 15
 """The timeout of a health check command. It may have to start an interpreter."""
 PRE_STOP_SECONDS: Final = 10
-"""Between "terminating" and SIGTERM: Traefik needs that long to see the endpoint removed."""
+"""The delay before SIGTERM, which gives Traefik time to remove a terminating pod's endpoint."""
 CALLEE_SECONDS: Final = 20
-"""How long a new pod waits for what it calls. Then it starts all the same."""
+"""How long a new pod waits for the services in its `calls` before it starts anyway."""
 WAIT_FOR_CALLS: Final = "wait-for-calls"
 WAIT_SCRIPT: Final = Path(__file__).with_name("wait_for_calls.sh")
 
@@ -39,9 +39,9 @@ Mount = tuple[core.VolumeArgsDict, list[core.VolumeMountArgsDict]]
 
 @dataclass(frozen=True, kw_only=True)
 class PodConfiguration:
-    """The ConfigMaps and the Secret of a pod, by their names. None: it has no such object.
+    """The names of a pod's ConfigMaps and Secret, or None for those that it does not need.
 
-    They are named by their content, so a new value changes the pod, and with it starts a rollout.
+    Each name includes a content hash, so changing a value triggers a rollout.
     """
 
     variables: pulumi.Input[str] | None = None
@@ -49,22 +49,22 @@ class PodConfiguration:
     texts: pulumi.Input[str] | None = None
     database_ca: pulumi.Input[str] | None = None
     secret_names: Sequence[str] = ()
-    """All keys of its Secret."""
+    """All keys in the pod's Secret."""
     secret_variables: Sequence[str] = ()
-    """Those of them that are variables."""
+    """The Secret keys that are exposed as environment variables."""
 
 
 def pod_spec(
     service: Service, image: pulumi.Input[str], configuration: PodConfiguration
 ) -> core.PodSpecArgsDict:
-    """With the row's `patch`."""
+    """Return the service's pod spec, with its `patch` applied."""
     mounts = [*_writable(service), *_files(service, configuration)]
     is_pre_deploy = service.name != service.service_name
     pod: core.PodSpecArgsDict = {
         "automount_service_account_token": service.reads_pods,
-        "enable_service_links": False,  # else API_PORT=tcp://… and the like would be set
+        "enable_service_links": False,  # avoids injected variables such as API_PORT=tcp://…
         "image_pull_secrets": [{"name": PULL_SECRET}],
-        # No pod of ours has a higher priority, so none takes the place of a migration.
+        # A migration gets the application's highest priority, so no service can preempt it.
         "priority_class_name": SERVING if service.primary or is_pre_deploy else BACKGROUND,
         "termination_grace_period_seconds": service.stop_seconds,
         "security_context": manifests.pod_security(user=service.user, group=service.user),
@@ -77,12 +77,12 @@ def pod_spec(
         pod["service_account_name"] = f"{service.service_name}-reads-pods"
     if service.schedule or is_pre_deploy:
         pod["restart_policy"] = "Never"
-    else:  # A job is not started again elsewhere, so it waits for a node that may come back.
+    else:  # Jobs are not retried, so only Deployments are evicted early from a lost node.
         pod["tolerations"] = list(TOLERATIONS)
     if service.replicas > 1:
         pod["topology_spread_constraints"] = [_spread(service.name)]
     patched = merged(pod, service.patch)
-    if is_pre_deploy:  # A sidecar would keep the Job from ending.
+    if is_pre_deploy:  # A sidecar would keep the Job from completing.
         patched["containers"] = [_for_a_job(patched["containers"][0], service.command)]
     return cast("core.PodSpecArgsDict", patched)
 
@@ -96,10 +96,10 @@ def _container(
     container: core.ContainerArgsDict = {
         "name": service.service_name,
         "image": image,
-        "image_pull_policy": "IfNotPresent",  # a digest is the same for ever
+        "image_pull_policy": "IfNotPresent",  # a digest is immutable
         "resources": manifests.resources(cpu=service.cpu, memory=service.memory),
         "security_context": manifests.container_security(read_only="/" not in service.writable),
-        "volume_mounts": [place for _, places in mounts for place in places],
+        "volume_mounts": [mount for _, volume_mounts in mounts for mount in volume_mounts],
     }
     if service.entrypoint:
         container["command"] = list(service.entrypoint)
@@ -114,17 +114,23 @@ def _container(
 
 
 def _for_a_job(container: Mapping[str, Any], command: Sequence[str]) -> dict[str, Any]:
-    """Remove what a `patch` has added for serving users. A probe would kill the Job."""
+    """Return the container without probes, ports or lifecycle hooks, for use in a Job.
+
+    A `patch` may have added them, and a failing probe would kill the Job.
+    """
     kept = [key for key in container if not re.search("Probe$|^lifecycle$|^ports$", key)]
     return {**{key: container[key] for key in kept}, "args": list(command)}
 
 
 def _wait_for(callees: Sequence[str]) -> core.ContainerArgsDict:
-    """A callee's network policy learns of a new pod a second or two after its start."""
+    """Return an init container that waits until the given services are reachable.
+
+    NetworkPolicies take a second or two to allow traffic from a new pod.
+    """
     addresses = [f"{name}:{REDIS.port if name == REDIS.name else 80}" for name in callees]
     return {
         "name": WAIT_FOR_CALLS,
-        "image": REDIS_IMAGE,  # It has a shell, and is small, pinned and admitted already.
+        "image": REDIS_IMAGE,  # small, pinned, allowed by the admission policy, and has a shell
         "image_pull_policy": "IfNotPresent",
         "command": ["sh", "-c", WAIT_SCRIPT.read_text(), "sh", *addresses],
         "env": [{"name": "TIMEOUT", "value": str(CALLEE_SECONDS)}],
@@ -134,9 +140,9 @@ def _wait_for(callees: Sequence[str]) -> core.ContainerArgsDict:
 
 
 def merged(base: Any, patch: Any) -> Any:
-    """Merges as `kubectl patch` does: lists of named things by `name`, and null removes a field.
+    """Apply a patch like `kubectl patch`: merge list items by `name`, and remove null fields.
 
-    `patch` has Kubernetes' spelling and `base` that of Python. Pulumi passes both on.
+    `patch` has camelCase keys and `base` has snake_case keys. Pulumi accepts both.
     """
     if isinstance(base, Mapping) and isinstance(patch, Mapping):
         result = dict(base)
@@ -162,10 +168,13 @@ def _is_named(items: object) -> bool:
 def _add_variables(
     container: core.ContainerArgsDict, service: Service, configuration: PodConfiguration
 ) -> None:
-    """The row's own variables win over its secrets, and those over the shared variables."""
+    """Set the container's environment variables.
+
+    The service's own variables override its secrets, which override the shared variables.
+    """
     sources: list[core.EnvFromSourceArgsDict] = []
     single: list[core.EnvVarArgsDict] = []
-    # `NAME: $(NAME)` only says that this secret is a variable, although it is a file.
+    # `NAME: $(NAME)` only marks a secret that is mounted as a file to be a variable as well.
     environment = {
         name: value
         for name, value in service.environment.items()
@@ -202,9 +211,9 @@ def _plain_variables(
 
 def _add_port(container: core.ContainerArgsDict, service: Service, port: int) -> None:
     request: core.HTTPGetActionArgsDict = {"path": service.health_path, "port": "http"}
-    if service.hosts:  # Else it is the pod's address, which is in no ALLOWED_HOSTS.
+    if service.hosts:  # The default Host header is the pod IP, which ALLOWED_HOSTS rejects.
         host: core.HTTPHeaderArgsDict = {"name": "Host", "value": service.routes[0].host}
-        # Else the application may redirect to https, and a redirect passes for healthy.
+        # Prevent a redirect to HTTPS, which the kubelet would count as a successful probe.
         request["http_headers"] = [host, {"name": "X-Forwarded-Proto", "value": "https"}]
 
     def probe(failures: int) -> core.ProbeArgsDict:
@@ -219,13 +228,16 @@ def _add_port(container: core.ContainerArgsDict, service: Service, port: int) ->
     container["startup_probe"] = probe(math.ceil(service.start_seconds / PROBE_SECONDS))
     container["readiness_probe"] = probe(3)
     container["liveness_probe"] = manifests.liveness_probe("http")
-    # Kubernetes' own sleep needs no shell in the image. It is a part of stopSeconds.
+    # The built-in sleep action needs no shell in the image. It counts towards stopSeconds.
     if seconds := min(PRE_STOP_SECONDS, service.stop_seconds // 2):
         container["lifecycle"] = {"pre_stop": {"sleep": {"seconds": seconds}}}
 
 
 def _add_command_probes(container: core.ContainerArgsDict, service: Service) -> None:
-    """A worker that hangs receives no requests to take away, so it is restarted."""
+    """Add probes that run the service's health check command.
+
+    The liveness probe runs it too, because marking a hung worker as unready would have no effect.
+    """
 
     def probe(period: int, failures: int) -> core.ProbeArgsDict:
         return {
@@ -242,7 +254,7 @@ def _add_command_probes(container: core.ContainerArgsDict, service: Service) -> 
 
 
 def _writable(service: Service) -> list[Mount]:
-    """An empty folder for each path, named after its end: `next-cache` for /app/.next/cache."""
+    """Return an emptyDir mount per writable path, named like `next-cache` for /app/.next/cache."""
     names: dict[str, str] = {}
     for path in dict.fromkeys(("/tmp", *service.writable)):
         name = "-".join(re.findall("[a-z0-9]+", path.lower())[-2:])[-50:].strip("-")
@@ -260,13 +272,13 @@ def _writable(service: Service) -> list[Mount]:
 
 
 def text_files(service: Service) -> dict[str, tuple[str, str]]:
-    """Key in the ConfigMap → the path and the content of a file."""
+    """Return the path and content of each of the service's text files, by ConfigMap key."""
     texts = [(path, file.text) for path, file in service.files.items() if file.text is not None]
     return {f"file-{number}": text for number, text in enumerate(sorted(texts))}
 
 
-def _at(volume: str, path: str, key: str = "") -> core.VolumeMountArgsDict:
-    """A single file is mounted by `subPath`, so the image's other files in its folder stay."""
+def _read_only_mount(volume: str, path: str, key: str = "") -> core.VolumeMountArgsDict:
+    """Return a read-only mount. With `key`, mount one file without hiding its directory."""
     mount: core.VolumeMountArgsDict = {"name": volume, "mount_path": path, "read_only": True}
     return {**mount, "sub_path": key} if key else mount
 
@@ -274,11 +286,13 @@ def _at(volume: str, path: str, key: str = "") -> core.VolumeMountArgsDict:
 def _files(service: Service, configuration: PodConfiguration) -> list[Mount]:
     mounts: list[Mount] = []
     if (ca := configuration.database_ca) is not None:
-        place = _at("database-ca", posixpath.dirname(CA_PATH))
-        mounts.append(({"name": "database-ca", "config_map": {"name": ca}}, [place]))
+        mount = _read_only_mount("database-ca", posixpath.dirname(CA_PATH))
+        mounts.append(({"name": "database-ca", "config_map": {"name": ca}}, [mount]))
     if (texts := configuration.texts) is not None:
-        places = [_at("texts", path, key) for key, (path, _) in text_files(service).items()]
-        mounts.append(({"name": "texts", "config_map": {"name": texts}}, places))
+        volume_mounts = [
+            _read_only_mount("texts", path, key) for key, (path, _) in text_files(service).items()
+        ]
+        mounts.append(({"name": "texts", "config_map": {"name": texts}}, volume_mounts))
     if (secret := configuration.secrets) is not None:
         mounts += _secret_files(service, secret, configuration.secret_names)
     return mounts
@@ -293,17 +307,19 @@ def _secret_files(service: Service, secret: pulumi.Input[str], keys: Sequence[st
             paths[posixpath.relpath(path, folder)] = single.pop(path)
         mounts.append(_secret_folder(f"secrets-{number}", folder, secret, paths))
     if single:
-        places = [_at("secrets", path, key) for path, key in single.items()]
-        mounts.append(({"name": "secrets", "secret": {"secret_name": secret}}, places))
+        volume_mounts = [_read_only_mount("secrets", path, key) for path, key in single.items()]
+        mounts.append(({"name": "secrets", "secret": {"secret_name": secret}}, volume_mounts))
     return mounts
 
 
 def _secret_folder(
     name: str, folder: str, secret: pulumi.Input[str], keys: dict[str, str]
 ) -> Mount:
-    """Mount a folder. `keys`: the path of each file in it → its key in the Secret."""
+    """Return a mount of a Secret as a directory. `keys` maps file paths to Secret keys."""
     items: list[core.KeyToPathArgsDict] = [{"key": keys[path], "path": path} for path in keys]
-    return {"name": name, "secret": {"secret_name": secret, "items": items}}, [_at(name, folder)]
+    return {"name": name, "secret": {"secret_name": secret, "items": items}}, [
+        _read_only_mount(name, folder)
+    ]
 
 
 def _spread(name: str) -> core.TopologySpreadConstraintArgsDict:
@@ -311,10 +327,10 @@ def _spread(name: str) -> core.TopologySpreadConstraintArgsDict:
         "max_skew": 1,
         "topology_key": "kubernetes.io/hostname",
         "when_unsatisfiable": "DoNotSchedule",
-        # A lost or cordoned node is tainted, and must not count as an empty place that forbids the
-        # others a second pod.
+        # Ignore lost and cordoned nodes, which are tainted. They would count as empty domains and
+        # prevent other nodes from running a second pod.
         "node_taints_policy": "Honor",
         "label_selector": {"match_labels": {NAME: name}},
-        # Counts each revision by itself, so that a rollout ends as evenly as it began.
+        # Count each revision separately, so that pods are still spread evenly after a rollout.
         "match_label_keys": ["pod-template-hash"],
     }

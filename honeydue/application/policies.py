@@ -16,7 +16,7 @@ from honeydue.kubernetes.namespace import Namespace
 
 
 class Policies(pulumi.ComponentResource):
-    """NetworkPolicies (default deny) and PodDisruptionBudgets: there before the first pod is."""
+    """Default-deny NetworkPolicies and PodDisruptionBudgets, created before any pod."""
 
     def __init__(
         self, name: str, namespace: Namespace, settings: Settings, opts: pulumi.ResourceOptions
@@ -24,41 +24,42 @@ class Policies(pulumi.ComponentResource):
         super().__init__("honeydue:kubernetes:Policies", name, None, opts)
         child = pulumi.ResourceOptions(
             parent=self,
-            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
+            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
             deleted_with=namespace.resource,
         )
         for title, (workload, rule) in network_policies(settings).items():
-            about = metadata(title, namespace.namespace, workload)
-            networking.NetworkPolicy(f"{name}-{title}", metadata=about, spec=rule, opts=child)
+            meta = metadata(title, namespace.namespace, workload)
+            networking.NetworkPolicy(f"{name}-{title}", metadata=meta, spec=rule, opts=child)
         for workload, budget in disruption_budgets(settings.services).items():
-            about = metadata(workload, namespace.namespace, workload)
+            meta = metadata(workload, namespace.namespace, workload)
             policy.PodDisruptionBudget(
-                f"{name}-{workload}-budget", metadata=about, spec=budget, opts=child
+                f"{name}-{workload}-budget", metadata=meta, spec=budget, opts=child
             )
         self.register_outputs({})
 
 
-def disruption_budgets(table: Services) -> dict[str, policy.PodDisruptionBudgetSpecArgsDict]:
-    """Workload → spec of its PodDisruptionBudget.
+def disruption_budgets(declared: Services) -> dict[str, policy.PodDisruptionBudgetSpecArgsDict]:
+    """Return the PodDisruptionBudget spec of each workload, by name.
 
-    `maxUnavailable` stays right when the number of replicas changes. A drain may take a singleton,
-    and must not hang on it. It waits for a `preDeploy` and for `ops run`, which may migrate.
+    `maxUnavailable` stays valid when the replica count changes. A drain may evict a singleton, but
+    waits for `preDeploy` and `ops run` pods, which may be running a migration.
     """
     budgets: dict[str, policy.PodDisruptionBudgetSpecArgsDict] = {
         service.name: {"min_available": 0} if service.singleton else {"max_unavailable": 1}
-        for service in table.values()
+        for service in declared.values()
         if not service.schedule
     }
-    for pre_deploy_job in services.pre_deploy_jobs(table):
+    for pre_deploy_job in services.pre_deploy_jobs(declared):
         budgets[pre_deploy_job.name] = {"min_available": 1}
-    if services.has_redis(table):
+    if services.has_redis(declared):
         budgets[services.REDIS] = {"max_unavailable": 1}
     for name, budget in budgets.items():
         budget["selector"] = {"match_labels": {NAME: name}}
-        # A pod that never gets ready protects nobody and must not block a drain.
+        # An unready pod serves no traffic and must not block a drain.
         budget["unhealthy_pod_eviction_policy"] = "AlwaysAllow"
-    # Nothing would start the pod of an `ops run` again, and `maxUnavailable` needs a controller.
-    runs = [name + services.RUN for name in (*table, DATABASE)]
+    # Never evict an `ops run` pod. It has no controller to recreate it, which also rules out
+    # `maxUnavailable`.
+    runs = [name + services.RUN for name in (*declared, DATABASE)]
     budgets[f"ops{services.RUN}"] = {
         "min_available": 1000,
         "selector": {"match_expressions": [{"key": NAME, "operator": "In", "values": runs}]},

@@ -1,6 +1,6 @@
-"""Runs a row's `preDeploy` as a Job, from a suspended CronJob that holds its template.
+"""Runs a service's `preDeploy` command as a Job, using a suspended CronJob as the template.
 
-The Job is no resource of Pulumi's, so no deletion and no rollback can kill a migration.
+Pulumi does not manage the Job, so a deletion or rollback cannot interrupt a migration.
 """
 
 from __future__ import annotations
@@ -25,13 +25,16 @@ from honeydue.errors import OpsError
 KEPT_SECONDS: Final = 7 * 24 * 3600
 """How long Kubernetes keeps a finished Job with its log."""
 HINT_SECONDS: Final = 20
-"""After this time, the progress line says how to end the Job."""
+"""After this many seconds, the progress line shows how to stop the Job."""
 
 
 def run(cluster: Cluster, service: Service, report: Report) -> None:
-    """Run it to its end. No other `preDeploy` may be running. Raises OpsError."""
+    """Run a `preDeploy` Job to completion. Raises OpsError if it fails or times out.
+
+    The caller must ensure that no other `preDeploy` Job is running.
+    """
     title = f"preDeploy of {service.service_name}"
-    report(f"{title} runs")
+    report(f"{title} is running")
     for old in jobs.pre_deploy_jobs(cluster):
         if label(old) == service.name:
             jobs.delete(cluster, old)
@@ -39,24 +42,28 @@ def run(cluster: Cluster, service: Service, report: Report) -> None:
     template = filled(cron_job.spec).jobTemplate
     declared = metadata(template)
     name = f"{service.name}-{annotation(cron_job, SPEC_HASH)}"
-    about = ObjectMeta(name=name, labels=declared.labels, annotations=declared.annotations)
+    meta = ObjectMeta(name=name, labels=declared.labels, annotations=declared.annotations)
     spec = filled(template.spec)
     spec.ttlSecondsAfterFinished = KEPT_SECONDS
-    _follow(cluster, cluster.create(Job(metadata=about, spec=spec)), title, report)
+    _follow(cluster, cluster.create(Job(metadata=meta, spec=spec)), title, report)
 
 
 def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
     mask = masking(cluster)
-    end_it = f"kubectl -n {NAMESPACE} delete job {name_of(job)}"
-    hint = f"Does it need an entrypoint? To end it: {end_it}"
-    for now in job_runs.follow(cluster, job, title):
-        if is_true(now.job, "Complete"):
+    stop = f"kubectl -n {NAMESPACE} delete job {name_of(job)}"
+    hint = f"If it hangs, the service may need an `entrypoint`. To stop it: {stop}"
+    for progress in job_runs.follow(cluster, job, title):
+        if is_true(progress.job, "Complete"):
             return
-        log = [line for pod in now.pods for line in last_log_lines(cluster, name_of(pod), mask, 10)]
-        if now.has_failed:
-            what = f"{title} {jobs.outcome(now.pods, mask)}, and the rollout was stopped"
-            raise OpsError("\n  | ".join([what, *log]), job_runs.AGAIN)
-        if now.seconds > PRE_DEPLOY_SECONDS:
-            raise OpsError(f"{title} still runs. {hint}", "run the same again: it waits for it")
-        line = " | ".join([f"{title} runs", *log[-1:]])
-        report(f"{line} ({hint})" if now.seconds > HINT_SECONDS else line)
+        log = [
+            line
+            for pod in progress.pods
+            for line in last_log_lines(cluster, name_of(pod), mask, 10)
+        ]
+        if progress.has_failed:
+            what = f"{title} {jobs.outcome(progress.pods, mask)}, and the rollout was stopped"
+            raise OpsError("\n  | ".join([what, *log]), job_runs.RETRY_ADVICE)
+        if progress.seconds > PRE_DEPLOY_SECONDS:
+            raise OpsError(f"{title} is still running. {hint}", "rerun the command to keep waiting")
+        line = " | ".join([f"{title} is running", *log[-1:]])
+        report(f"{line} ({hint})" if progress.seconds > HINT_SECONDS else line)

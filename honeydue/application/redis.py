@@ -1,8 +1,7 @@
-"""Redis: a cache and a queue for the rows that call it.
+"""Declares the Redis that services use as a cache and queue.
 
-A new pod takes over every key from the old one (redis.sh), and a restart of its process loses
-nothing. After a lost node it begins empty, elsewhere. So everything that must not
-be lost is in PostgreSQL.
+A new pod copies all keys from the old one (redis.sh), and data survives a container restart. If its
+node is lost, Redis restarts empty on another node, so durable data belongs in PostgreSQL.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ from honeydue.kubernetes.namespace import Namespace
 
 @dataclass(frozen=True, kw_only=True)
 class RedisArgs:
-    """`after`: what must be there before its pod is."""
+    """The inputs of the Redis component. `after` must exist before the Redis pod starts."""
 
     namespace: Namespace
     settings: RedisSettings
@@ -41,7 +40,7 @@ class RedisArgs:
 
 
 class Redis(pulumi.ComponentResource):
-    """The Deployment with its configuration and password."""
+    """The Redis Deployment with its Services, configuration and password."""
 
     secrets: dict[str, pulumi.Output[str]]
     """The variables for Redis's clients: REDIS_URL, with the password, and REDIS_PASSWORD."""
@@ -59,7 +58,7 @@ class Redis(pulumi.ComponentResource):
         ).result
         child = pulumi.ResourceOptions(
             parent=self,
-            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
+            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
             deleted_with=namespace.resource,
         )
         conf = redis_files(args.settings, monitored=args.monitored)
@@ -70,7 +69,7 @@ class Redis(pulumi.ComponentResource):
             ),
             immutable=True,
             data=conf,
-            # After a failed run, Pulumi would delete the replaced one by the name that is back.
+            # Reverting a failed update reuses the old name, which Pulumi would then delete.
             opts=child.merge(pulumi.ResourceOptions(retain_on_delete=True)),
         )
         # No key needed for this hash: 40 random characters cannot be guessed from ten hex digits.
@@ -84,26 +83,26 @@ class Redis(pulumi.ComponentResource):
             data={"password": password.apply(encoded)},
             opts=child,
         )
-        about_peers = metadata(REDIS_PEERS, namespace.namespace, REDIS.name)
+        peers_meta = metadata(REDIS_PEERS, namespace.namespace, REDIS.name)
         peers = core.Service(
             f"{name}-peers",
-            metadata={**about_peers, "annotations": SKIP_AWAIT},
+            metadata={**peers_meta, "annotations": SKIP_AWAIT},
             spec=peers_service(),
             opts=child,
         )
-        about = metadata(REDIS.name, namespace.namespace, REDIS.name)
+        meta = metadata(REDIS.name, namespace.namespace, REDIS.name)
         spec = redis_deployment(args.settings, config=name_of(config), secret=name_of(secret))
         server = apps.Deployment(
             f"{name}-server",
-            metadata={**about, "annotations": workload_annotations(spec)},
+            metadata={**meta, "annotations": workload_annotations(spec)},
             spec=spec,
-            # The namespace has its priority.
+            # The Namespace component includes the pod's PriorityClass.
             opts=child.merge(pulumi.ResourceOptions(depends_on=[namespace, peers, *args.after])),
         )
         rolled_out = args.steps.roll_out(REDIS.name, server)
         core.Service(
             f"{name}-service",
-            metadata={**about, "annotations": SKIP_AWAIT},
+            metadata={**meta, "annotations": SKIP_AWAIT},
             spec=redis_service(),
             opts=child.merge(pulumi.ResourceOptions(depends_on=[rolled_out])),
         )

@@ -1,4 +1,4 @@
-"""The configuration and the manifests of the Redis in the cluster."""
+"""Renders the configuration and manifests of the in-cluster Redis."""
 
 from __future__ import annotations
 
@@ -22,19 +22,19 @@ from honeydue.kubernetes.manifests import SERVING, TOLERATIONS, labels
 
 @dataclass(frozen=True, kw_only=True)
 class RedisSpec:
-    """The values of the Redis pod that are no settings."""
+    """The Redis pod's parameters that are not configurable."""
 
     name: str = services.REDIS
     port: int = 6379
     files_port: int = 6380
     cpu_millis: int = 100
-    overhead: float = 1.5  # of maxmemory, for the copy-on-write of a rewrite or a handover
-    disk: str = "5Gi"  # at least; of the node's own
+    overhead: float = 1.5  # times maxmemory, for copy-on-write in an AOF rewrite or a handover
+    disk: str = "5Gi"  # minimum size limit of the emptyDir volume
     user: int = 999
     group: int = 1000
-    dns_seconds: int = 7  # CoreDNS keeps an answer for five
-    patience_seconds: int = 10  # with a pod that does not answer as the master
-    grace_seconds: int = 180  # for a new pod that has to start once more
+    dns_seconds: int = 7  # CoreDNS caches a response for 5 seconds
+    patience_seconds: int = 10  # how long to wait for a peer to respond as the master
+    grace_seconds: int = 180  # long enough for the new pod to restart once
 
 
 REDIS: Final = RedisSpec()
@@ -42,10 +42,10 @@ SCRIPT: Final = Path(__file__).with_name("redis.sh")
 
 
 def redis_files(settings: RedisSettings, *, monitored: bool = False) -> dict[str, str]:
-    """The content of its ConfigMap. The script adds the password."""
+    """Return the files in Redis's ConfigMap. redis.sh adds the password at startup."""
     conf = (
         f"port {REDIS.port}\n"
-        # For a restart of the container: the pod's disk outlives it, and so does the queue.
+        # The append-only file preserves queued jobs across container restarts.
         "appendonly yes\n"
         "appendfsync everysec\n"
         'save ""\n'
@@ -59,7 +59,7 @@ def redis_files(settings: RedisSettings, *, monitored: bool = False) -> dict[str
 
 
 def redis_service() -> core.ServiceSpecArgsDict:
-    """The headless Service: the name `redis` is the pod's address."""
+    """Return the spec of the headless Service that resolves `redis` to the pod's IP address."""
     return {
         "cluster_ip": "None",
         "selector": {NAME: REDIS.name},
@@ -68,17 +68,17 @@ def redis_service() -> core.ServiceSpecArgsDict:
 
 
 def peers_service() -> core.ServiceSpecArgsDict:
-    """The Service by which Redis' pods find each other, whether they are Ready or not."""
+    """Return the spec of the Service that Redis pods use to discover peers, even unready ones."""
     return {**redis_service(), "publish_not_ready_addresses": True}
 
 
 def redis_deployment(
     settings: RedisSettings, *, config: pulumi.Input[str], secret: pulumi.Input[str]
 ) -> apps.DeploymentSpecArgsDict:
-    """One replica that any node can run.
+    """Return the spec of a single-replica Redis Deployment that can run on any node.
 
-    A Deployment, since a StatefulSet's pod on a lost node is never replaced until somebody deletes
-    it by hand; and no volume of its own, since K3s' volumes cannot leave the node they are on.
+    It is not a StatefulSet, whose pod on a lost node would have to be deleted manually. It has no
+    persistent volume, because K3s's local volumes are bound to one node.
     """
 
     script = ["sh", f"/etc/redis/{SCRIPT.name}"]

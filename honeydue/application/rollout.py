@@ -1,6 +1,6 @@
-"""Waits for the rollout of a Deployment, and names the cause when its pods cannot start.
+"""Waits for a Deployment's rollout, and reports the cause if its pods cannot start.
 
-Pulumi's plugin is told not to wait. It overlooks a `Recreate` and a ReplicaSet that comes back.
+The provider's await logic is disabled because it misses `Recreate` rollouts and reused ReplicaSets.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from lightkube.models.apps_v1 import DeploymentStatus
 from lightkube.resources.apps_v1 import Deployment, ReplicaSet
 from lightkube.resources.core_v1 import Event, Node, Pod
 
+from honeydue import commands
 from honeydue.clients import state
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.diagnosis import Finding, Objects, diagnose, short
@@ -40,16 +41,16 @@ from honeydue.config.services import Service
 from honeydue.errors import OpsError, UnreachableError
 
 SPEC_HASH: Final = "honeydue.com/spec-hash"
-"""The annotation by which a workload is recognized as the declared one."""
+"""The annotation that holds the hash of a workload's declared spec."""
 CHANGED_BY: Final = "honeydue.com/revision"
 """The annotation with the number of the last revision that changed a Deployment's spec."""
 SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}
 POLL_SECONDS: Final = 0.3
 DIAGNOSIS_SECONDS: Final = 3
 FAILURE_SECONDS: Final = 25
-"""How long a pod must have failed for good. The kubelet starts it once more meanwhile."""
-SILENCE_SECONDS: Final = 120
-"""How long the API servers or the Deployment's controller may be silent."""
+"""How long a permanent pod error must last to fail a rollout. This allows one kubelet retry."""
+UNRESPONSIVE_SECONDS: Final = 120
+"""How long to wait for an unresponsive API server or Deployment controller."""
 _TEMPLATE_HASH: Final = "pod-template-hash"
 _REVISION: Final = "deployment.kubernetes.io/revision"
 
@@ -59,7 +60,7 @@ After = Sequence[Done]
 
 
 class Steps(Protocol):
-    """The steps of a release between the application's resources (release/run.py)."""
+    """The release steps that run between resource updates. release/run.py implements them."""
 
     def back_up(self, digests: Mapping[str, pulumi.Output[str]], last: pulumi.Resource) -> Done: ...
 
@@ -71,7 +72,7 @@ class Steps(Protocol):
         self, name: str, spec_hash: pulumi.Input[str]
     ) -> Mapping[str, pulumi.Input[str]]: ...
 
-    def prepare_rollout(self, row: Service, after: After) -> Done: ...
+    def prepare_rollout(self, service: Service, after: After, /) -> Done: ...
 
     def roll_out(self, name: str, deployment: pulumi.Resource) -> Done: ...
 
@@ -79,27 +80,27 @@ class Steps(Protocol):
 
 
 def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]]:
-    """Return the annotations of a workload for which the program waits itself."""
+    """Return annotations that record a workload's spec hash and skip the provider's await."""
     resolved: pulumi.Output[Any] = pulumi.Output.from_input(spec)
     digest = resolved.apply(lambda known: content_hash({"pod": json.dumps(known, sort_keys=True)}))
     return {**SKIP_AWAIT, SPEC_HASH: digest}
 
 
 def identity(deployment: Object) -> list[str]:
-    """Return its UID, the hash of its declared spec, and its revision."""
+    """Return the Deployment's UID, declared spec hash and Kubernetes revision."""
     return [uid_of(deployment), *(annotation(deployment, key) for key in (SPEC_HASH, _REVISION))]
 
 
 def declared_metadata(name: str) -> Mapping[str, Any]:
-    """Return a Deployment's metadata as the state had it before this run. Empty for a new one."""
+    """Return a Deployment's metadata from the state before this run. Empty if it is new."""
     deployments = state.of_type(":Deployment")
     return next((item["metadata"] for item in deployments if name_in(item) == name), {})
 
 
 def declared_identity(name: str) -> list[str | None]:
-    """Return a Deployment's UID and spec hash as the state had them before this run."""
-    about = declared_metadata(name)
-    return [about.get("uid"), about.get("annotations", {}).get(SPEC_HASH)]
+    """Return a Deployment's UID and spec hash from the state before this run."""
+    meta = declared_metadata(name)
+    return [meta.get("uid"), meta.get("annotations", {}).get(SPEC_HASH)]
 
 
 def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
@@ -115,39 +116,39 @@ def _has_replaced_its_pods(deployment: Deployment) -> bool:
 
 
 def observed(cluster: Cluster, name: str, report: Report) -> Deployment:
-    """Return the Deployment as soon as its status is about its newest spec. Raises OpsError."""
-    began = time.monotonic()
-    while (waited := time.monotonic() - began) < SILENCE_SECONDS:
+    """Return the Deployment once its controller has observed the latest spec. Raises OpsError."""
+    started = time.monotonic()
+    while (waited := time.monotonic() - started) < UNRESPONSIVE_SECONDS:
         with suppress(UnreachableError):
             live = cluster.find(Deployment, name)
             if not live:
-                raise OpsError(f"somebody has deleted {name} during its rollout", "pulumi up")
+                raise OpsError(f"{name} was deleted during its rollout", commands.pulumi("up"))
             if live.status and live.status.observedGeneration == metadata(live).generation:
                 return live
         if waited > DIAGNOSIS_SECONDS:
             report(f"{name}: waiting for Kubernetes")
         time.sleep(POLL_SECONDS)
-    raise OpsError(f"Kubernetes does not report on the rollout of {name}", "ops status")
+    raise OpsError(f"timed out waiting for the rollout status of {name}", commands.ops("status"))
 
 
 def start_all_pods(cluster: Cluster, live: Deployment) -> None:
-    """If an earlier ReplicaSet comes back, start all its pods now, and not one after the other.
+    """Speed up a rollback by scaling the reused ReplicaSet to its full size immediately.
 
-    The others still go only as these become available. This scales the ReplicaSet ahead of its
-    controller, because another `maxSurge` would be drift after a killed run.
+    The current pods are still removed only as their replacements become available. Raising
+    `maxSurge` instead would leave drift behind if the run were interrupted.
     """
     spec = filled(live.spec)
     if is_singleton(live) or spec.paused:
         return
-    with suppress(OpsError):  # The rollout ends without this, too.
+    with suppress(OpsError):  # Best effort: the rollout also completes without this.
         candidates = replica_sets(cluster, name_of(live))
-        wanted = candidates.pop() if candidates else None
+        desired = candidates.pop() if candidates else None
         serving = [one for one in candidates if filled(one.spec).replicas]
-        # Kubernetes takes surplus pods from the oldest, which must not be the one that serves.
-        if not wanted or any(created(one) <= created(wanted) for one in serving):
+        # Kubernetes scales down the oldest ReplicaSet first, so it must not be the serving one.
+        if not desired or any(created(one) <= created(desired) for one in serving):
             return
-        if filled(filled(wanted.spec).template).spec == spec.template.spec:
-            cluster.patch(ReplicaSet, name_of(wanted), spec={"replicas": spec.replicas})
+        if filled(filled(desired.spec).template).spec == spec.template.spec:
+            cluster.patch(ReplicaSet, name_of(desired), spec={"replicas": spec.replicas})
 
 
 def _revision(replica_set: ReplicaSet) -> int:
@@ -160,7 +161,7 @@ def replica_sets(cluster: Cluster, name: str) -> list[ReplicaSet]:
 
 
 def pods_of(replica_set: ReplicaSet, pods: Iterable[Pod]) -> list[Pod]:
-    """Return those of the pods that belong to this ReplicaSet, and are not terminating."""
+    """Return the pods that belong to this ReplicaSet and are not terminating."""
     own = label(replica_set, _TEMPLATE_HASH)
     return [pod for pod in pods if label(pod, _TEMPLATE_HASH) == own and not is_terminating(pod)]
 
@@ -177,10 +178,13 @@ def new_and_old_pods(cluster: Cluster, name: str) -> tuple[list[Pod], list[Pod]]
 
 
 def _is_current(replica_set: ReplicaSet, deployment: Deployment) -> bool:
-    """Compare the templates. The revision annotation lags behind while old pods terminate."""
+    """Return True if the ReplicaSet has the Deployment's current pod template.
+
+    The revision annotation cannot be used, because it lags behind while old pods terminate.
+    """
     own = filled(filled(replica_set.spec).template)
-    wanted = filled(deployment.spec).template
-    return (own.spec, metadata(own).annotations) == (wanted.spec, metadata(wanted).annotations)
+    desired = filled(deployment.spec).template
+    return (own.spec, metadata(own).annotations) == (desired.spec, metadata(desired).annotations)
 
 
 def probe_failure(cluster: Cluster, pods: Sequence[Pod]) -> str:
@@ -193,7 +197,7 @@ def probe_failure(cluster: Cluster, pods: Sequence[Pod]) -> str:
 
 
 def _is_rolled_out(deployment: Deployment) -> bool:
-    """Judge by the counts of pods, as `kubectl rollout status` does."""
+    """Return True if all replicas are updated and available, like `kubectl rollout status`."""
     return {*_counts(deployment)} == {filled(deployment.spec).replicas}
 
 
@@ -206,9 +210,10 @@ def wait(
     until: Callable[[Deployment], bool] = _is_rolled_out,
     timeout: int | None = None,
 ) -> Deployment:
-    """Return the Deployment when it is rolled out, or has reached `until`. Raises OpsError.
+    """Wait until the Deployment is rolled out or satisfies `until`, and return it.
 
-    `check` is called regularly. `timeout`: seconds without progress; by default its own deadline.
+    `check` is called on every poll. Raises OpsError if a new pod cannot start, or after `timeout`
+    seconds without progress (by default, the Deployment's `progressDeadlineSeconds`).
     """
     live = observed(cluster, name, report)
     spec = filled(live.spec)
@@ -244,7 +249,7 @@ def is_singleton(deployment: Deployment) -> bool:
 
 
 class _NewPods:
-    """The pods of a Deployment's newest revision. The old pods' problems do not count."""
+    """Monitors the pods of a Deployment's newest revision, ignoring problems in older pods."""
 
     def __init__(self, cluster: Cluster, name: str) -> None:
         self.ready = 0
@@ -261,7 +266,7 @@ class _NewPods:
         return f"{problem}; {self._probe}" if self._probe else problem
 
     def check(self, deployment: Deployment) -> None:
-        """Diagnose them every few seconds. Raise OpsError when one has failed for good."""
+        """Diagnose the new pods every few seconds. Raises OpsError on a permanent failure."""
         now = time.monotonic()
         if now - self._checked_at < DIAGNOSIS_SECONDS:
             return
@@ -294,7 +299,7 @@ class _NewPods:
 
 
 def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
-    """Return an error with the cause and the pod's last lines. Secrets are masked."""
+    """Return an error with the cause and the pod's last log lines. Secrets are masked."""
     if not problem:
         return OpsError(what)
     mask = masking(cluster)
@@ -302,12 +307,15 @@ def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
     lines = [what, f"cause: {problem.symptom}: {problem.cause}"]
     lines += [f"| {line}" for line in log or [mask(problem.message)] if line]
     if not problem.blames_release:
-        lines.append(f"to go on: {problem.fix}")
+        lines.append(f"to continue: {problem.fix}")
     return OpsError("\n  ".join(lines))
 
 
 def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
-    """A singleton's new pod waits until the old one has ended, and a lost node never says so."""
+    """Raise OpsError if a singleton service still has a pod on a node that is not Ready.
+
+    The new pod waits for the old one to terminate, which a lost node never confirms.
+    """
     lost = {name_of(node) for node in cluster.all(Node) if not is_true(node, "Ready")}
     deployment = cluster.find(Deployment, name) if lost else None
     if not deployment or not is_singleton(deployment):
@@ -315,7 +323,8 @@ def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
     for pod in cluster.all(Pod, labels={NAME: name}):
         if (node := node_of(pod)) in lost:
             raise OpsError(
-                f"{node} is not Ready and still has a pod of {name}, so no new one can start",
-                "ops status\n       If you cannot wait, and that server is off or gone: "
+                f"{node} is not Ready and still has a pod of {name}, which blocks its rollout",
+                f"{commands.ops('status')}\n"
+                "       If you cannot wait, and that server is powered off or deleted: "
                 f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force",
             )

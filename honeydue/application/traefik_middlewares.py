@@ -1,4 +1,4 @@
-"""Traefik's Middleware objects for the rows' `middlewares`, each named by its content."""
+"""Declares a Traefik Middleware, named by content hash, for each entry in `middlewares`."""
 
 from __future__ import annotations
 
@@ -34,59 +34,60 @@ class MiddlewaresArgs:
     settings: Settings
     api: pulumi.Output[Cluster]
     after: Sequence[pulumi.Input[pulumi.Resource]]
-    """Once Traefik runs."""
+    """Resources that resolve when Traefik is running."""
 
 
 class Middlewares:
-    """A changed middleware is a new object. So no route in use has one that Traefik has not
-    tried."""
+    """The services' middlewares. A change creates a new object, which is tested before use."""
 
     chains: dict[Route, tuple[str, ...]]
     """Every route, with the names of its Middleware objects."""
 
     def __init__(self, args: MiddlewaresArgs, parent: pulumi.Resource) -> None:
         self._args = args
-        table = args.settings.services
+        declared = args.settings.services
         self._options = pulumi.ResourceOptions(parent=parent, deleted_with=args.namespace.resource)
         self._secrets: dict[str, core.Secret] = {}
         self._objects: dict[str, apiextensions.CustomResource] = {}
         self._entries = [
-            (row.name, entry, f"honeydue:services.{row.name}.middlewares[{index}]")
-            for row in table.values()
-            for index, entry in enumerate(row.middlewares)
+            (service.name, entry, f"honeydue:services.{service.name}.middlewares[{index}]")
+            for service in declared.values()
+            for index, entry in enumerate(service.middlewares)
         ]
         self.chains = {}
-        for route, chain in middlewares.chains(table).items():
+        for route, chain in middlewares.chains(declared).items():
             if chain == [middlewares.NO_OP]:
                 setting = f"honeydue:services.{route.service_name}.middlewares"
                 self._entries.append((route.service_name, chain[0], setting))
             self.chains[route] = tuple(_name(route.service_name, entry) for entry in chain)
 
-    def load(self, rows: Mapping[str, pulumi.Input[pulumi.Resource]]) -> After:
-        """Declare the remaining middlewares that name no row, or one of these.
+    def load(self, ready: Mapping[str, pulumi.Input[pulumi.Resource]]) -> After:
+        """Declare the remaining middlewares that call no service, or only a service in `ready`.
 
-        Return what resolves when every Traefik has taken them.
+        Return dependencies that resolve once every Traefik pod has accepted the middlewares.
         """
         new = {}
-        for row, entry, setting in self._entries:
-            if _name(row, entry) not in self._objects and entry.callee in (None, *rows):
-                self._declare(row, entry, setting, [rows[entry.callee]] if entry.callee else [])
-                new[_name(row, entry)] = setting
+        for service, entry, setting in self._entries:
+            if _name(service, entry) not in self._objects and entry.callee in (None, *ready):
+                self._declare(
+                    service, entry, setting, [ready[entry.callee]] if entry.callee else []
+                )
+                new[_name(service, entry)] = setting
         objects = [self._objects[name] for name in new]
         if not objects or pulumi.runtime.is_dry_run():
             return objects
         created = pulumi.Output.all(self._args.api, *(middleware.id for middleware in objects))
-        tried: pulumi.Output[Any] = created.apply(lambda known: self._try_out(known[0], new))
-        return [*objects, tried.apply(lambda _: objects[0])]
+        validated: pulumi.Output[Any] = created.apply(lambda known: self._validate(known[0], new))
+        return [*objects, validated.apply(lambda _: objects[0])]
 
-    def _declare(self, row: str, entry: Middleware, setting: str, callees: After) -> None:
-        name = _name(row, entry)
+    def _declare(self, service: str, entry: Middleware, setting: str, callees: After) -> None:
+        name = _name(service, entry)
         spec = _spec(entry)
         after = [*self._args.after, *callees]
         if entry.secret:
             after.append(self._secret(entry.secret))
         if pulumi.runtime.is_dry_run():
-            # The plugin would refuse it too, without the setting's name. So it waits for the check.
+            # Run this check before the provider's, whose error would not identify the setting.
             checked = self._args.api.apply(
                 lambda api: middleware_trial.check_schema(api, setting, name, spec)
             )
@@ -95,13 +96,13 @@ class Middlewares:
             name,
             api_version=middleware_trial.VERSION,
             kind="Middleware",
-            metadata=metadata(name, self._args.namespace.namespace, row),
+            metadata=metadata(name, self._args.namespace.namespace, service),
             spec=spec,
             opts=self._options.merge(pulumi.ResourceOptions(depends_on=after)),
         )
 
     def _secret(self, name: str) -> core.Secret:
-        """Its name stays, so a new password needs no new route."""
+        """Return a basic auth Secret. Its name is fixed, so a new password changes no route."""
         if name not in self._secrets:
             users = self._args.settings.secret_values[name]
             self._secrets[name] = core.Secret(
@@ -113,21 +114,23 @@ class Middlewares:
             )
         return self._secrets[name]
 
-    async def _try_out(self, cluster: Cluster, settings: Mapping[str, str]) -> None:
-        """Those that no Ingress names yet."""
+    async def _validate(self, cluster: Cluster, settings: Mapping[str, str]) -> None:
+        """Test the middlewares that no Ingress uses yet."""
         ingresses = await asyncio.to_thread(cluster.all, Ingress)
         in_use = " ".join(annotation(ingress, ANNOTATION) for ingress in ingresses)
-        if new := {name: place for name, place in settings.items() if name not in in_use}:
-            await asyncio.to_thread(middleware_trial.try_out, cluster, new, _say)
+        if new := {name: path for name, path in settings.items() if name not in in_use}:
+            await asyncio.to_thread(middleware_trial.validate, cluster, new, _say)
 
 
 def _say(line: str) -> None:
     pulumi.log.info(line, ephemeral=True)
 
 
-def _name(row: str, middleware: Middleware) -> str:
+def _name(service: str, middleware: Middleware) -> str:
     digest = content_hash({"spec": json.dumps(_spec(middleware), sort_keys=True)})
-    return re.sub("-+", "-", f"{row}-{middleware.kind.lower()}-{digest}")  # as Traefik writes it
+    return re.sub(
+        "-+", "-", f"{service}-{middleware.kind.lower()}-{digest}"
+    )  # as Traefik normalizes it
 
 
 def _spec(middleware: Middleware) -> Mapping[str, Any]:
@@ -136,23 +139,23 @@ def _spec(middleware: Middleware) -> Mapping[str, Any]:
 
 
 def options_of(middleware: Middleware) -> dict[str, Any]:
-    """Return its options. Unless they name another source, it goes by the user's address.
+    """Return the middleware's options, identifying clients by their real IP address by default.
 
-    That is the last one in X-Forwarded-For. Traefik's default would be Cloudflare's own.
+    That is the last address in X-Forwarded-For. Traefik's default would use Cloudflare's address.
     """
     options = middleware.options
     if middleware.kind in ("ipAllowList", "ipWhiteList"):
-        return _by_user(options)
+        return _by_client_ip(options)
     source = options.get("sourceCriterion") or {}
     is_by_address = isinstance(source, dict) and source.keys() <= {"ipStrategy"}
     # Without a source, inFlightReq counts all requests of a host together.
     has_a_source = middleware.kind == "rateLimit" or (middleware.kind == "inFlightReq" and source)
     if is_by_address and has_a_source:
-        return {**options, "sourceCriterion": _by_user(source)}
+        return {**options, "sourceCriterion": _by_client_ip(source)}
     return options
 
 
-def _by_user(options: dict[str, Any]) -> dict[str, Any]:
+def _by_client_ip(options: dict[str, Any]) -> dict[str, Any]:
     strategy = options.get("ipStrategy") or {}
     if not isinstance(strategy, dict) or strategy.keys() & {"depth", "excludedIPs"}:
         return options

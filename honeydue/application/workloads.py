@@ -1,4 +1,4 @@
-"""The rows of the table: a Deployment or a CronJob each, and a Service for those with a port."""
+"""Declares a Deployment or CronJob for each service, and a Service for those with a port."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from honeydue.kubernetes.manifests import labels, metadata, strategy
 from honeydue.kubernetes.namespace import Namespace
 
 Ports = dict[int, tuple[str, int | str]]
-"""A port of a Service → its name, and the pod's port."""
+"""Maps each Service port to its name and target port."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,17 +37,17 @@ class WorkloadsArgs:
     images: Images
     configuration: Configuration
     stopped: Sequence[str]
-    """The rows that get no pods for now."""
+    """The services that are temporarily scaled to zero or suspended."""
     steps: Steps
     after: After
-    """What must work before the first pod starts."""
+    """The resources that must be ready before the first pod starts."""
 
 
 class Workloads(pulumi.ComponentResource):
-    """They start in the order of config/order.py. A release that fails leaves the later ones."""
+    """The workloads, rolled out in the order from config/order.py. A failure skips later ones."""
 
     ready: dict[str, pulumi.Input[pulumi.Resource]]
-    """Row or `preDeploy` → what resolves when it serves, or has run."""
+    """For each service or `preDeploy` job, a dependency that resolves when it is ready or done."""
 
     def __init__(
         self, name: str, args: WorkloadsArgs, opts: pulumi.ResourceOptions | None = None
@@ -56,7 +56,7 @@ class Workloads(pulumi.ComponentResource):
         self._name = name
         self._args = args
         settings = args.settings
-        # As a whole, since pull secret and PriorityClass are used by name only.
+        # Depend on whole components: pods refer to the pull secret and PriorityClass only by name.
         before: list[pulumi.Input[pulumi.Resource]] = [
             args.namespace,
             args.configuration,
@@ -95,7 +95,7 @@ class Workloads(pulumi.ComponentResource):
         return pulumi.ResourceOptions(
             parent=self,
             depends_on=list(after),
-            # Dies with the namespace; a destroy, or a rebuild, need not reach for it first.
+            # Kubernetes deletes these with the namespace, so a destroy or rebuild can skip them.
             deleted_with=self._args.namespace.resource,
         )
 
@@ -104,10 +104,10 @@ class Workloads(pulumi.ComponentResource):
 
     def _pod(self, service: Service) -> core.PodTemplateSpecArgsDict:
         spec = pod_spec(service, self._image(service), self._args.configuration.of(service))
-        about: ObjectMetaArgsDict = {"labels": labels(service.name)}
-        if service.calls:  # Else kubectl names the init container in each `logs` and `exec`.
-            about["annotations"] = {DEFAULT_CONTAINER: service.service_name}
-        return {"metadata": about, "spec": spec}
+        meta: ObjectMetaArgsDict = {"labels": labels(service.name)}
+        if service.calls:  # Avoids kubectl's "Defaulted container" notice in `logs` and `exec`.
+            meta["annotations"] = {DEFAULT_CONTAINER: service.service_name}
+        return {"metadata": meta, "spec": spec}
 
     def _metadata(self, service: Service, spec: Mapping[str, Any]) -> ObjectMetaArgsDict:
         # `kubectl rollout history` lists the change cause beside each revision.
@@ -118,8 +118,8 @@ class Workloads(pulumi.ComponentResource):
             annotations |= steps.revision_annotation(service.name, annotations[SPEC_HASH])
         if build := self._args.settings.builds.get(service.image_service):
             annotations[TAG_ANNOTATION] = str(build.commit)
-        about = metadata(service.name, self._args.namespace.namespace, service.name)
-        return {**about, "annotations": annotations}
+        meta = metadata(service.name, self._args.namespace.namespace, service.name)
+        return {**meta, "annotations": annotations}
 
     def _replicas(self, service: Service) -> int:
         return 0 if service.name in self._args.stopped else service.replicas
@@ -129,8 +129,8 @@ class Workloads(pulumi.ComponentResource):
             "replicas": self._replicas(service),
             "revision_history_limit": 10,
             "progress_deadline_seconds": rollout_seconds(service.start_seconds),
-            # Without a port nothing can be probed. This keeps a pod that crashes at its start
-            # from counting as a finished rollout.
+            # A service without a port may have no probe. The delay keeps a pod that crashes on
+            # startup from counting as a successful rollout.
             "min_ready_seconds": 5 if service.port else 10,
             "selector": {"match_labels": {NAME: service.name}},
             "strategy": strategy(singleton=service.singleton),
@@ -144,12 +144,12 @@ class Workloads(pulumi.ComponentResource):
         )
 
     def _service(self, service: Service, own_port: int) -> core.Service:
-        about = metadata(service.name, self._args.namespace.namespace, service.name)
-        about["annotations"] = SKIP_AWAIT
+        meta = metadata(service.name, self._args.namespace.namespace, service.name)
+        meta["annotations"] = SKIP_AWAIT
         ports = service_ports(own_port, service.expose, _declared_ports(service.name))
         return core.Service(
             f"{self._name}-{service.name}-service",
-            metadata=about,
+            metadata=meta,
             spec={
                 "type": "ClusterIP",
                 "selector": {NAME: service.name},
@@ -162,7 +162,7 @@ class Workloads(pulumi.ComponentResource):
         )
 
     def _cron_job(self, service: Service, after: After) -> batch.CronJob:
-        """That of a `preDeploy` is suspended. It only holds the template of its Jobs."""
+        """Declare a CronJob. For a `preDeploy`, it is suspended and only serves as a template."""
         pod = self._pod(service)
         return batch.CronJob(
             f"{self._name}-{service.name}",
@@ -174,7 +174,7 @@ class Workloads(pulumi.ComponentResource):
                 "suspend": not service.schedule or service.name in self._args.stopped,
                 "job_template": {
                     "metadata": {"labels": labels(service.name)},
-                    # Nobody knows whether the command may run twice. The schedule tries again.
+                    # Do not retry before the next scheduled run: the command may not be idempotent.
                     "spec": {"backoff_limit": 0, "template": pod},
                 },
             },
@@ -182,14 +182,14 @@ class Workloads(pulumi.ComponentResource):
         )
 
     def _grant_pod_access(self, service: Service) -> list[pulumi.Resource]:
-        """A ServiceAccount that may list this namespace's pods and read their logs."""
+        """Declare a ServiceAccount that can list the namespace's pods and read their logs."""
         name = f"{service.name}-reads-pods"
         namespace = self._args.namespace.namespace
-        about = metadata(name, namespace, service.name)
+        meta = metadata(name, namespace, service.name)
         options = self._options([])
         role = rbac.Role(
             f"{self._name}-{name}",
-            metadata=about,
+            metadata=meta,
             rules=[
                 {"api_groups": [""], "resources": ["pods"], "verbs": ["get", "list", "watch"]},
                 {"api_groups": [""], "resources": ["pods/log"], "verbs": ["get"]},
@@ -198,19 +198,20 @@ class Workloads(pulumi.ComponentResource):
         )
         binding = rbac.RoleBinding(
             f"{self._name}-{name}",
-            metadata=about,
+            metadata=meta,
             role_ref={"api_group": "rbac.authorization.k8s.io", "kind": "Role", "name": name},
             subjects=[{"kind": "ServiceAccount", "name": name, "namespace": namespace}],
             opts=options,
         )
-        account = core.ServiceAccount(f"{self._name}-{name}", metadata=about, opts=options)
+        account = core.ServiceAccount(f"{self._name}-{name}", metadata=meta, opts=options)
         return [role, binding, account]
 
 
 def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
-    """80 and `own` lead to the pod's port, whichever that is, so `http://api:8000` works, too.
+    """Return a Service's ports. Both 80 and `own` route to the container's `http` port.
 
-    Earlier ports stay for old callers. They open nothing, because the policies decide that.
+    The ports in `before` are kept for callers that still use them. They grant no additional access,
+    because the NetworkPolicies control that.
     """
     ports: Ports = {80: ("http", "http"), **before}
     for port in (own, *exposed):
@@ -220,7 +221,7 @@ def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
 
 
 def _declared_ports(name: str) -> Ports:
-    """Return the ports that the last run gave this Service, in its order."""
+    """Return the Service's ports from the state before this run, in their original order."""
     manifests = [entry["inputs"] for entry in state.objects() if entry["type"].endswith(":Service")]
     ports = [port for item in manifests if name_in(item) == name for port in item["spec"]["ports"]]
     return {port["port"]: (port["name"], port["targetPort"]) for port in ports}

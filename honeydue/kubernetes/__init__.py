@@ -1,1 +1,1 @@
-"""What every cluster has, whatever the table of services says."""
+"""Cluster components that exist regardless of which services are configured."""

@@ -1,5 +1,4 @@
-"""Kubeconfigs and the API client. They are made from keys and addresses, so they exist before the
-first server."""
+"""Builds kubeconfigs and the API client from keys and IP addresses, before any server exists."""
 
 from __future__ import annotations
 
@@ -22,7 +21,7 @@ from honeydue.k3s.pki import Pki
 
 @dataclass(frozen=True)
 class User:
-    """Somebody whom the API servers know. Certificate and key are PEM."""
+    """A Kubernetes user with a PEM-encoded client certificate and key."""
 
     name: str
     certificate: pulumi.Output[str]
@@ -30,16 +29,15 @@ class User:
 
 
 class Access:
-    """All outputs are unknown in the first preview."""
+    """The cluster's kubeconfigs and API client. All outputs are unknown in the first preview."""
 
     admin_kubeconfig: pulumi.Output[str]
-    """The kubeconfig of `ops`. No rule in the cluster can refuse it."""
+    """The kubeconfig that `ops` uses. It bypasses RBAC."""
     api: pulumi.Output[Cluster]
     nodes: pulumi.Output[Mapping[str, Node]]
-    """The cluster's nodes when this run began. Empty when it does not answer."""
+    """The cluster's nodes at the start of this run. Empty if the cluster is unreachable."""
     provider_kubeconfig: pulumi.Output[str]
-    """The kubeconfig of Pulumi's provider. It names only one manager, so adding a node does not
-    change the provider."""
+    """The provider's kubeconfig. It lists one manager, so adding a node does not change it."""
 
     def __init__(
         self, cluster: ClusterSettings, addresses: Sequence[NodeAddress], pki: Pki
@@ -51,7 +49,7 @@ class Access:
         admin = User("system:admin", pki.admin_certificate, pki.admin_key)
         self.admin_kubeconfig = self._kubeconfig(admin, password=pki.password)
         self.api = self.admin_kubeconfig.apply(Cluster)
-        self.nodes = self.api.apply(_nodes_or_none)
+        self.nodes = self.api.apply(_nodes_if_reachable)
         choices = pulumi.Output.all(managers=self._managers, nodes=self.nodes)
         self._current_manager = choices.apply(lambda known: first_healthy(**known))
         self.provider_kubeconfig = self._kubeconfig(
@@ -59,7 +57,7 @@ class Access:
         )
 
     def kubeconfig(self, user: User) -> pulumi.Output[str]:
-        """A person's kubeconfig. It opens a healthy manager."""
+        """Return a kubeconfig for the user, whose current context points to a healthy manager."""
         return self._kubeconfig(user, current=self._current_manager, namespace=NAMESPACE)
 
     def _kubeconfig(self, user: User, **options: Any) -> pulumi.Output[str]:
@@ -75,14 +73,16 @@ class Access:
 
 
 async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi.Output[str]]:
-    """A preview leaves out managers without an address yet: one unknown address makes the whole
-    kubeconfig unknown, and each object of the cluster would be shown as perhaps changed. In the
-    first preview all are unknown."""
+    """Return the managers whose IP address is known, or all managers if no address is.
+
+    One unknown address would make the whole kubeconfig unknown, and the preview would show every
+    Kubernetes object as possibly changed.
+    """
     known = {name: ipv4 for name, ipv4 in managers.items() if await is_known(ipv4)}
     return known or dict(managers)
 
 
-async def _nodes_or_none(cluster: Cluster) -> Mapping[str, Node]:
+async def _nodes_if_reachable(cluster: Cluster) -> Mapping[str, Node]:
     try:
         return await asyncio.to_thread(cluster.nodes)
     except UnreachableError:
@@ -90,6 +90,6 @@ async def _nodes_or_none(cluster: Cluster) -> Mapping[str, Node]:
 
 
 def first_healthy(managers: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
-    """The manager that is asked from now on: with a dead one, `up` could change nothing."""
+    """Return the name of the first healthy manager, falling back to the first manager."""
     healthy = [name for name in managers if name in nodes and not nodes[name].problem]
     return [*healthy, *managers][0]

@@ -1,4 +1,4 @@
-"""Makes the cluster refuse every image that this program does not name."""
+"""Configures the cluster to reject images that this program does not declare."""
 
 from __future__ import annotations
 
@@ -12,29 +12,28 @@ from pulumi_kubernetes.admissionregistration import v1 as admission
 
 from honeydue.kubernetes.admission_policy import binding, policy
 
-# An API server takes up a changed policy at its next look, once a second (policyRefreshInterval in
-# k8s.io/apiserver, admission/plugin/policy/generic/policy_source.go), and learns of it by a watch.
+# An API server watches policies and reloads them once a second (policyRefreshInterval in
+# k8s.io/apiserver, admission/plugin/policy/generic/policy_source.go).
 SETTLE_SECONDS: Final = 5.0
 
 
 @dataclass(frozen=True, kw_only=True)
 class AdmissionArgs:
     prefix: str
-    """What the names of the built images begin with. Empty when nothing is built."""
+    """The name prefix of the images built from source. Empty if no service is built."""
     others: Sequence[str]
-    """The other images of the table, by their exact names."""
+    """The exact references of the allowed third-party images."""
 
 
 class Admission(pulumi.ComponentResource):
-    """A ValidatingAdmissionPolicy with its binding (docs/decisions.md).
+    """A ValidatingAdmissionPolicy and its binding (docs/decisions.md).
 
-    Whatever makes pods comes after it: another registry must be allowed before a Deployment asks
-    for it. Their name never changes, so a change is an update in place, without a moment in which
-    nothing is enforced. They are not retained, since a policy that outlives the program would
-    refuse its successor's images.
+    Workloads depend on this component, so a new registry is allowed before a Deployment uses it.
+    Both objects have fixed names and are updated in place, so enforcement has no gap. They are not
+    retained on delete, because a leftover policy would reject images deployed by other tools.
 
-    Pulumi waits for neither. A new policy may start a second late. That is harmless: it allows what
-    comes next.
+    A newly created policy may take effect a second late, which is harmless because it allows the
+    workloads that follow.
     """
 
     def __init__(
@@ -47,7 +46,7 @@ class Admission(pulumi.ComponentResource):
             **policy(args.prefix, args.others),
             opts=pulumi.ResourceOptions(
                 parent=self,
-                # `create` too: a policy of a restored snapshot is taken over (upsert).
+                # A create may adopt and update an existing policy from a restored snapshot.
                 hooks=pulumi.ResourceHookBinding(after_create=[settled], after_update=[settled]),
             ),
         )
@@ -60,9 +59,10 @@ class Admission(pulumi.ComponentResource):
 
 
 async def settle(args: pulumi.ResourceHookArgs) -> None:
-    """Waits until the change is in force: for a second the API server still has the policy before
-    it, which would refuse the very image that this `up` brings. A policy's first generation has
-    none before it."""
+    """Wait for an updated admission policy to take effect. A new policy needs no wait.
+
+    The API server briefly keeps enforcing the old policy, which would reject newly allowed images.
+    """
     metadata = (args.new_outputs or {}).get("metadata") or {}
     if metadata.get("generation") != 1:
         await asyncio.sleep(SETTLE_SECONDS)

@@ -1,7 +1,7 @@
-"""Which images may run in the cluster, as CEL that every API server evaluates itself: plain data.
+"""Renders the CEL admission policy that restricts which images can run in the cluster.
 
-The last check (docs/decisions.md): whoever asks, what runs is from our registry and named by
-digest, or stands in the table of services, or is Redis, or saves the database.
+It allows images from the stack's registry that are pinned by digest, images listed in the services
+config, and the Redis and database backup images (docs/decisions.md).
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from honeydue.kubernetes.manifests import labels
 Manifest = dict[str, Any]
 
 NAME: Final = "honeydue-images-pods"
-# What has pods in it, too: so `kubectl set image` is refused at once, and not as a rollout that is
-# stuck for ten minutes. `kubectl debug` adds ephemeral containers.
+# Resources with pod templates are included so that `kubectl set image` fails immediately, instead
+# of stalling a rollout for ten minutes. `kubectl debug` adds ephemeral containers.
 RESOURCES: Final = {
     "": ["pods", "pods/ephemeralcontainers", "replicationcontrollers"],
     "apps": ["daemonsets", "deployments", "replicasets", "statefulsets"],
@@ -27,7 +27,7 @@ RESOURCES: Final = {
 
 
 def binding() -> Manifest:
-    """Puts the policy into force."""
+    """Return the binding that enforces the admission policy."""
     return {
         "metadata": {"name": NAME, "labels": labels("admission")},
         "spec": {"policyName": NAME, "validationActions": ["Deny"]},
@@ -35,7 +35,11 @@ def binding() -> Manifest:
 
 
 def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
-    """`images`: what the names of our own begin with, or "". `foreign`: exact names."""
+    """Return the ValidatingAdmissionPolicy manifest.
+
+    `images` is the name prefix of the built images, or empty if there are none. `foreign` lists the
+    exact references of third-party images.
+    """
     ours = json.dumps(f"^{re.escape(images)}-[a-z0-9._-]+@sha256:[a-f0-9]{{64}}$")
     others = json.dumps([REDIS_IMAGE, *DATABASE_IMAGES.values(), *foreign])
     wanted = f"only {images}-<service>@sha256:… run in this cluster: push it there, and name it so"
@@ -45,14 +49,14 @@ def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
     return {
         "metadata": {"name": NAME, "labels": labels("admission")},
         "spec": {
-            # Also when the expressions fail: evaluated in the API server's own process, they
-            # cannot be unreachable, so this cannot deadlock a cold start as a webhook does.
+            # Fail closed. The API server evaluates the expressions in-process, so unlike a webhook
+            # they cannot be unreachable and deadlock a cold start.
             "failurePolicy": "Fail",
-            # With everything that the API server would fill in: this field is owned as a whole,
-            # so a policy that is taken over (state lost, snapshot restored) would conflict.
+            # Spell out the server's defaults. This field is atomic, so adopting an existing policy
+            # (after state loss or a snapshot restore) would otherwise conflict.
             "matchConstraints": {
                 "matchPolicy": "Equivalent",
-                # There K3s runs its own images, and a newer K3s may bring others.
+                # K3s runs its own images in kube-system, and they change between versions.
                 "namespaceSelector": {
                     "matchExpressions": [
                         {
@@ -76,15 +80,15 @@ def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
             },
             "matchConditions": [
                 {
-                    # Pulumi previews by dry-run. When the registry changes, today's policy would
-                    # refuse the next release there, and no `up` would ever get beyond its preview.
+                    # Pulumi previews with dry runs. After a registry change, the current policy
+                    # would reject the new images, and the preview could never succeed.
                     "name": "not-a-dry-run",
                     "expression": "!request.?dryRun.orValue(false)",
                 },
                 {
-                    # What they make repeats a template that was admitted, or is older than the
-                    # policy. When a node is lost they create the running release's pods again, and
-                    # that must work even while `up` has changed the policy but not the release.
+                    # Controllers only copy templates that were admitted or predate the policy. They
+                    # must be able to recreate a lost node's pods even after `pulumi up` has updated
+                    # the policy but not yet the workloads.
                     "name": "not-made-by-kubernetes-own-controllers",
                     "expression": "!request.userInfo.username.matches("
                     '"^system:serviceaccount:kube-system:[a-z-]+-controller$")',
@@ -93,8 +97,8 @@ def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
             "variables": [
                 {"name": "images", "expression": _images("object")},
                 {
-                    # What was there before the change stays allowed: a Deployment that is older
-                    # than the policy can be scaled, and a pod lose its finalizers.
+                    # An object's existing images remain allowed, so that objects that predate the
+                    # policy can still be scaled or have their finalizers removed.
                     "name": "before",
                     "expression": f'request.operation == "UPDATE" ? {_images("oldObject")} : []',
                 },
@@ -109,9 +113,9 @@ def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
                     "expression": "size(variables.refused) == 0",
                     "messageExpression": '"image " + variables.refused[0] + " is refused: " + '
                     + json.dumps(wanted, ensure_ascii=False),
-                    "message": f"an image is refused: {wanted}",  # when the other gets too long
-                    # As RBAC and Pod Security answer; without it "Invalid" would make a refusal
-                    # look like a mistake in the manifest.
+                    "message": f"an image is refused: {wanted}",  # fallback for an overlong message
+                    # Match RBAC and Pod Security. The default, "Invalid", would suggest a mistake
+                    # in the manifest.
                     "reason": "Forbidden",
                 }
             ],
@@ -120,7 +124,7 @@ def policy(images: str, foreign: Sequence[str] = ()) -> Manifest:
 
 
 def _images(what: str) -> str:
-    """Every image that is pulled for it. Each kind has the pod's spec in one of three places."""
+    """Return a CEL expression that lists all images of a Pod, workload or CronJob."""
     spec = f"dyn({what}).spec"
     places = (f"{spec}.?jobTemplate.spec.template.spec", f"{spec}.?template.spec")
     pod = f"{places[0]}.orValue({places[1]}.orValue({spec}))"
@@ -128,6 +132,6 @@ def _images(what: str) -> str:
         f"{pod}.?{field}.orValue([]).map(c, c.?image.orValue(''))"
         for field in ("containers", "initContainers", "ephemeralContainers")
     )
-    # Volumes of type `image` mount what somebody else has built.
+    # Volumes of type `image` also pull an image.
     volumes = f"{pod}.?volumes.orValue([]).filter(v, has(v.image)).map(v, v.image.?reference"
     return f"{containers} + {volumes}.orValue(''))"

@@ -1,4 +1,4 @@
-"""K3s's chart job, which gives Traefik the values of our HelmChartConfig."""
+"""Waits for the K3s Helm job that applies the HelmChartConfig values to Traefik."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pulumi
 from lightkube.resources.apps_v1 import DaemonSet
 from lightkube.resources.core_v1 import Pod
 
+from honeydue import commands
 from honeydue.clients.cluster import Cluster
 from honeydue.clients.kubernetes import SYSTEM
 from honeydue.clients.objects import annotation, created, filled, metadata, name_of
@@ -17,14 +18,17 @@ from honeydue.errors import OpsError
 from honeydue.kubernetes.traefik_values import VALUES
 
 SECONDS: Final = 60
-"""The job takes about 20."""
+"""The timeout for the Helm job, which usually takes about 20 seconds."""
 FIRST_SECONDS: Final = 300
-"""In a new cluster, the job first waits for the job that installs Traefik."""
+"""The timeout in a new cluster, where Traefik must be installed first."""
 
 
 async def wait(cluster: Cluster, values: str) -> None:
-    """Returns when Traefik's DaemonSet has the values with this hash. Raises RunError with the
-    job's own words, as for a value that Kubernetes refuses: then the old Traefik runs on."""
+    """Wait until Traefik's DaemonSet has the Helm values whose hash is `values`.
+
+    Raises RunError with the Helm job's error, for example if Kubernetes rejects a value. Traefik
+    then keeps running with its previous values.
+    """
 
     def say(line: str) -> None:
         pulumi.log.info(line, ephemeral=True)
@@ -37,28 +41,31 @@ async def wait(cluster: Cluster, values: str) -> None:
 
 
 def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Report) -> None:
-    """Blocks for at most `timeout` seconds, and then raises RunError."""
+    """Poll until Traefik has these values and a ready pod. Raises RunError on timeout."""
 
     def problems() -> list[str]:
         traefik = _traefik(cluster)
         if not traefik or annotation(traefik, VALUES) != values:
             return [last_log_lines(cluster)]
         status = filled(traefik.status)
-        runs = status.observedGeneration == metadata(traefik).generation and status.numberReady
-        return [] if runs else ["Traefik is not ready on any node"]
+        is_running = (
+            status.observedGeneration == metadata(traefik).generation and status.numberReady
+        )
+        return [] if is_running else ["Traefik is not ready on any node"]
 
-    if left := wait_until(problems, timeout, report):
+    if unresolved := wait_until(problems, timeout, report):
         raise pulumi.RunError(
-            f"Traefik goes on with its old settings, because {left[0]}\n"
-            "  fix: correct honeydue/kubernetes/traefik_values.py, then: pulumi up"
+            f"Traefik's new settings were not applied: {unresolved[0]}\n"
+            f"  fix: correct honeydue/kubernetes/traefik_values.py, then: {commands.pulumi('up')}"
         )
     status = filled(cluster.get(DaemonSet, "traefik", SYSTEM).status)
     if (status.updatedNumberScheduled or 0) < status.desiredNumberScheduled:
-        pulumi.log.info("Traefik's new settings wait for: ops nodes upgrade")
+        upgrade = commands.ops("nodes upgrade")
+        pulumi.log.info(f"To restart Traefik with its new settings, run: {upgrade}")
 
 
 def _traefik(cluster: Cluster) -> DaemonSet | None:
-    """Return None also while a new cluster does not answer."""
+    """Return Traefik's DaemonSet, or None if it is missing or the cluster is unreachable."""
     try:
         return cluster.find(DaemonSet, "traefik", SYSTEM)
     except OpsError:
@@ -66,16 +73,16 @@ def _traefik(cluster: Cluster) -> DaemonSet | None:
 
 
 def last_log_lines(cluster: Cluster) -> str:
-    """Return the error at the end of the log of the job's newest pod."""
+    """Return the last error logged by the Helm job's newest pod, or else the job's status."""
     try:
         pods = cluster.all(Pod, SYSTEM, labels={"job-name": "helm-install-traefik"})
     except OpsError as error:
         return error.what
     if not pods:
-        return "K3s has not started its chart job"
+        return "K3s has not started the Helm job for Traefik"
     newest = name_of(max(pods, key=created))
-    # Its second try may have just begun.
+    # The container may have just restarted, so read its previous log too.
     logs = [cluster.log(newest, SYSTEM, tailLines=20, previous=one) for one in ("true", "false")]
-    _, marker, words = "".join(logs).rpartition("Error: ")
-    words = " ".join(line for line in words.splitlines() if not line.startswith("+ "))
-    return f"K3s's chart job says: {words}" if marker else "K3s's chart job has not ended"
+    _, marker, message = "".join(logs).rpartition("Error: ")
+    message = " ".join(line for line in message.splitlines() if not line.startswith("+ "))
+    return f"the Helm job failed: {message}" if marker else "the Helm job has not finished"

@@ -1,4 +1,4 @@
-"""K3s' packaged CoreDNS, on two nodes instead of one, where there are two."""
+"""Scales the CoreDNS that K3s packages to two replicas in a multi-node cluster."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from pulumi_kubernetes.apps import v1 as apps
 
 
 class CoreDns(pulumi.ComponentResource):
-    """With a single pod, the loss of its node would leave every pod without DNS for a minute.
+    """A patch that adds a CoreDNS replica, so losing a node does not break DNS for a minute.
 
-    K3s applies its own manifest again at each start. That one names no number of replicas, so ours
-    stays, and it already spreads them over the nodes.
+    K3s reapplies its manifest at every start. That manifest sets no replica count, so the patch
+    survives, and it already spreads the pods across nodes.
     """
 
     def __init__(self, name: str, nodes: int, opts: pulumi.ResourceOptions | None = None) -> None:
@@ -21,7 +21,7 @@ class CoreDns(pulumi.ComponentResource):
                 "name": "coredns",
                 "namespace": "kube-system",
                 "annotations": {
-                    # A lost node may keep the second pod waiting; that must not stop an `up`.
+                    # A lost node may leave the second pod pending, which must not block an update.
                     "pulumi.com/skipAwait": "true",
                 },
             },

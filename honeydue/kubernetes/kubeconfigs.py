@@ -1,9 +1,9 @@
-"""Who may use `kubectl`: a certificate for each person, and one object that lets them in.
+"""Grants `kubectl` access through per-person client certificates and one ClusterRoleBinding.
 
-Kubernetes cannot revoke a certificate, and lets in one of the group `system:masters` whatever its
-rules say. So that one is only for Pulumi and `ops`, which read it from the state. A
-person's certificate names a group that belongs to this one key. A key whose group is not in the
-list any more is refused at once. Older settings do not let it in again: `up` makes a new key.
+Kubernetes cannot revoke certificates, and the `system:masters` group bypasses RBAC. Only Pulumi and
+`ops` therefore use the admin certificate, which they read from the state. Each person's certificate
+has a group unique to its key, so removing the group from the binding revokes access immediately.
+Reverting the config does not restore a revoked key: `pulumi up` generates a new one.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from honeydue.k3s.pki import Pki, client_certificate
 from honeydue.kubernetes.access import User
 from honeydue.kubernetes.provider import remove_copies
 
-ONE_YEAR: Final = 365 * 24  # hours, as K3s's own kubeconfig
+ONE_YEAR: Final = 365 * 24  # in hours; the same validity as K3s's own kubeconfig
 
 
 @dataclass(frozen=True, kw_only=True)
 class KubeconfigsArgs:
     people: Mapping[str, int]
-    """Person → the number of their key."""
+    """Maps each person to their key number. Changing the number rotates the key."""
     pki: Pki
 
 
@@ -46,9 +46,9 @@ class Kubeconfigs(pulumi.ComponentResource):
         self.users = []
         for person, number in args.people.items():
             # With the number in its name, a new key does not wait for the old one to be deleted.
-            user, its_group = self._person(f"{name}-{person}-{number}", person)
+            user, key_group = self._person(f"{name}-{person}-{number}", person)
             self.users.append(user)
-            groups.append(its_group)
+            groups.append(key_group)
         binding = rbac.ClusterRoleBinding(
             name,
             metadata={"name": "honeydue-kubeconfigs"},
@@ -63,24 +63,24 @@ class Kubeconfigs(pulumi.ComponentResource):
             ],
             opts=self._child,
         )
-        # By now the plugin has started.
+        # Once the binding is registered, the provider has written its temporary kubeconfig.
         pulumi.Output.all(args.pki.admin_key, binding.urn).apply(
             lambda both: remove_copies(both[0])
         )
         self.register_outputs({})
 
     def _person(self, name: str, person: str) -> tuple[User, pulumi.Output[str]]:
-        """The user, and the group of this key."""
+        """Create a person's key and certificate. Return the user and the key's RBAC group."""
         key = tls.PrivateKey(f"{name}-key", algorithm="ECDSA", ecdsa_curve="P256", opts=self._child)
-        its_group = key.public_key_pem.apply(lambda public: group(person, public))
+        key_group = key.public_key_pem.apply(lambda public: group(person, public))
         certificate = client_certificate(
             name,
             user=person,
-            group=its_group,
+            group=key_group,
             key=key,
             ca_key=self._pki.files["client-ca.key"],
             ca=self._pki.files["client-ca.crt"],
             hours=ONE_YEAR,
             opts=self._child,
         )
-        return User(person, certificate, pulumi.Output.secret(key.private_key_pem)), its_group
+        return User(person, certificate, pulumi.Output.secret(key.private_key_pem)), key_group

@@ -1,4 +1,4 @@
-"""What the manifests of this folder share: labels, priorities, and the hardening of a pod."""
+"""Shared manifest fragments: labels, priorities, probes and security contexts."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ from pulumi_kubernetes.meta.v1 import ObjectMetaArgsDict
 
 from honeydue.clients.kubernetes import NAME
 
-DATABASE: Final = "database"  # the jobs that save it (database_jobs.py); it is elsewhere itself
+DATABASE: Final = "database"  # labels the backup jobs; the database itself is external
 
 SERVING: Final = "honeydue-serving"
 BACKGROUND: Final = "honeydue-background"
 BACKUP: Final = "honeydue-backup"
 PRIORITIES: Final[Mapping[str, tuple[int, str]]] = {
-    # Both far below system-cluster-critical (2,000,000,000): Traefik and DNS go first.
+    # All are far below system-cluster-critical (2,000,000,000), which Traefik and CoreDNS use.
     SERVING: (100_000, "What users wait for: the API and the Redis that it needs"),
     BACKGROUND: (10_000, "What can wait while a node is missing: worker and admin panel"),
     BACKUP: (1_000, "Writes to the database's backups: one pod at a time"),
 }
 
-# Kubernetes' own default is 300 seconds, for which a lost node's pods would be missing.
+# By default, Kubernetes waits 300 seconds before it replaces the pods of a lost node.
 TOLERATIONS: Final[tuple[core.TolerationArgsDict, ...]] = tuple(
     {
         "key": f"node.kubernetes.io/{state}",
@@ -38,7 +38,7 @@ TOLERATIONS: Final[tuple[core.TolerationArgsDict, ...]] = tuple(
 
 
 def labels(name: str) -> dict[str, str]:
-    """The labels of everything that belongs to the workload `name`."""
+    """Return the labels for all objects that belong to the workload `name`."""
     return {
         NAME: name,
         "app.kubernetes.io/part-of": "honeydue",
@@ -53,12 +53,12 @@ def metadata(
 
 
 def name_of(resource: core.ConfigMap | core.Secret) -> pulumi.Output[str]:
-    """Whatever uses this name comes after the resource."""
+    """Return the object's name as an output, so that its consumers depend on the object."""
     return resource.metadata.apply(lambda metadata: str(metadata.name))
 
 
 def pod_security(*, user: int, group: int) -> core.PodSecurityContextArgsDict:
-    """The pod's half of Pod Security `restricted`."""
+    """Return a pod security context that meets the `restricted` Pod Security Standard."""
     return {
         "run_as_non_root": True,
         "run_as_user": user,
@@ -69,7 +69,7 @@ def pod_security(*, user: int, group: int) -> core.PodSecurityContextArgsDict:
 
 
 def container_security(*, read_only: bool = True) -> core.SecurityContextArgsDict:
-    """The container's half. `read_only`: of the image's own files."""
+    """Return a container security context that meets the `restricted` Pod Security Standard."""
     return {
         "allow_privilege_escalation": False,
         "capabilities": {"drop": ["ALL"]},
@@ -78,13 +78,16 @@ def container_security(*, read_only: bool = True) -> core.SecurityContextArgsDic
 
 
 def resources(*, cpu: str, memory: str) -> core.ResourceRequirementsArgsDict:
-    """Memory request = limit: the scheduler's sum is the truth, and nothing is evicted for it."""
+    """Return resources whose memory limit equals the request, so memory is not overcommitted."""
     return {"requests": {"cpu": cpu, "memory": memory}, "limits": {"memory": memory}}
 
 
 def liveness_probe(port: str) -> core.ProbeArgsDict:
-    """It only opens a connection. A pod that is saturated, or whose database is away, must leave
-    the Service, but killing it would throw away its work and load the others."""
+    """Return a TCP liveness probe.
+
+    A pod that is overloaded or cannot reach its database should only become unready. Restarting it
+    would discard its work and increase the load on the other pods.
+    """
     return {
         "tcp_socket": {"port": port},
         "timeout_seconds": 3,
@@ -94,12 +97,12 @@ def liveness_probe(port: str) -> core.ProbeArgsDict:
 
 
 def strategy(*, singleton: bool) -> apps.DeploymentStrategyArgsDict:
-    """A rolling update starts each new pod before an old one terminates."""
+    """Return Recreate for a singleton, or else a rolling update that starts new pods first."""
     if singleton:  # a rolling update does not wait for a pod that is still terminating
         return {"type": "Recreate"}
     return {"type": "RollingUpdate", "rolling_update": {"max_unavailable": 0, "max_surge": 1}}
 
 
 def encoded(text: str) -> str:
-    """Encodes a value for a Secret's `data`."""
+    """Base64-encode a value for a Secret's `data`."""
     return base64.b64encode(text.encode()).decode()

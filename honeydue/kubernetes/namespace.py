@@ -1,4 +1,4 @@
-"""The namespace that holds honeyDue, under Pod Security `restricted`."""
+"""The application's namespace, which enforces the `restricted` Pod Security Standard."""
 
 from __future__ import annotations
 
@@ -18,17 +18,19 @@ POD_SECURITY = {
 
 
 class Namespace(pulumi.ComponentResource):
-    """The Namespace and the PriorityClasses that its pods name.
+    """The Namespace and the PriorityClasses that its pods use.
 
-    The classes belong to the whole cluster, but Kubernetes refuses a pod whose class is missing:
-    so they are made here, before everything else.
+    PriorityClasses are cluster-scoped. They are created here, before any workload, because
+    Kubernetes rejects a pod whose class is missing.
     """
 
     namespace: pulumi.Output[str]
-    """Its name in the cluster, known once it exists: whatever uses it comes after it. What names a
-    PriorityClass must besides depend on this component as a whole."""
+    """The namespace's name. Resources that use this output depend on the namespace.
+
+    A resource that uses a PriorityClass must also depend on the whole component.
+    """
     resource: core.Namespace
-    """Objects name this in `deleted_with`: Kubernetes deletes them with the namespace."""
+    """The resource that namespaced objects pass as `deleted_with`."""
 
     def __init__(self, name: str, opts: pulumi.ResourceOptions | None = None) -> None:
         super().__init__("honeydue:kubernetes:Namespace", name, None, opts)
@@ -41,18 +43,18 @@ class Namespace(pulumi.ComponentResource):
             },
             opts=child,
         )
-        # A value never changes under its name: Kubernetes refuses that, and the plugin does not
-        # replace for it, so the preview fails. Another value is another name (PRIORITIES).
-        for priority, (value, why) in PRIORITIES.items():
+        # To change a priority, also rename it in PRIORITIES. The value is immutable and the
+        # provider does not replace the object, so the preview would fail.
+        for priority, (value, description) in PRIORITIES.items():
             scheduling.PriorityClass(
                 f"{name}-{priority.removeprefix('honeydue-')}",
                 metadata={"name": priority},
                 value=value,
-                description=why,
+                description=description,
                 opts=child,
             )
-        # From the namespace alone: were a class replaced, and so deleted first, everything whose
-        # *properties* came from it would be deleted with it. `metadata` is known at preview; an id
-        # is not.
+        # Do not derive this from the PriorityClasses: a delete-before-replace of one would also
+        # delete every resource whose inputs depend on it. Unlike `id`, `metadata` is known in a
+        # preview.
         self.namespace = self.resource.metadata.apply(lambda metadata: str(metadata.name))
         self.register_outputs({"namespace": self.namespace})

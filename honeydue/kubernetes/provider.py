@@ -1,4 +1,4 @@
-"""The one way into the cluster: every Kubernetes resource goes through the provider made here."""
+"""Creates the provider and the shared options for every Kubernetes resource."""
 
 from __future__ import annotations
 
@@ -23,45 +23,46 @@ def connect(
     ready: pulumi.Input[Sequence[pulumi.Resource]],
     opts: pulumi.ResourceOptions | None = None,
 ) -> kubernetes.Provider:
-    """Makes the provider.
+    """Create the Kubernetes provider.
 
-    `kubeconfig` is text and must be known at preview: were it unknown, every object in the cluster
-    would be shown as perhaps different. So it comes from the PKI alone, and the wait for the
-    cluster is an order (`ready`), not a value: the plugin decides once, when it is configured and
-    without a retry, whether the cluster can be reached.
+    `kubeconfig` is the file's content. It must be known during a preview, or Pulumi shows every
+    object as possibly changed, so it does not depend on the servers. The provider waits for them
+    through `ready` instead, because it checks only once, when it is configured, whether the cluster
+    is reachable.
 
-    `cluster_identifier` must be the same from the first deploy on (`<cluster>-<stack>`): with it a
-    changed kubeconfig updates the provider; without it, it would replace everything in the cluster.
+    `cluster_identifier` (`<cluster>-<stack>`) must never change. It lets a new kubeconfig update
+    the provider in place. Without it, Pulumi would replace every object in the cluster.
     """
     return kubernetes.Provider(
         name,
         kubeconfig=pulumi.Output.secret(kubeconfig).apply(never_empty),
         cluster_identifier=cluster_identifier,
         enable_server_side_apply=True,
-        # A killed `up` and a restored snapshot both leave objects that are ours but not in the
-        # state; and a configuration that comes back finds its retained, identical ConfigMap.
+        # Adopt objects that are missing from the state after an interrupted `pulumi up` or a
+        # snapshot restore. Reverting a config change also reuses its retained ConfigMap.
         upsert_existing_objects=True,
-        # The pull secret and the origin's certificate keep their names and are rotated in place.
-        # What is `immutable: true` (named by content) is still replaced: the plugin looks at that
-        # field (provider/pkg/provider/force_new.go).
+        # The pull secret and the origin certificate are rotated in place. The provider still
+        # replaces Secrets with `immutable: true` (provider/pkg/provider/force_new.go).
         enable_secret_mutable=True,
         opts=pulumi.ResourceOptions.merge(opts, pulumi.ResourceOptions(depends_on=ready)),
     )
 
 
 def never_empty(kubeconfig: str) -> str:
-    """Empty means "not set" to the plugin: it would take the operator's own current context."""
+    """Reject an empty kubeconfig, with which the provider would use the local kubectl context."""
     if not kubeconfig.strip():
-        raise pulumi.RunError("the kubeconfig is empty; refusing to use this machine's own context")
+        raise pulumi.RunError("the kubeconfig is empty; refusing to use the local kubectl context")
     return kubeconfig
 
 
 def remove_copies(admin_key: str) -> None:
-    """Deletes what the plugin leaves in the temporary folder: each time it starts, it writes the
-    kubeconfig there for Helm, which nothing here uses (writeKubeconfigToFile in
-    provider/pkg/provider/util.go)."""
+    """Delete the copies of the admin kubeconfig that the provider leaves in the temp directory.
+
+    The provider writes one for Helm at every start (writeKubeconfigToFile in
+    provider/pkg/provider/util.go). This program does not use its Helm support.
+    """
     for file in Path(tempfile.gettempdir()).glob("kubeconfig*"):
-        with suppress(OSError, ValueError):  # it is somebody else's, or gone
+        with suppress(OSError, ValueError):  # owned by another user, or already deleted
             if encoded(admin_key) in file.read_text():
                 file.unlink()
 
@@ -71,14 +72,14 @@ def inside(
     *others: pulumi.ProviderResource,
     deleted_with: pulumi.Resource | None = None,
 ) -> pulumi.ResourceOptions:
-    """Options of every component in the cluster: its providers, and the objects' field manager.
+    """Return the options for in-cluster components, which set the providers and field manager.
 
-    `deleted_with` are the nodes. `pulumi destroy` deletes them, and need not delete the objects one
-    by one before. That would also wait for ever for the pods of a lost node.
+    Pass the nodes as `deleted_with`, so that `pulumi destroy` does not delete each object first.
+    That would hang on the pods of a lost node.
 
-    All objects get the same field manager. The plugin would make one up at each create. An object
-    that is taken over after a killed `up` would then have two, and a field that the program drops
-    would stay for ever (fieldManagerName in provider/pkg/provider/provider.go).
+    By default, the provider generates a field manager name on each create (fieldManagerName in
+    provider/pkg/provider/provider.go). An object adopted after an interrupted `pulumi up` would
+    then have two, and fields removed from the program would never be removed from the object.
     """
     options = pulumi.ResourceOptions(providers=[*others, provider], deleted_with=deleted_with)
     return amend_subtree(_set_field_manager).merge(options)
@@ -87,13 +88,13 @@ def inside(
 def _set_field_manager(args: Declaration) -> Amendment | None:
     if not args.type_.startswith("kubernetes:"):
         return None
-    # Your own resource in __main__.py may have an ObjectMetaArgs here, or nothing.
+    # A user-defined resource in __main__.py may pass ObjectMetaArgs, or no metadata.
     given = args.props.get("metadata") or {}
     metadata = cast("dict[str, Any]", given if isinstance(given, dict) else vars(given))
     annotations = {
         **(metadata.get("annotations") or {}),
         "pulumi.com/patchFieldManager": FIELD_OWNER,
-        # Otherwise a field that somebody has set with kubectl would stop every later `up`.
+        # Otherwise a field set with kubectl would cause a conflict in every later `pulumi up`.
         "pulumi.com/patchForce": "true",
     }
     props = {**args.props, "metadata": {**metadata, "annotations": annotations}}

@@ -1,4 +1,4 @@
-"""K3s's packaged Traefik, changed into one that answers on every node's own 80 and 443."""
+"""Configures the Traefik that K3s packages to listen on ports 80 and 443 of every node."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from honeydue.kubernetes.traefik_values import (
 )
 
 SYSTEM: Final = "kube-system"
-READS: Final[rbac.PolicyRuleArgsDict] = {
+READ_CORE: Final[rbac.PolicyRuleArgsDict] = {
     "api_groups": ["", "discovery.k8s.io", "networking.k8s.io"],
     "resources": ["configmaps", "endpointslices", "ingresses", "secrets", "services"],
     "verbs": ["get", "list", "watch"],
 }
-READS_ITS_OWN: Final[rbac.PolicyRuleArgsDict] = {
-    **READS,
+READ_TRAEFIK_CRDS: Final[rbac.PolicyRuleArgsDict] = {
+    **READ_CORE,
     "api_groups": ["traefik.io"],
     "resources": ["*"],
 }
@@ -39,8 +39,11 @@ READS_ITS_OWN: Final[rbac.PolicyRuleArgsDict] = {
 
 @dataclass(frozen=True, kw_only=True)
 class TraefikArgs:
-    """`namespace`: the only one that Traefik reads. `cidrs`: Cloudflare's own, which alone are
-    believed about the client. `k3s`: the oldest version of a node."""
+    """The inputs of the Traefik component.
+
+    `namespace` is the only namespace that Traefik watches. `cidrs` are Cloudflare's IP ranges,
+    whose X-Forwarded-* headers are trusted. `k3s` is the oldest K3s version on any node.
+    """
 
     origin_pull: bool = True
     namespace: Namespace
@@ -50,11 +53,10 @@ class TraefikArgs:
 
 
 class Traefik(pulumi.ComponentResource):
-    """The HelmChartConfig that K3s merges into its own HelmChart of the same name, and the rights
-    of that chart's ServiceAccount."""
+    """The HelmChartConfig for K3s's Traefik chart, and RBAC for the chart's ServiceAccount."""
 
     applied: pulumi.Input[pulumi.Resource]
-    """The HelmChartConfig. `up` has it when Traefik has these values."""
+    """The HelmChartConfig. During an update, it resolves once Traefik has the new values."""
 
     def __init__(
         self, name: str, args: TraefikArgs, opts: pulumi.ResourceOptions | None = None
@@ -68,24 +70,24 @@ class Traefik(pulumi.ComponentResource):
             metadata={
                 "name": DYNAMIC,
                 "namespace": SYSTEM,
-                # In version 1.0 the chart made this object. Helm must not delete it, because
-                # Traefik's pods mount it.
+                # In version 1.0 of this project, the chart owned this ConfigMap. Helm must not
+                # delete it, because Traefik's pods mount it.
                 "annotations": {"helm.sh/resource-policy": "keep"},
             },
             data=dynamic_configuration(origin_pull=args.origin_pull),
             opts=pulumi.ResourceOptions(parent=self),
         )
-        # Traefik reads nothing for up to a minute when it starts without its rights.
+        # If Traefik starts before its RoleBinding exists, it loads no routes for up to a minute.
         before = [dynamic, *self._grant_read_access(name, args)]
         config = apiextensions.CustomResource(
             name,
             api_version="helm.cattle.io/v1",
             kind="HelmChartConfig",
-            # Both names are K3s's own: any other would configure nothing.
+            # The name and namespace must match those of K3s's HelmChart.
             metadata={"name": "traefik", "namespace": SYSTEM},
             spec={
                 "valuesContent": values.apply(go_yaml.dump),
-                # Without this, K3s uninstalls Traefik after a value that Kubernetes refuses.
+                # By default, K3s uninstalls Traefik if Kubernetes rejects a value.
                 "failurePolicy": "retry",
             },
             opts=pulumi.ResourceOptions(parent=self, depends_on=before),
@@ -99,11 +101,15 @@ class Traefik(pulumi.ComponentResource):
         self.register_outputs({})
 
     def _grant_read_access(self, name: str, args: TraefikArgs) -> list[pulumi.Resource]:
-        """Services, middlewares, and the Ingresses with their certificates. Kubernetes cannot
-        allow a watch of some Secrets only, so Traefik can read all of this namespace."""
+        """Allow Traefik to read Services, middlewares, Ingresses and their certificates.
+
+        RBAC cannot limit this watch to some Secrets, so Traefik can read all in the namespace.
+        """
         metadata: ObjectMetaArgsDict = {"name": "traefik", "namespace": args.namespace.namespace}
         options = pulumi.ResourceOptions(parent=self, deleted_with=args.namespace.resource)
-        role = rbac.Role(name, metadata=metadata, rules=[READS, READS_ITS_OWN], opts=options)
+        role = rbac.Role(
+            name, metadata=metadata, rules=[READ_CORE, READ_TRAEFIK_CRDS], opts=options
+        )
         binding = rbac.RoleBinding(
             name,
             metadata=metadata,

@@ -1,7 +1,7 @@
-"""The Helm values that turn K3s's packaged Traefik into the one that production has.
+"""Renders the Helm values for the Traefik that K3s packages.
 
-They suit the charts 40 (K3s v1.36) and 41 (v1.37). K3s merges them over its own values (image,
-tolerations, priority system-cluster-critical).
+The values work with chart versions 40 (K3s v1.36) and 41 (v1.37). K3s merges them over its own
+values (image, tolerations, priority system-cluster-critical).
 """
 
 from __future__ import annotations
@@ -23,22 +23,21 @@ from honeydue.config.timeouts import (
 from honeydue.k3s.releases import numbers
 
 VALUES: Final = "honeydue/values"
-"""An annotation of Traefik's DaemonSet: the hash of the values that it was made with."""
+"""The annotation on Traefik's DaemonSet that holds the hash of its Helm values."""
 DYNAMIC: Final = "traefik-file-provider"
 """The ConfigMap with Traefik's dynamic configuration."""
 _DYNAMIC_FOLDER: Final = "/etc/traefik/dynamic"
 
 
 def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> dict[str, Any]:
-    """Values for a Traefik on each node that answers on the node's own 80 and 443.
+    """Return the Helm values that run Traefik on ports 80 and 443 of every node.
 
-    `namespace`: where it reads Ingresses. `trusted_ips`: Cloudflare's ranges; only from them are
-    X-Forwarded-* headers believed. `k3s`: its version. There is no redirect to https here: with
-    Cloudflare's flexible mode the origin is asked over http, and a redirect would loop for ever
-    (Cloudflare's "always use https" does it at the edge).
+    Traefik watches `namespace`, and trusts X-Forwarded-* headers only from `trusted_ips`. `k3s` is
+    the K3s version. Redirecting to HTTPS is left to Cloudflare's "Always Use HTTPS": in flexible
+    mode Cloudflare connects over HTTP, so a redirect at the origin would loop.
     """
 
-    def public(port: int) -> dict[str, Any]:  # anew for each: a shared one becomes a YAML anchor
+    def public(port: int) -> dict[str, Any]:  # A shared dict would become a YAML anchor.
         return {
             "port": port,
             "forwardedHeaders": {"trustedIPs": sorted(trusted_ips)},
@@ -47,8 +46,8 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
                     "readTimeout": f"{UPLOAD_SECONDS}s",
                     "idleTimeout": f"{TRAEFIK_IDLE_SECONDS}s",
                 },
-                # The port closes at once, so that Cloudflare asks another node. With a
-                # requestAcceptGraceTimeout it would stay open, and get new requests to the end.
+                # Close the port immediately on shutdown, so that Cloudflare tries another node.
+                # With requestAcceptGraceTimeout, Traefik would keep accepting new requests.
                 "lifeCycle": {"graceTimeOut": f"{TRAEFIK_DRAIN_SECONDS}s"},
             },
         }
@@ -56,15 +55,15 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
     values: dict[str, Any] = {
         "deployment": {
             "kind": "DaemonSet",
-            # In the host's network DNS would otherwise be the host's, not the cluster's.
+            # With hostNetwork, the pod would otherwise use the host's DNS resolver.
             "dnsPolicy": "ClusterFirstWithHostNet",
             "terminationGracePeriodSeconds": TRAEFIK_DRAIN_SECONDS + 10,
         },
-        # A Traefik that restarts refuses users, and then answers 404 for a second. So new values
-        # reach a node's Traefik when `ops nodes` has taken the node out of DNS.
+        # A restarting Traefik refuses connections and then briefly returns 404. Its pod is
+        # therefore replaced only after `ops nodes` has removed the node from DNS.
         "updateStrategy": {"type": "OnDelete"},
-        # The access log is `logs` in chart 40 and `accessLog` in 41, and each refuses or ignores
-        # the other's. These arguments suit both.
+        # The access log key is `logs` in chart 40 and `accessLog` in chart 41. Command-line
+        # arguments work with both.
         "additionalArguments": [
             "--accesslog=true",
             "--accesslog.format=json",
@@ -72,7 +71,7 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
             "--accesslog.fields.headers.defaultmode=drop",
             _without_queries(k3s),
             *_whole_segments(k3s),
-            # By these two, `status` tells an application's error from a broken-off upload.
+            # `ops status` uses these headers to tell application errors from aborted uploads.
             "--accesslog.fields.headers.names.Content-Length=keep",
             "--accesslog.fields.headers.names.Content-Type=keep",
             f"--serversTransport.forwardingTimeouts.idleConnTimeout={POD_IDLE_SECONDS}s",
@@ -86,8 +85,8 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
         "ports": {
             "web": public(80),
             "websecure": public(443),
-            # Health and metrics, 8080 and 9100: in the host's network they would be public. The
-            # chart gives kubelet's probes the same address, and kubelet is on the node.
+            # Bind health (8080) and metrics (9100) to loopback, or hostNetwork would expose them.
+            # The chart points the kubelet's probes to the same address.
             "traefik": {"hostIP": "127.0.0.1"},
             "metrics": {"hostIP": "127.0.0.1"},
         },
@@ -99,20 +98,19 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
             },
             "kubernetesCRD": {"enabled": True, "namespaces": [namespace]},  # for middlewares
         },
-        # The chart's role reads every Secret of the cluster. Traefik has one of ours (traefik.py).
-        # It has no right to look up an IngressClass, and takes every Ingress that names none.
+        # The chart's role can read every Secret in the cluster, so traefik.py defines a narrower
+        # one. Traefik then cannot read IngressClasses, and serves every Ingress without a class.
         "rbac": {"enabled": False},
         "ingressClass": {"enabled": False},
-        # servicelb is off and DNS points at the nodes: a LoadBalancer would stay pending for ever.
+        # ServiceLB is disabled and DNS points to the nodes, so a LoadBalancer would stay pending.
         "service": {"enabled": False},
         "global": {"checkNewVersion": False},
         "resources": {
             "requests": {"cpu": "100m", "memory": "256Mi"},
             "limits": {"memory": "256Mi"},
         },
-        # Ports below 1024 in the host's network: an added capability does not reach a process that
-        # is not root (it is not made ambient), so it is root, and of root's powers it keeps this
-        # one.
+        # Binding host ports below 1024 requires root, because Kubernetes does not make added
+        # capabilities ambient for other users. All other capabilities are dropped.
         "securityContext": {
             "allowPrivilegeEscalation": False,
             "readOnlyRootFilesystem": True,
@@ -130,8 +128,10 @@ def traefik_values(*, namespace: str, trusted_ips: Sequence[str], k3s: str) -> d
 
 
 def _without_queries(k3s: str) -> str:
-    """A query may have a token. Before 3.7.3, Traefik can only leave out the path with it, and does
-    not start with the newer argument."""
+    """Return the argument that keeps query strings, which may hold tokens, out of the access log.
+
+    Traefik before 3.7.3 fails to start with the newer argument, and can only drop the entire path.
+    """
     _, minor, patch, *_ = numbers(k3s)
     if minor >= 34 and patch >= versions.TRAEFIK_DROPS_QUERIES_SINCE.get(f"v1.{minor}", 0):
         return "--accesslog.fields.queryparameters.defaultmode=drop"
@@ -139,13 +139,16 @@ def _without_queries(k3s: str) -> str:
 
 
 def _whole_segments(k3s: str) -> list[str]:
-    """By default `/app` also matches `/apple`. Traefik has had this option since version 3.5."""
+    """Return the arguments that stop `/app` from matching `/apple` (Traefik 3.5 or later)."""
     is_supported = numbers(k3s) >= [1, 34, 2]
     return ["--providers.kubernetesIngress.strictPrefixMatching=true"] if is_supported else []
 
 
 def dynamic_configuration(*, origin_pull: bool = True) -> dict[str, str]:
-    """Return its files. With `origin_pull`, port 443 requires Cloudflare's client certificate."""
+    """Return Traefik's dynamic configuration files by name.
+
+    With `origin_pull`, port 443 requires Cloudflare's client certificate.
+    """
     only_cloudflare = {
         "caFiles": [ORIGIN_PULL_CA],
         "clientAuthType": "RequireAndVerifyClientCert",

@@ -1,4 +1,4 @@
-"""Watches every resource that the program declares, so that the record can wait for all of them."""
+"""Tracks every declared resource, so that a release is recorded only after all are applied."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from honeydue.release.plan import Plan
 
 
 class Resources:
-    """Create it before the first resource."""
+    """The custom resources that the program declares. Create this before the first resource."""
 
     def __init__(self, plan: Plan) -> None:
         self._declared: dict[pulumi.Resource, Declaration] = {}
@@ -40,12 +40,12 @@ class Resources:
         return any(urn.endswith(f"{args.type_}::{args.name}") for urn in self._frozen)
 
     def of(self, *packages: str) -> list[pulumi.Resource]:
-        """Return those of these packages that are declared by now."""
+        """Return the resources declared so far that belong to the given provider packages."""
         declared = self._declared.values()
         return [args.resource for args in declared if args.type_.partition(":")[0] in packages]
 
     async def are_applied(self, resources: Iterable[Any]) -> bool:
-        """Wait for them. Return False when `--target` or `--exclude` has left one as it was."""
+        """Wait for the resources. Return False if `--target` or `--exclude` skipped a change."""
         for resource in resources:
             if not await value_of(resource.id):
                 return False
@@ -53,27 +53,27 @@ class Resources:
                 continue
             inputs = self._declared[resource].props
             names = [name for name in ("metadata", "triggers") if inputs.get(name)]
-            wanted = await _identity({name: inputs[name] for name in names})
+            declared = await _identity({name: inputs[name] for name in names})
             actual = await _identity({name: getattr(resource, name) for name in names})
-            if not wanted.items() <= actual.items():
+            if not declared.items() <= actual.items():
                 return False
         return True
 
     async def untouched(self, resources: Iterable[Any], urns: Collection[str]) -> set[str]:
-        """Return those `urns` of these Kubernetes resources that Pulumi has not written."""
+        """Return the subset of `urns` whose Kubernetes objects this run has not updated."""
         before = {entry["urn"]: entry["outputs"] for entry in state.objects()}
         found = set()
         for resource in resources if urns else ():
             if (urn := await value_of(resource.urn)) in urns:
-                about = dict(await value_of(resource.metadata))
+                metadata = dict(await value_of(resource.metadata))
                 # A custom resource has no output type, so its keys are not translated.
-                version = about.get("resource_version") or about["resourceVersion"]
+                version = metadata.get("resource_version") or metadata["resourceVersion"]
                 if version == before[urn]["metadata"]["resourceVersion"]:
                     found.add(urn)
         return found
 
     async def object_names(self) -> set[tuple[str, str]]:
-        """Return the kind and the name of each object in the cluster."""
+        """Return the kind and name of every declared Kubernetes object."""
         objects: list[Any] = self.of("kubernetes")
         return {
             (
@@ -94,14 +94,14 @@ def _is_frozen(drift: Drift, plan: Plan) -> bool:
 
 
 async def _identity(properties: Mapping[str, Any]) -> dict[str, str]:
-    """Return the values that tell one release's version of a resource from another's."""
+    """Return the properties that distinguish one release's version of a resource from another."""
     values = await value_of(properties)
-    about = (values or {}).get("metadata") or {}
-    if not isinstance(about, Mapping):  # Your own resource may have an ObjectMetaArgs here.
-        about = vars(about)
+    metadata = (values or {}).get("metadata") or {}
+    if not isinstance(metadata, Mapping):  # A user-defined resource may pass ObjectMetaArgs.
+        metadata = vars(metadata)
     parts = {
-        "name": about.get("name"),
-        "spec": (about.get("annotations") or {}).get(SPEC_HASH),
+        "name": metadata.get("name"),
+        "spec": (metadata.get("annotations") or {}).get(SPEC_HASH),
         "triggers": (values or {}).get("triggers"),
     }
     return {name: str(part) for name, part in parts.items() if part}

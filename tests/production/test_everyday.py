@@ -152,7 +152,7 @@ def test_a_wrong_middleware_changes_no_service_and_no_route(
     change(operator, {"api": {"middlewares": [middleware], "environment": {"TRIAL": "on"}}})
     with user.requesting_continuously() as answers:
         text = said(operator, *DEPLOY, operator.settings()["honeydue:release"], code=1)
-    assert "Traefik does not take honeydue:services.api.middlewares[0]" in text
+    assert "Traefik rejected honeydue:services.api.middlewares[0]" in text
     assert cause in text
     assert "Traceback" not in text
     assert production() == before

@@ -134,9 +134,9 @@ def test_a_migration_that_never_ends_shows_its_last_line_until_its_job_is_delete
     pods = templates(operator)
     set_commit(operator, "api", "slow", "900")
     with operator.terminal(*UP) as terminal:
-        terminal.wait_for("runs | this container is simulated")
+        terminal.wait_for("is running | this container is simulated")
         operator.must(*KUBECTL, "delete", "job", "-l", "app.kubernetes.io/name=api-pre-deploy")
-        terminal.wait_for("the Job of preDeploy of api was deleted")
+        terminal.wait_for("the Job for preDeploy of api was deleted")
         assert terminal.process.wait() == 1
     assert templates(operator) == pods
 

@@ -137,11 +137,11 @@ def test_a_rollback_waits_for_the_migration_of_a_killed_deploy_and_runs_none(
 ) -> None:
     good = operator.settings()["honeydue:release"]
     operator.rehearsal("behave", "api", "slow", "40")
-    operator.kill_at("preDeploy of api runs |", *DEPLOY)
+    operator.kill_at("preDeploy of api is running |", *DEPLOY)
     operator.run("pulumi", "cancel", "--yes")
     rolled_back = said(operator, *ROLLBACK, good)
     assert re.search(r"waiting: api-pre-deploy-\w+ is running", rolled_back)
-    assert "preDeploy of api runs" not in rolled_back
+    assert "preDeploy of api is running" not in rolled_back
     assert operator.changes() == {}
 
 

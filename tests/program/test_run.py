@@ -142,7 +142,7 @@ def test_the_summary_names_those_whose_pod_templates_change(
 def test_a_password_comes_before_its_route_which_keeps_its_name(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(Middlewares, "_try_out", nothing)
+    monkeypatch.setattr(Middlewares, "_validate", nothing)
     guarded = run(monkeypatch, row("admin", middlewares=PASSWORD), config("secrets.USERS", USERS))
     (route,) = (r for r in guarded.all("networking.k8s.io/v1:Ingress") if "admin." in str(r.inputs))
     middleware = guarded.one("Middleware")

@@ -95,7 +95,7 @@ def deploy(rows: Rows, state: Recording) -> tuple[Recording, list[str]]:
         return vendor(resource)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(Middlewares, "_try_out", nothing)
+        patch.setattr(Middlewares, "_validate", nothing)
         patch.setattr("honeydue.release.run.TRAEFIK_SECONDS", 0)
         change = sample.config("services", rows)
         return run_again(patch, change, state=state, outputs=made, steps=steps), steps.done
