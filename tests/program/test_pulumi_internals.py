@@ -73,7 +73,7 @@ def test_known_and_unknown_outputs_can_be_awaited(
 
     async def program() -> None:
         for name in ("existing", "new"):
-            secret = pulumi.Output.secret(resource_id(name))
+            secret: pulumi.Output[str] = pulumi.Output.secret(resource_id(name))
             values.append(await read(secret))
 
     preview(program)
