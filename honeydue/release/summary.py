@@ -41,7 +41,7 @@ class Label(StrEnum):
 
 def summarize(plan: Plan) -> list[Line]:
     """List every change, compared with the deployed release and with later unfinished ones."""
-    lines = []
+    lines: list[Line] = []
     if not plan.history.current:
         lines.append((Label.RELEASE, f"{plan.release.commit or 'this'} will be the first release"))
     elif not plan.deploys:
