@@ -10,6 +10,7 @@ from typing import Any
 from unittest import mock
 
 import pytest
+from cloudflare.types.dns.record_response import ARecord
 from werkzeug.test import Client
 
 from honeydue.clients import cloudflare
@@ -181,7 +182,7 @@ def test_hosts_lead_to_the_old_cluster_also_by_a_cname_or_a_wildcard(
     leads |= {"loop.z": "loop.z", "old-app.z": OLD}
     served = [routes.IngressRule(source="", namespace="", host=h) for h in ("any.z", "shop.z")]
     monkeypatch.setattr(routes, "rules_of", lambda _: served)
-    zone: Any = [{"name": name, "content": content} for name, content in leads.items()]
+    zone = [ARecord.construct(name=name, content=content) for name, content in leads.items()]
     hosts = routes.hosts_of(mock.Mock(all=lambda _: []), "api.z", zone, "z")
     assert hosts == ["any.z", "api.z", "lb.z", "www.z"]
 
