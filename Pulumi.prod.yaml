@@ -1,11 +1,11 @@
 # yaml-language-server: $schema=docs/reference/stack.schema.json
-# Production. `ops init` asks for each CHANGE_ME and for the secrets. `pulumi preview` names
-# every setting that is missing or wrong, with the command that sets it, and changes nothing before
-# all are right. The other settings are in docs/book/07-configuration-and-secrets.md.
+# Production. `ops init` prompts for each CHANGE_ME and for the secrets. `pulumi preview` lists
+# every missing or invalid setting, with the command that fixes it. Nothing is deployed until all
+# settings are valid. All settings and their defaults: docs/reference/settings.md
 config:
-  honeydue:preset: honeydue # its defaults and checks. Another product: docs/your-application.md
+  honeydue:preset: honeydue # defaults and validation. For other products: docs/your-application.md
 
-  # What the application is made of. docs/book/06-services.md has every field.
+  # The application's services. All fields: docs/reference/settings.md#services
   honeydue:services:
     api:
       build: { target: api }
@@ -17,12 +17,12 @@ config:
       secrets: all
       calls: [redis]
       cpu: 250m
-      disk: 5Gi # fifty uploads at once
-      startSeconds: 480 # it migrates the database when it starts
+      disk: 5Gi # enough for fifty concurrent uploads
+      startSeconds: 480 # the API migrates the database at startup
       stopSeconds: 660 # an upload may take ten minutes
     worker:
       build: { target: worker }
-      singleton: true # two would send every mail twice
+      singleton: true # two workers would send every email twice
       secrets: all
       calls: [redis]
       cpu: 200m
@@ -37,38 +37,38 @@ config:
       writable: [/app/.next/cache]
 
   honeydue:operator:
-    apiCidrs: [CHANGE_ME] # the firewall lets these reach the API server: your address with /32
+    apiCidrs: [CHANGE_ME] # who may reach the Kubernetes API: your IP address with /32
     sshPublicKey: CHANGE_ME # ~/.ssh/id_ed25519.pub; port 22 stays closed
 
   honeydue:cluster:
     location: nbg1
-    # A node joins by an entry here and `pulumi up`, and leaves without it. There are 1, 3, 5 or 7
-    # managers; one with `role: agent` only runs pods. A server keeps its serverType (cx33) and its
-    # location: for another one, give the entry a new number.
+    # To add or remove a node, edit this list and run `pulumi up`. There must be 1, 3, 5 or 7
+    # managers (control plane nodes); a node with `role: agent` runs only pods. To change a node's
+    # serverType (default: cx33) or location, also give it a new number, which replaces the server.
     nodes:
       - { name: honeydue-1 }
       - { name: honeydue-2 }
       - { name: honeydue-3 }
-  honeydue:k3s: CHANGE_ME # version and checksum; `ops nodes upgrade` writes a newer one
+  honeydue:k3s: CHANGE_ME # version and checksum; `ops nodes upgrade` updates it
 
   honeydue:dns:
-    zoneId: CHANGE_ME # on the overview of your domain at Cloudflare
-    zone: myhoneydue.com # users come to api.myhoneydue.com, admin.… and myhoneydue.com itself
+    zoneId: CHANGE_ME # shown on your domain's overview page at Cloudflare
+    zone: myhoneydue.com # serves api.myhoneydue.com, admin.… and myhoneydue.com itself
 
   honeydue:database:
-    maxConnections: 100 # the answer of PostgreSQL to `SHOW max_connections`
+    maxConnections: 100 # the result of `SHOW max_connections` in PostgreSQL
 
-  docker:registryAuth: # read-only credentials, for the nodes and for Pulumi's docker plugin
+  docker:registryAuth: # read-only credentials, for the nodes and for Pulumi's Docker provider
     - address: gitea.treytartt.com
       username: admin
   honeydue:registry:
     namespace: admin
 
-  honeydue:release: CHANGE_ME # the commit that runs; `ops deploy` writes it
+  honeydue:release: CHANGE_ME # the commit to deploy; `ops deploy` updates it
   honeydue:app:
     path: CHANGE_ME # the application's checkout, such as ../honeyDueAPI-go
 
-  # The application's variables. honeydue/config/preset.py has them, with their usual values.
+  # The application's variables. Defaults: docs/reference/settings.md#preset-variables
   honeydue:environment:
     DB_HOST: CHANGE_ME
     POSTGRES_USER: CHANGE_ME
@@ -77,5 +77,5 @@ config:
     APNS_KEY_ID: CHANGE_ME
     APNS_TEAM_ID: CHANGE_ME
     APNS_TOPIC: CHANGE_ME
-  # Who has a kubeconfig. Another number makes a new one, and `up` shuts the old one out.
+  # Who gets a kubeconfig. If you change a number, `pulumi up` issues a new one and revokes the old.
   honeydue:kubeconfigs: { operator: 1 }

@@ -1,12 +1,12 @@
 # yaml-language-server: $schema=docs/reference/stack.schema.json
-# The rehearsal: production's program against stand-ins on this machine, no account anywhere.
-# Every value is fit to be published. The secrets are encrypted in the CLI's own format, with the
+# The rehearsal: runs the production program against local fakes, without any vendor account.
+# Every value is safe to publish. The secrets are encrypted in the CLI's own format, with the
 # passphrase "rehearsal" (PULUMI_CONFIG_PASSPHRASE).
 encryptionsalt: v1:43gxdXNKHLs=:v1:2mmmfrxGxFd7sh/R:tt6y/MbWYRL2sZUmNK2KZyHTjGwKpg==
 config:
-  honeydue:preset: honeydue # its defaults and checks. Another product: docs/your-application.md
+  honeydue:preset: honeydue # defaults and validation. For other products: docs/your-application.md
 
-  # What the application is made of. docs/book/06-services.md has every field.
+  # The application's services. All fields: docs/reference/settings.md#services
   honeydue:services:
     api:
       build: { target: api }
@@ -18,12 +18,12 @@ config:
       secrets: all
       calls: [redis]
       cpu: 250m
-      disk: 5Gi # fifty uploads at once
-      startSeconds: 480 # it migrates the database when it starts
+      disk: 5Gi # enough for fifty concurrent uploads
+      startSeconds: 480 # the API migrates the database at startup
       stopSeconds: 660 # an upload may take ten minutes
     worker:
       build: { target: worker }
-      singleton: true # two would send every mail twice
+      singleton: true # two workers would send every email twice
       secrets: all
       calls: [redis]
       cpu: 200m
@@ -45,10 +45,10 @@ config:
     secure: v1:nwtdem8wIYmv9+F2:kCaiyr8kbqB7PYV/RrKa/AXXOdec1RpMPYQ+p8UUWJl33LC/tmCIkHS8qrV926qdNZDUVt4+ZKhAoKzJDx03KNOA
 
   honeydue:operator:
-    # Documentation ranges (RFC 5737, RFC 3849): the stand-ins store the firewall, none enforces it.
+    # Documentation ranges (RFC 5737, RFC 3849): the fake firewall is stored but not enforced.
     apiCidrs: [203.0.113.7/32, "2001:db8:0:1::/64"]
     sshCidrs: [198.51.100.0/24]
-    # Its private key was thrown away.
+    # The private key was discarded.
     sshPublicKey: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIA/4AcrDxjAnAP7yhVhAEhVXak29R6z9KFYsO+Rj4mBR rehearsal
 
   honeydue:cluster:
@@ -62,12 +62,12 @@ config:
   honeydue:dns:
     zoneId: 0123456789abcdef0123456789abcdef
     zone: honeydue.test
-    suffix: "" # api.honeydue.test, as in production; else api-rehearsal.honeydue.test
+    suffix: "" # api.honeydue.test, as in production; the default is api-rehearsal.honeydue.test
     ssl: strict
     clientLimit: 100
 
-  # A registry on this machine, which runs with IMAGES=1 only. Else a stand-in has made-up digests,
-  # whose pods are pretended.
+  # A local registry, which runs only with IMAGES=1. Otherwise a fake registry returns fake digests,
+  # and the pods are simulated.
   docker:registryAuth:
     - address: http://127.0.0.1:5443
       username: admin
@@ -78,12 +78,12 @@ config:
     token: # rehearsal-registry
       secure: v1:5HkY1Sr0AZoCKqOl:D70/7SRPrKdg/ZE/VCdpWEq68RFxtmSQYZgZ6jJvMN3CPw==
 
-  # The first commit of .rehearsal/app: rehearsal/app in a repository of its own, with fixed dates.
+  # The first commit of .rehearsal/app: a Git repository created from rehearsal/app with fixed dates.
   honeydue:release: "6d4c6a8"
   honeydue:app:
     path: .rehearsal/app
 
-  # A real PostgreSQL, saved into the rehearsal's bucket, whatever the endpoint.
+  # A real PostgreSQL, backed up to the rehearsal's bucket regardless of the endpoint.
   honeydue:database:
     backups:
       endpoint: s3.honeydue.test

@@ -1,13 +1,13 @@
 name: honeydue
 description: The whole honeyDue production, one stack
-# Older ones lack the resource hooks and options of this program, or could replace a server.
+# Older versions lack resource hooks and options that this program uses, or could replace a server.
 requiredPulumiVersion: ">=3.226.0"
 runtime:
   name: python
   options:
     virtualenv: .venv
 config:
-  # A forgotten `provider=` is an error, never a surprise login with the laptop's own credentials.
-  # Not docker: its provider asks for a Docker that runs, so only a build starts it.
+  # Make a missing `provider=` an error, so that ambient credentials are never used by accident.
+  # Docker is exempt: its provider needs a running daemon, so it is started only for a build.
   pulumi:disable-default-providers:
     value: [cloudflare, command, hcloud, kubernetes, random, tls]

@@ -1,1 +1,1 @@
-"""The settings and their checks. Nothing here uses Pulumi or asks a server."""
+"""Stack settings and their validation. This package uses neither Pulumi nor the network."""

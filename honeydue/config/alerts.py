@@ -1,4 +1,4 @@
-"""honeydue:alerts, and the rule that alerts and backups are off only by the operator's decision."""
+"""The `honeydue:alerts` settings, and the warnings for unconfigured alerts and backups."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Annotated, Final, Self
 
 from pydantic import SecretStr, model_validator
 
+from honeydue import commands
 from honeydue.config.base import Section, is_off, refuse, secret
 from honeydue.config.changes import ALERTS, BACKUPS, Config, value
 from honeydue.config.validators import matching
@@ -17,10 +18,10 @@ PingUrl = Annotated[
     secret(matching(r"https?://[\w.-]+(:\d{1,5})?/[!-~]+", "the ping URL of a Healthchecks check")),
 ]
 SAFEGUARDS: Final = {
-    "alerts": (ALERTS, "you will not be told when production is down"),
+    "alerts": (ALERTS, "you will not be notified when production is down"),
     "backups": (BACKUPS, "the database is not backed up"),
 }
-"""Name → its setting, and the consequence of having none."""
+"""Maps each safeguard to its setting and to the consequence of not configuring it."""
 
 
 class Alerts(Section):
@@ -35,7 +36,11 @@ class Alerts(Section):
     def _two_checks(self) -> Self:
         if self.urgent_url == self.warning_url:
             refuse(
-                (("warningUrl",), "must be a second check, or a warning could hide an outage", "")
+                (
+                    ("warningUrl",),
+                    "must differ from urgentUrl, or a warning could hide an outage",
+                    "",
+                )
             )
         return self
 
@@ -48,5 +53,6 @@ def undecided(config: Config) -> Iterator[Problem]:
     """Yield a warning for each safeguard that is neither configured nor turned off."""
     for name, (path, consequence) in SAFEGUARDS.items():
         if value(config, path) is None:
-            fix = f"ops init\n       or, to turn them off: pulumi config set --path {path} false"
+            disable = commands.pulumi(f"config set --path {path} false")
+            fix = f"{commands.ops('init')}\n       or, to turn them off: {disable}"
             yield Problem(name, "not configured", consequence, fix)

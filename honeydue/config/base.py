@@ -1,4 +1,4 @@
-"""What all settings share: the base of a section, common types, and the form of an error."""
+"""The base class, common types and error format of the config models."""
 
 from __future__ import annotations
 
@@ -22,42 +22,44 @@ from pydantic_core import InitErrorDetails, PydanticCustomError
 from honeydue.config import validators
 from honeydue.config.validators import Check, matching
 
-Place = tuple[str | int, ...]  # in the settings: ("operator", "apiCidrs", 0)
-Error = tuple[Place, str, str]  # the place, the cause, and the right value, an Advice or ""
+Place = tuple[str | int, ...]  # the path of a setting: ("operator", "apiCidrs", 0)
+Error = tuple[Place, str, str]  # path, cause, and fix: a suggested value, an Advice, REMOVE or ""
 REMOVE: Final = "remove it"
-"""Used in place of the right value when the fix is to remove the setting."""
+"""The fix of an `Error` whose setting must be removed."""
 INHERITED: Final = "inherited"
-"""The release of images that were taken over from an old cluster, and name no commit."""
+"""The release name for images that were imported from an old cluster and have no known commit."""
 _CAUSES: Final = {
-    "model_type": "must have fields of its own, such as { name: value }",
+    "model_type": "must be an object, such as { name: value }",
     "tuple_type": "must be a list, such as [first, second]",
 }
-"""For the errors in which pydantic would name a class of Python."""
+"""Replacements for the pydantic messages that mention Python types."""
 
 
 class Advice(str):
-    """A whole fix, used in place of the right value. `{stack}` becomes the stack's name."""
+    """A fix that is printed verbatim, except that `{stack}` is replaced with the stack name."""
 
 
 def names_in(place: Place) -> tuple[str, ...]:
-    """Return a place without the numbers of lists."""
+    """Return a setting's path without its list indexes."""
     return tuple(part for part in place if isinstance(part, str))
 
 
 def refuse(*errors: Error) -> None:
-    """Lets a validator of pydantic raise several errors at once, each at its own place."""
+    """Raise several errors from one pydantic validator, each with its own path."""
     details = [
         InitErrorDetails(
-            type=PydanticCustomError("value_error", cause, {"value": right}), loc=place, input=None
+            type=PydanticCustomError("value_error", cause, {"value": suggestion}),
+            loc=place,
+            input=None,
         )
-        for place, cause, right in errors
+        for place, cause, suggestion in errors
     ]
     if details:
         raise ValidationError.from_exception_data("settings", details)
 
 
 def errors_of(failure: ValidationError) -> Iterator[Error]:
-    """Pydantic's errors, without the values that caused them."""
+    """Yield pydantic's errors without the input values, which may be secrets."""
     for error in failure.errors(include_url=False, include_input=False):
         cause = error["msg"].removeprefix("Value error, ")
         yield error["loc"], _CAUSES.get(error["type"], cause), error.get("ctx", {}).get("value", "")
@@ -76,14 +78,14 @@ def text(pattern: str, expected: str) -> Matches:
 
 
 def as_text(value: object) -> object:
-    """`pulumi config set --path` makes a number of 587, and a truth value of `true`."""
+    """Convert integers and booleans back to strings: `pulumi config set --path` parses both."""
     if isinstance(value, bool):
         return str(value).lower()
     return str(value) if isinstance(value, int) else value
 
 
 def _true_or_false(value: object) -> object:
-    """Pulumi hands both over as text. pydantic's own conversion would take `no` and `0` too."""
+    """Parse the strings `true` and `false`. Pydantic's own conversion also accepts `no` and `0`."""
     return {"true": True, "false": False}.get(str(value), value)
 
 
@@ -96,19 +98,19 @@ MAY_BE_OFF: Final = BeforeValidator(lambda value: None if is_off(value) else val
 
 
 def _commit(value: object) -> object:
-    """`pulumi config set --path` makes a number of a commit without a letter."""
+    """Convert an all-digit commit, which Pulumi stores as a number, back to a string."""
     return str(value) if type(value) is int and value >= 1_000_000 else value
 
 
-YesOrNo = Annotated[bool, BeforeValidator(_true_or_false), Field(strict=True)]
-WholeNumber = Annotated[int, Field(strict=True)]
+Boolean = Annotated[bool, BeforeValidator(_true_or_false), Field(strict=True)]
+Integer = Annotated[int, Field(strict=True)]
 Commit = Annotated[
     str,
     BeforeValidator(_commit),
     text(f"[0-9a-f]{{7,40}}|{INHERITED}", "a commit: 7 to 40 hexadecimal digits, in quotes"),
-    AfterValidator(lambda commit: commit[:7] if len(commit) == 40 else commit),  # as images' tags
+    AfterValidator(lambda commit: commit[:7] if len(commit) == 40 else commit),  # as in image tags
 ]
-Folder = Annotated[str, text(r"[^~].*", "a path without ~, which only a shell knows")]
+Folder = Annotated[str, text(r"[^~].*", "a path without ~, which only a shell expands")]
 
 
 class Section(BaseModel):
@@ -129,8 +131,8 @@ class Section(BaseModel):
 
     @model_validator(mode="before")
     @classmethod
-    def _without_empty_lines(cls, given: Any) -> Any:
-        """`location:` with nothing behind it means the same as no such line."""
+    def _without_nulls(cls, given: Any) -> Any:
+        """Treat a key without a value, such as `location:`, as unset."""
         if not isinstance(given, dict):
             return given
         return {key: value for key, value in given.items() if value is not None}

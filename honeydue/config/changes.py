@@ -1,4 +1,4 @@
-"""Settings as plain data: their paths, and their differences."""
+"""Read, change and compare settings as plain data, addressed by path."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ ALERTS: Final = "honeydue:alerts"
 BACKUPS: Final = "honeydue:database.backups"
 PRESET: Final = "honeydue:preset"
 ENCRYPTED: Final = (SECRETS, "honeydue:database.password")
-"""The secrets of a release."""
+"""The encrypted settings that belong to a release."""
 Config = Mapping[str, Any]
 """Settings by their keys, such as `honeydue:release`."""
 Change = Mapping[str, Any]
-"""`honeydue:environment.EMAIL_PORT` → its new value; None removes it."""
+"""Maps a path such as `honeydue:environment.EMAIL_PORT` to its new value, or None to remove it."""
 
 
 def value(config: Config, path: str) -> Any:
@@ -46,7 +46,7 @@ def short_name(path: str) -> str:
 
 
 def applied(config: Config, change: Change) -> dict[str, Any]:
-    """Return a copy of the settings with this change. Its paths have no number in them."""
+    """Return a copy of the settings with the change applied. List indexes are not supported."""
     result = copy.deepcopy(dict(config))
     for path, new in change.items():
         if new is None and value(result, path) is None:
@@ -81,7 +81,11 @@ def _differences(old: Config, new: Config, prefix: str) -> Iterator[tuple[str, A
 
 
 def _has_parts(path: str, before: Any, after: Any) -> bool:
-    """A new row is one change, and so is a section whose keys cannot be written as a path."""
+    """Return True if two values should be compared key by key.
+
+    An added or removed service counts as a single change. So does a section whose keys cannot be
+    written as a path.
+    """
     if path.startswith(f"{SERVICES}.") and None in (before, after):
         return False
     sections = [section for section in (before, after) if section is not None]

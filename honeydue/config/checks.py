@@ -1,4 +1,4 @@
-"""The checks of settings against each other. An error's place begins with its section."""
+"""Validation that spans several settings. Error paths start with the top-level key."""
 
 from __future__ import annotations
 
@@ -13,55 +13,60 @@ from honeydue.config.services import Service, Services
 from honeydue.config.settings import Settings
 
 
-def admin_host_errors(dns: DnsSettings, rows: Services) -> Iterator[Error]:
-    """A misspelt host would leave the panel open."""
+def admin_host_errors(dns: DnsSettings, declared: Services) -> Iterator[Error]:
+    """Validate `dns.adminHosts`. A misspelled host would leave the admin panel unprotected."""
     place = ("dns", "adminHosts")
     if dns.admin_emails and not dns.admin_hosts:
-        panel = next(iter(services.hosts(filter(preset.has_pages, rows.values()))), "")
-        yield place, "is missing: which hosts do adminEmails protect?", panel
-    known = services.hosts(rows.values())
+        panel = next(iter(services.hosts(filter(preset.has_pages, declared.values()))), "")
+        yield place, "is missing: adminEmails needs a list of hosts to protect", panel
+    known = services.hosts(declared.values())
     for index, host in enumerate(dns.admin_hosts):
-        if rows and host.partition("/")[0] not in known:
-            yield (*place, index), "is a host of no row in honeydue:services", ""
+        if declared and host.partition("/")[0] not in known:
+            yield (*place, index), "is not a host of any service", ""
 
 
 def variable_errors(
-    section: str, values: Mapping[str, object], rows: Services, inherited: str
+    section: str, values: Mapping[str, object], declared: Services, inherited: str
 ) -> list[Error]:
-    """Check `environment` or `secrets`. `inherited`: the value of honeydue:inherited."""
-    errors = [*variables.errors(values, rows)]
-    if preset.is_honeydue(rows):
+    """Validate `environment` or `secrets`. `inherited` is the value of `honeydue:inherited`."""
+    errors = [*variables.errors(values, declared)]
+    if preset.is_honeydue(declared):
         errors += preset.errors(section, values)
     if section == "secrets":
-        errors += variables.missing_secrets(values, rows)
+        errors += variables.missing_secrets(values, declared)
     return [
-        ((section, *place), cause, right) for place, cause, right in _new(errors, values, inherited)
+        ((section, *place), cause, suggestion)
+        for place, cause, suggestion in _without_inherited(errors, values, inherited)
     ]
 
 
 def errors(settings: Settings) -> Iterator[Error]:
-    """Check settings whose sections are all right by themselves."""
+    """Yield conflicts between sections that are each valid on their own."""
     if preset.is_honeydue(settings.services):
         values = settings.environment | settings.secret_values
-        yield from _new(preset.mismatches(values), values, settings.inherited.get_secret_value())
+        yield from _without_inherited(
+            preset.mismatches(values), values, settings.inherited.get_secret_value()
+        )
     yield from _database_errors(settings)
-    yield from _variables_said_twice(settings)
+    yield from _duplicate_variables(settings)
 
 
 def _database_errors(settings: Settings) -> Iterator[Error]:
-    users = [f"the row {row.name}" for row in settings.services.values() if row.database]
+    users = [
+        f"service {service.name}" for service in settings.services.values() if service.database
+    ]
     users += ["database.backups"] if settings.database.backups else []
     written = settings.database.model_dump(by_alias=True, exclude_unset=True)
     for part in PARTS:
         place = preset.database_place(part, settings.services)
         if part in written and place[0] != "database":
-            cause = f"is said already: with the preset, it is honeydue:{'.'.join(place)}"
+            cause = f"is redundant: the preset reads it from honeydue:{'.'.join(place)}"
             yield ("database", part), cause, REMOVE
         elif users and part not in settings.connection:
             yield place, f"is missing: {users[0]} needs it", ""
 
 
-def _variables_said_twice(settings: Settings) -> Iterator[Error]:
+def _duplicate_variables(settings: Settings) -> Iterator[Error]:
     sources = {preset.database_place(part, settings.services)[1] for part in PARTS}
     others = {*settings.secrets, *settings.environment} - sources
     for pod in settings.services.values():
@@ -69,36 +74,38 @@ def _variables_said_twice(settings: Settings) -> Iterator[Error]:
             place = ("secrets" if name in settings.secrets else "environment", name)
             yield (
                 place,
-                f"is said already: {pod.service_name} gets it from honeydue:database",
+                f"is defined twice: {pod.service_name} also gets it from honeydue:database",
                 REMOVE,
             )
 
 
-def _new(errors: Iterable[Error], values: Mapping[Any, object], inherited: str) -> list[Error]:
+def _without_inherited(
+    errors: Iterable[Error], values: Mapping[Any, object], inherited: str
+) -> list[Error]:
     """Drop the errors about values that were imported from the old cluster."""
     return [
-        (place, cause, right)
-        for place, cause, right in errors
+        (place, cause, suggestion)
+        for place, cause, suggestion in errors
         if variables.fingerprint(place[-1], values.get(place[-1])) not in inherited
     ]
 
 
 def warnings(settings: Settings) -> Iterator[Error]:
-    """Yield the settings that are allowed, and usually wrong."""
-    rows = settings.services
-    if preset.is_honeydue(rows):
-        share = preset.connections_of_a_pod(settings.database, rows)
+    """Yield warnings for settings that are valid but probably mistakes."""
+    declared = settings.services
+    if preset.is_honeydue(declared):
+        share = preset.connections_of_a_pod(settings.database, declared)
         yield from preset.warnings(settings.environment, settings.secrets, share)
     elif settings.preset:
-        fix = Advice("give honeyDue's API its build.target again; or delete this line")
-        yield ("preset",), "gives no defaults and opens no port: no row builds its stage", fix
-    for service in services.with_pre_deploy_jobs(rows):
+        fix = Advice("set build.target to api on the honeyDue API service, or remove the preset")
+        yield ("preset",), "has no effect: no service builds the Dockerfile stage api", fix
+    for service in services.with_pre_deploy_jobs(declared):
         yield from _unknown_references(settings, service)
         yield from _own_database_host(service)
-    for service in rows.values():
+    for service in declared.values():
         own = [*service.environment.values(), *service.command]
         yield from service_parsing.address_warnings(
-            service, rows, own, settings.variables_of(service).values()
+            service, declared, own, settings.variables_of(service).values()
         )
 
 
@@ -109,7 +116,7 @@ def _own_database_host(service: Service) -> Iterator[Error]:
         names.add(preset.DATABASE["host"][1])
     overridden = service.pre_deploy.environment if service.pre_deploy else {}
     for name in sorted(names & overridden.keys()):
-        cause = "will not follow a switch of the database. Set honeydue:database.directHost instead"
+        cause = "will not be updated if you switch databases. Use honeydue:database.directHost"
         yield ("services", service.service_name, "preDeploy", "environment", name), cause, REMOVE
 
 
@@ -120,6 +127,6 @@ def _unknown_references(settings: Settings, service: Service) -> Iterator[Error]
         name for text in service.environment.values() for name in service_parsing.references(text)
     }
     for name in sorted(named - known):
-        cause = f"names $({name}), which is no variable of this row, and stays as it is"
-        fix = Advice(f"give the row {name}, or write $$({name})")
+        cause = f"references $({name}), which is undefined for this service and will not expand"
+        fix = Advice(f"define {name} for this service, or escape the reference as $$({name})")
         yield ("services", service.service_name, "environment"), cause, fix

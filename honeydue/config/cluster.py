@@ -1,4 +1,4 @@
-"""honeydue:cluster and honeydue:operator: the servers, and who may reach them."""
+"""The `honeydue:cluster` and `honeydue:operator` settings: the servers and access to them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ ZONES: Final = {
     "sin": "ap-southeast",
 }
 API_PORT: Final = 6443
-# For the shell: the address of this machine, as Cloudflare sees it.
+# A shell expression for this machine's public IP address, as seen by Cloudflare.
 _OWN_ADDRESS: Final = "\"$(curl -4s https://cloudflare.com/cdn-cgi/trace | sed -n 's/^ip=//p')/32\""
 
 
@@ -40,7 +40,7 @@ SshPublicKey = Annotated[str, AfterValidator(validators.ssh_public_key)]
 ClusterName = Annotated[
     str, text(r"[a-z0-9]([a-z0-9-]{0,38}[a-z0-9])?", "lower-case letters, digits and -")
 ]
-# Its private address follows from the number.
+# The number determines the node's private IP address.
 NodeName = Annotated[str, text(r"[a-z0-9-]{1,50}-([1-9][0-9]?|1[0-9]{2}|200)", "<name>-<1 to 200>")]
 # Images are built for amd64 (CAX is Arm), and a manager with workloads needs 4 GB.
 SERVER_TYPES: Final = r"(?!cx11|cpx1[12])(cx|cpx|ccx)[0-9]{2}"
@@ -52,7 +52,7 @@ HcloudToken = Annotated[SecretStr, secret(matching(r"[A-Za-z0-9]{64}", "64 lette
 
 
 class Operator(Section):
-    """Who may reach the API server (6443) and ssh (22), and the key that every server gets."""
+    """Firewall allowlists for the Kubernetes API and SSH, and the servers' SSH key."""
 
     api_cidrs: tuple[OperatorNetwork, ...] = Field(examples=[_OWN_ADDRESS])
     """Public CIDR ranges that may reach the Kubernetes API (port 6443). At least one must be
@@ -68,13 +68,13 @@ class Operator(Section):
         if not cidrs:
             raise ValueError("is empty, and `pulumi up` itself must reach the API server")
         if all(cidr.version == 6 for cidr in cidrs):
-            cause = "is missing: the API servers are reached by IPv4, and all others are IPv6"
+            cause = "is missing: the API servers are reached by IPv4, but only IPv6 is listed"
             refuse(((len(cidrs),), cause, ""))
         return cidrs
 
 
 class NodeSettings(Section):
-    """One server. Its number (`honeydue-2` → 2) gives its private address: host 10 + number."""
+    """One server of the cluster."""
 
     name: NodeName
     """Server name: the cluster name and a unique number from 1 to 200. The number determines the
@@ -94,7 +94,7 @@ class NodeSettings(Section):
 
 
 class ClusterSettings(Section):
-    """honeydue:cluster: the nodes, and where they stand."""
+    """The cluster's name, location and nodes."""
 
     name: ClusterName
     """Prefix for the names of servers, the network and images. It must be unique to the stack.
@@ -115,11 +115,11 @@ class ClusterSettings(Section):
 
     @property
     def bootstrap_node(self) -> NodeSettings:
-        """The one node that may found the cluster, when no peer answers it."""
+        """The only node that may initialize a new cluster, which it does if no peer responds."""
         return self.managers[0]
 
     def private_ip(self, node: NodeSettings) -> IPv4Address:
-        """`honeydue-1` has 10.10.1.11."""
+        """Return the node's private IP address, such as 10.10.1.11 for `honeydue-1`."""
         return networks.NODES[10 + node.number]
 
     @property
@@ -138,8 +138,8 @@ def _node_errors(cluster: ClusterSettings) -> Iterator[Error]:
     free = next(name for name in possible if name not in names)
     for index, node in enumerate(cluster.nodes):
         if node.name != f"{cluster.name}-{node.number}" or node.name in names[:index]:
-            cause = f"must be {cluster.name}- and a number that no other has"
+            cause = f"must be {cluster.name}- followed by a unique number"
             yield ("nodes", index, "name"), cause, free
         if ZONES[cluster.location_of(node)] != cluster.network_zone:
-            cause = f"is not in {cluster.network_zone}, the zone of {cluster.location}"
+            cause = f"is not in {cluster.network_zone}, the network zone of {cluster.location}"
             yield ("nodes", index, "location"), cause, ""

@@ -1,4 +1,4 @@
-"""honeydue:database: the external PostgreSQL, its backups, and the forms in which a row gets it."""
+"""The `honeydue:database` settings: the external PostgreSQL database and its backups."""
 
 from __future__ import annotations
 
@@ -14,17 +14,18 @@ import certifi
 from pydantic import AfterValidator, Field, SecretStr
 
 from honeydue.config import validators
-from honeydue.config.base import MAY_BE_OFF, Secret, Section, WholeNumber, YesOrNo, secret, text
+from honeydue.config.base import MAY_BE_OFF, Boolean, Integer, Secret, Section, secret, text
 
 PARTS: Final = ("host", "port", "name", "user", "password", "sslMode")
 FORM: Final = rf"{'|'.join(PARTS)}|url|[a-z][a-z0-9+]*://(\?\S*)?"
-"""What a row may ask for. `ecto://?pool_size=5` is the URL with another scheme and query."""
+"""The values allowed in a service's `database`. `ecto://?pool_size=5` selects the connection URL
+with a custom scheme and query."""
 CA_PATH: Final = "/etc/postgresql/ca.pem"  # in the pods
 
 Connection = Mapping[str, str]
-"""Each of PARTS → its value, the password in clear. One that is not set is missing."""
+"""Maps each of PARTS that is set to its value. The password is in plaintext."""
 HostAndPort = Annotated[str, AfterValidator(validators.host_and_port)]
-Authorities = Annotated[str, AfterValidator(validators.authorities)]
+CaCertificates = Annotated[str, AfterValidator(validators.ca_certificates)]
 S3Region = Annotated[str, text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
 BackupPassword = Annotated[SecretStr, secret(validators.random_secret)]
 Name = Annotated[str, AfterValidator(validators.filled_in)]
@@ -45,20 +46,20 @@ class DatabaseBackups(Section):
     """Name of the bucket that stores the backups."""
     password: BackupPassword = Field(examples=["openssl rand -base64 48 |"])
     """Password that restic encrypts the backups with: at least 32 random characters."""
-    session_pooler: YesOrNo = False
+    session_pooler: Boolean = False
     """Confirms that the connection pooler gives each client its own session, so that backups can
     run through it."""
-    lock_seconds: WholeNumber = Field(default=5, ge=0)
+    lock_seconds: Integer = Field(default=5, ge=0)
     """Seconds that a statement may wait for a table lock held by a backup. After that, the backup
     is aborted."""
 
 
 class DatabaseSettings(Section):
-    """With the preset, honeyDue's own variables say the first six."""
+    """The database connection and backups. With the preset, its variables supply the PARTS."""
 
     host: Annotated[str, AfterValidator(validators.host_or_public_address)] | None = None
     """Hostname or public IPv4 address of the PostgreSQL server or its connection pooler."""
-    port: WholeNumber = Field(default=5432, ge=1, le=65535)
+    port: Integer = Field(default=5432, ge=1, le=65535)
     """TCP port of `host`."""
     name: Name | None = None
     """Name of the database."""
@@ -71,9 +72,9 @@ class DatabaseSettings(Section):
     direct_host: HostAndPort | None = None
     """Address of the server itself (`host` or `host:port`) if `host` is a connection pooler.
     Backups, restores, migrations and `ops database psql` connect to it."""
-    ca: Authorities | None = Field(default=None, examples=["< ca.pem"])
+    ca: CaCertificates | None = Field(default=None, examples=["< ca.pem"])
     """CA certificates, in PEM format, that verify the server. Default: the public root CAs."""
-    max_connections: WholeNumber = Field(default=100, ge=20, le=100_000)
+    max_connections: Integer = Field(default=100, ge=20, le=100_000)
     """The server's connection limit (`SHOW max_connections`). The preset uses it to size each pod's
     connection pool."""
     backups: Annotated[DatabaseBackups | None, MAY_BE_OFF] = None
@@ -91,10 +92,10 @@ class DatabaseSettings(Section):
         if self.ca or not connection.get("sslMode", "").startswith("verify"):
             return self.ca
         rehearsed = os.environ.get("HONEYDUE_EDGE", "").partition(",")[2]
-        return _public_authorities() + (Path(rehearsed).read_text() if rehearsed else "")
+        return _public_cas() + (Path(rehearsed).read_text() if rehearsed else "")
 
     def in_form(self, form: str, connection: Connection) -> str:
-        """Return the value of a row's variable. `form` matches FORM."""
+        """Return the connection parameter or URL that `form` selects. `form` must match FORM."""
         if form in PARTS:
             return connection[form]
         scheme, _, query = ("postgresql://" if form == "url" else form).partition("://")
@@ -108,6 +109,6 @@ class DatabaseSettings(Section):
 
 
 @cache
-def _public_authorities() -> str:
+def _public_cas() -> str:
     """Return Mozilla's root certificates, without comments."""
     return re.sub(r"(?m)^(#.*)?\n", "", certifi.contents())

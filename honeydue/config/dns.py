@@ -1,4 +1,4 @@
-"""honeydue:dns: the zone at Cloudflare, and its protection."""
+"""The `honeydue:dns` settings: the Cloudflare zone and its security features."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from pydantic import AfterValidator, Field, SecretStr, ValidationInfo, field_validator
 
 from honeydue.config import stacks, validators
-from honeydue.config.base import Section, WholeNumber, YesOrNo, refuse, secret, text
+from honeydue.config.base import Boolean, Integer, Section, refuse, secret, text
 from honeydue.config.services import HostAndPath
 from honeydue.config.validators import matching
 
@@ -30,11 +30,11 @@ class DnsSettings(Section):
     ssl: Literal["flexible", "full", "strict"] = "strict"
     """Encryption between Cloudflare and the nodes, for the whole zone. `flexible` uses plaintext,
     `full` accepts any certificate, and `strict` verifies the certificate."""
-    manage_zone: YesOrNo = True
+    manage_zone: Boolean = True
     """Whether zone-wide Cloudflare settings are managed. If `false`, they are left unchanged, and
     `ssl` must match the zone's current mode."""
-    client_limit: WholeNumber | None = Field(default=None, ge=0, le=10_000, examples=["100"])
-    """Maximum number of requests to the API from one IP address in ten seconds. Cloudflare responds
+    client_limit: Integer | None = Field(default=None, ge=0, le=10_000, examples=["100"])
+    """Maximum number of requests to `/api/` from one IP address in ten seconds. Cloudflare responds
     to further requests with 429. `0` disables the limit."""
     admin_emails: tuple[Email, ...] = Field(default=(), examples=['"$(git config user.email)"'])
     """Email addresses that Cloudflare Access admits to `adminHosts`. If the list is empty, those
@@ -51,7 +51,7 @@ class DnsSettings(Section):
 
     @field_validator("admin_hosts")
     @classmethod
-    def _whole_names(cls, entries: tuple[str, ...], earlier: ValidationInfo) -> tuple[str, ...]:
+    def _qualified_hosts(cls, entries: tuple[str, ...], earlier: ValidationInfo) -> tuple[str, ...]:
         zone = earlier.data.get("zone", "")
         suffix = earlier.data.get("suffix", "")
         hosts = tuple(stacks.host(entry, zone, suffix) for entry in entries)

@@ -1,4 +1,4 @@
-"""Names that change when, and only when, the content does (docs/decisions.md)."""
+"""Content hashes for object names that must change with their content (docs/decisions.md)."""
 
 from __future__ import annotations
 
@@ -8,22 +8,22 @@ import json
 from collections.abc import Mapping
 from typing import Final
 
-DIGITS: Final = 10  # 40 bits: among a few hundred configurations two meet in one of 10⁷ stacks
+DIGITS: Final = 10  # 40 bits: with a few hundred configurations, one in 10⁷ stacks has a collision
 
 
 def content_hash(data: Mapping[str, str]) -> str:
-    """Ten hex digits of the SHA-256 over the canonical JSON of `data`, whatever its keys' order."""
+    """Return ten hex digits of the SHA-256 of `data`, independent of key order."""
     return hashlib.sha256(_canonical(data)).hexdigest()[:DIGITS]
 
 
 def keyed_hash(data: Mapping[str, str], key: str) -> str:
-    """Like `content_hash`, but HMAC-SHA256 with a key that only the stack's secrets hold.
+    """Return a hash like `content_hash`, but computed as HMAC-SHA256 with a secret key.
 
-    A Secret's name is readable by everyone who may list pods. A plain hash in it would let them
-    test guesses of a weak password offline; without the key this one says only "changed".
+    Anyone who can list pods can read a Secret's name. A plain hash in that name would allow offline
+    guessing of weak passwords. A keyed hash reveals only that the content changed.
     """
     if not key:
-        raise ValueError("keyed_hash without a key would be a plain hash of secrets")
+        raise ValueError("keyed_hash requires a key: a plain hash would allow guessing the secrets")
     return hmac.new(key.encode(), _canonical(data), hashlib.sha256).hexdigest()[:DIGITS]
 
 

@@ -1,4 +1,4 @@
-"""Where images come from, and where they are kept: honeydue:app and the registry."""
+"""Settings for the application's repository and the container registry."""
 
 from __future__ import annotations
 
@@ -11,14 +11,16 @@ from honeydue.config.base import Folder, Secret, Section, text
 
 Digest = Annotated[str, text(r"sha256:[0-9a-f]{64}", "sha256: and 64 hexadecimal digits")]
 Digests = dict[str, Digest]
-"""The images that were built, by the key of their build."""
+"""The digests of the built images, indexed by `Build.key`."""
 Namespace = Annotated[str, text(r"[a-z0-9]+([._/-][a-z0-9]+)*", "in lower case")]
-UserName = Annotated[str, text(r"[^\s:]+", "a user name of the registry")]
+UserName = Annotated[str, text(r"[^\s:]+", "a registry user name")]
 
 
 class RegistryAuth(Section):
-    """The registry, with the credentials of everything that only reads images: nodes, pods,
-    look-ups, and Pulumi's docker plugin, which wants it under this name and in this form."""
+    """The registry and its read-only credentials, used for pulls and digest lookups.
+
+    Pulumi's Docker provider also reads this setting, which dictates its key and format.
+    """
 
     address: Annotated[str, AfterValidator(validators.registry)]
     """Hostname of the registry, with an optional port."""
@@ -29,7 +31,7 @@ class RegistryAuth(Section):
 
     @property
     def server(self) -> str:
-        """The address as it begins the name of an image."""
+        """The address without a scheme, as used in image names."""
         return self.address.removeprefix("http://")
 
 

@@ -1,4 +1,4 @@
-"""Wrong settings as the operator reads them: the setting, the cause, and the line that fixes it."""
+"""Format validation errors for the operator: the setting, the cause, and how to fix it."""
 
 from __future__ import annotations
 
@@ -15,27 +15,28 @@ from typing import Final, Union, get_args, get_origin
 from pydantic import BaseModel
 from pydantic.fields import FieldInfo
 
+from honeydue import commands
 from honeydue.config.base import REMOVE, Advice, Error, Place, as_text, names_in
 from honeydue.config.preset import ENVIRONMENT, SECRETS
-from honeydue.config.services import MountedFile, Row
+from honeydue.config.services import MountedFile, ServiceConfig
 
 Fields = Mapping[Place, FieldInfo]
 _VARIABLES: Final = {"environment": ENVIRONMENT, "secrets": SECRETS}
 _NAME: Final = r"[A-Za-z_][\w.:-]{0,63}|/[\w./-]{0,200}"  # or the path of a file
 _RETIRED: Final[Mapping[Place, str]] = {
-    ("skipPreDeploy",): "HONEYDUE_NO_MIGRATION=1 pulumi up",
-    ("dns", "retainedHosts"): "pulumi up",
+    ("skipPreDeploy",): "HONEYDUE_NO_MIGRATION=1 ",
+    ("dns", "retainedHosts"): "",
 }
-"""Settings of version 2.0 → what to run after their removal."""
+"""Maps each obsolete setting of version 2.0 to the prefix for the next `pulumi up`."""
 _MOVED: Final[Mapping[Place, Place]] = {("database", "backups", "host"): ("database", "directHost")}
 
 
 @dataclass(frozen=True)
 class Problem:
-    """One wrong or missing setting."""
+    """One invalid or missing setting."""
 
     setting: str  # "honeydue:dns.zoneId"
-    cause: str  # never repeats the value: it may be a secret in the wrong place
+    cause: str  # never includes the value, which may be a misplaced secret
     fix: str  # a command, or an edit of the settings file
 
     def __str__(self) -> str:
@@ -50,16 +51,16 @@ class SettingsError(Exception):
         super().__init__(stack, self.problems)
 
     def __str__(self) -> str:
-        text = f"{len(self.problems)} wrong or missing settings of stack {self.args[0]}."
+        text = f"{len(self.problems)} invalid or missing settings in stack {self.args[0]}."
         text += " Nothing was changed.\n\n" + "\n\n".join(map(str, self.problems))
         if any("--secret" in problem.fix for problem in self.problems):
-            text += "\n\n`pulumi config set --secret` without a value asks for it and hides it."
-        return f"{text}\n`ops init` asks for everything that is missing."
+            text += "\n\nWithout a value, `pulumi config set --secret` prompts with hidden input."
+        return f"{text}\nTo be prompted for all missing settings, run: {commands.ops('init')}"
 
 
 @cache
 def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> Fields:
-    """Every setting by its place, without the numbers of lists."""
+    """Return the fields of a model and its nested models, by path without list indexes."""
     by_place: dict[Place, FieldInfo] = {}
     for field in section.model_fields.values():
         path = (*place, str(field.alias))
@@ -70,7 +71,7 @@ def fields(section: type[BaseModel], place: tuple[str, ...] = ()) -> Fields:
 
 
 def _sections_in(kind: object) -> list[type[BaseModel]]:
-    """Not those of a dict, whose keys are the operator's own."""
+    """Return the models in a type annotation. Skip dicts, because their keys are user-defined."""
     if isinstance(kind, type) and issubclass(kind, BaseModel):
         return [kind]
     parts = () if get_origin(kind) is dict else get_args(kind)
@@ -82,35 +83,35 @@ def is_secret(field: FieldInfo) -> bool:
 
 
 def explain(error: Error, known: Fields, stack: str) -> Problem:
-    """Adds the command that fixes it. `known`: `fields(Settings)`."""
-    place, cause, right = error
+    """Convert an error to a `Problem` with a suggested fix. `known` is `fields(Settings)`."""
+    place, cause, suggestion = error
     names = names_in(place)
     if not all(re.fullmatch(_NAME, name, re.ASCII) for name in names):
-        # Such a name may be a secret that was pasted there, so it is not shown.
+        # An invalid key may be a secret that was pasted by mistake, so do not print it.
         shown = takewhile(lambda part: re.fullmatch(rf"{_NAME}|\d+", str(part), re.ASCII), place)
         fix = f"correct or delete that key in Pulumi.{stack}.yaml"
-        return Problem(_key(tuple(shown) or ("",)), "contains a key that is not a name", fix)
-    if right == REMOVE:
+        return Problem(_key(tuple(shown) or ("",)), "contains an invalid key", fix)
+    if suggestion == REMOVE:
         fix = _remove(place, stack)
-    elif isinstance(right, Advice):
-        fix = right.replace("{stack}", stack)
+    elif isinstance(suggestion, Advice):
+        fix = suggestion.replace("{stack}", stack)
     elif names[1:] and names[0] in _VARIABLES:
-        fix = _set_variable(place, right, stack)
+        fix = _set_variable(place, suggestion, stack)
     elif names in _RETIRED:
         cause = "was written by a rollback of version 2.0, and is no longer used"
-        fix = f"{_remove(place, stack)}, then: {_RETIRED[names]}"
+        fix = f"{_remove(place, stack)}, then: {_RETIRED[names]}{commands.pulumi('up')}"
     elif names[1:] and names[0] == "services":
-        cause, fix = _in_a_row(error, stack)
+        cause, fix = _explain_service_error(error, stack)
     else:
-        cause, fix = _in_a_section(error, names, known, stack)
+        cause, fix = _explain_section_error(error, names, known, stack)
     return Problem(_key(place), cause, fix)
 
 
-def _in_a_section(
+def _explain_section_error(
     error: Error, names: tuple[str, ...], known: Fields, stack: str
 ) -> tuple[str, str]:
-    """The cause and the fix. `names`: the error's place among the `known` fields."""
-    place, cause, right = error
+    """Return the cause and the fix of an error. `names` is its path in `known`."""
+    place, cause, suggestion = error
     if moved_to := _MOVED.get(names):
         value = f'"$(pulumi config get -s {stack} {_quoted(place)})"'
         fix = f"{_set(moved_to, value, stack)} && {_remove(place, stack)}"
@@ -118,25 +119,25 @@ def _in_a_section(
     if names not in known:
         return "is unknown", _rename_or_remove(place, names, known, stack)
     if keys := _keys_in(names, known):
-        return cause, f"correct {names[-1]} in Pulumi.{stack}.yaml; it has {', '.join(keys)}"
-    return cause, _set_field(place, known[names], right, stack)
+        return cause, f"correct {names[-1]} in Pulumi.{stack}.yaml; valid keys: {', '.join(keys)}"
+    return cause, _set_field(place, known[names], suggestion, stack)
 
 
-def _in_a_row(error: Error, stack: str) -> tuple[str, str]:
-    """The cause and the fix, for a place that begins with `services` and a row's name."""
+def _explain_service_error(error: Error, stack: str) -> tuple[str, str]:
+    """Return the cause and the fix of an error under `services.<name>`."""
     place, cause, _ = error
     names = names_in(place[2:])
-    known = fields(Row)
+    known = fields(ServiceConfig)
     if names[:1] == ("files",):
         names = names[2:]
         known = fields(MountedFile)
     elif len(names) > 1 and names[:-1] in known and not _keys_in(names[:-1], known):
-        return cause, _set(place, "VALUE", stack)  # one of its variables
+        return cause, _set(place, "VALUE", stack)  # an entry of a map such as `environment`
     field = known.get(names)
     has_parts = field and get_origin(field.annotation) in (tuple, dict, Union, UnionType)
     if not names or (has_parts and field and not field.examples and not _keys_in(names, known)):
         return cause, f"correct it in Pulumi.{stack}.yaml (docs/book/06-services.md)"
-    return _in_a_section(error, names, known, stack)
+    return _explain_section_error(error, names, known, stack)
 
 
 def _keys_in(section: Place, known: Fields) -> list[str]:
@@ -146,22 +147,23 @@ def _keys_in(section: Place, known: Fields) -> list[str]:
 def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack: str) -> str:
     if close := difflib.get_close_matches(names[-1], _keys_in(names[:-1], known), 1, 0.75):
         return f"write {close[0]} instead of {names[-1]} in Pulumi.{stack}.yaml"
-    if place[0] == "services":  # It was meant as something.
+    if place[0] == "services":  # Removing the key would drop something that the operator wants.
         return (
-            f"rename it in Pulumi.{stack}.yaml; there are {', '.join(_keys_in(names[:-1], known))}"
+            f"rename it in Pulumi.{stack}.yaml to one of: {', '.join(_keys_in(names[:-1], known))}"
         )
     return _remove(place, stack)
 
 
-def _set_variable(place: Place, right: str, stack: str) -> str:
-    """Each variable of the application knows its own example."""
+def _set_variable(place: Place, suggestion: str, stack: str) -> str:
+    """Return the command that sets a variable or secret, with the preset's example if it has
+    one."""
     variable = next((known for known in _VARIABLES[str(place[0])] if known.name == place[1]), None)
     if place[0] == "secrets":
         return _set(place, variable.source if variable else "", stack, secret=True)
-    return _set(place, right or (variable and variable.example) or "VALUE", stack)
+    return _set(place, suggestion or (variable and variable.example) or "VALUE", stack)
 
 
-def _set_field(place: Place, field: FieldInfo, right: str, stack: str) -> str:
+def _set_field(place: Place, field: FieldInfo, suggestion: str, stack: str) -> str:
     example = str(field.examples[0]) if field.examples else ""
     if is_secret(field):
         return _set(place, example, stack, secret=True)
@@ -169,7 +171,7 @@ def _set_field(place: Place, field: FieldInfo, right: str, stack: str) -> str:
         place = (*place, 0)  # the first entry of a list
     has_default = field.default and not field.is_required()
     default = shlex.quote(str(as_text(field.default))) if has_default else "VALUE"
-    return _set(place, right or example or default, stack)
+    return _set(place, suggestion or example or default, stack)
 
 
 def _remove(place: Place, stack: str) -> str:
@@ -177,7 +179,10 @@ def _remove(place: Place, stack: str) -> str:
 
 
 def _set(place: Place, value: str, stack: str, *, secret: bool = False) -> str:
-    """The command. `value` may also be a file (`< ca.pem`) or a program (`openssl … |`)."""
+    """Return a `pulumi config set` command.
+
+    `value` may also be a redirection (`< ca.pem`) or the start of a pipeline (`openssl … |`).
+    """
     option = " --secret" if secret else ""
     command = f"pulumi config set -s {stack}{option} {_quoted(place)}"
     return f"{value} {command}" if value.endswith("|") else f"{command} {value}".strip()
@@ -189,7 +194,7 @@ def _quoted(place: Place) -> str:
 
 
 def _key(place: Place) -> str:
-    """`honeydue:cluster.nodes[0].name`"""
+    """Format a path as a Pulumi config key, such as `honeydue:cluster.nodes[0].name`."""
     first, *rest = place
     text = str(first) if ":" in str(first) else f"honeydue:{first}"
     for part in rest:

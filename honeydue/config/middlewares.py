@@ -1,6 +1,6 @@
-"""The `middlewares` of the rows: which requests pass through which.
+"""Determine which of a service's Traefik middlewares apply to each route.
 
-Traefik's own schema and Traefik itself judge their options (application/traefik_middlewares.py).
+Their options are validated by Traefik and its schema (application/traefik_middlewares.py).
 """
 
 from __future__ import annotations
@@ -17,22 +17,27 @@ CORRECT_IT: Final = Advice(
     "correct it in Pulumi.{stack}.yaml (docs/book/05-traefik.md#middlewares)"
 )
 NO_OP: Final = Middleware.model_validate({"headers": {"customRequestHeaders": {"X-No-Op": ""}}})
-"""A Traefik that starts may know the routes before the middlewares, and skips a route that names
-one. Its requests would then take the open route to `/`, unless that names one too."""
+"""A middleware without effect, which prevents requests from bypassing the real ones.
+
+At startup, Traefik may load routes before middlewares, and it skips a route whose middleware is
+missing. Requests would then fall through to the unprotected `/` route, unless it has one too.
+"""
 PASSWORDS: Final = ("basicAuth", "digestAuth")
 _USERS: Final = {
     "basicAuth": (r"[^:]+:(\$\w+\$|\{SHA\})[^:]+", "htpasswd -nB USER |"),
     "digestAuth": (r"[^:]+:[^:]*:[0-9a-f]{32}", "< FILE_OF_HTDIGEST"),
 }
-"""Kind → a line of its list of users, and what makes one."""
+"""Maps each kind to the pattern of a user entry, and to the shell snippet that supplies one."""
 
 
-def chains(table: Services) -> dict[Route, list[Middleware]]:
-    """Each route with its middlewares, in their order. One with a `path` adds a route."""
-    routes = services.routes(table.values())
-    for service in table.values():
-        routes += [route for entry in service.middlewares for route in _own(entry, service, table)]
-    applied = {route: passed_by(route, table) for route in routes}
+def chains(declared: Services) -> dict[Route, list[Middleware]]:
+    """Return each route's middlewares, in order. A middleware with a `path` adds a route."""
+    routes = services.routes(declared.values())
+    for service in declared.values():
+        routes += [
+            route for entry in service.middlewares for route in _routes_to(entry, service, declared)
+        ]
+    applied = {route: passed_by(route, declared) for route in routes}
     guarded = {(route.host, route.service_name) for route in applied if applied[route]}
     return {
         route: chain or ([NO_OP] if (route.host, route.service_name) in guarded else [])
@@ -40,18 +45,18 @@ def chains(table: Services) -> dict[Route, list[Middleware]]:
     }
 
 
-def passed_by(route: Route, table: Services) -> list[Middleware]:
-    """Return the middlewares that a request for this host and path passes."""
-    return [entry for entry in table[route.service_name].middlewares if _applies(entry, route)]
+def passed_by(route: Route, declared: Services) -> list[Middleware]:
+    """Return the middlewares that apply to this host and path."""
+    return [entry for entry in declared[route.service_name].middlewares if _applies(entry, route)]
 
 
-def _own(middleware: Middleware, service: Service, table: Services) -> list[Route]:
-    """The routes to its path, on each host where its row answers that path."""
+def _routes_to(middleware: Middleware, service: Service, declared: Services) -> list[Route]:
+    """Return a route to the middleware's path for each host on which the service serves it."""
     return [
         route
         for host in services.hosts([service])
         if _applies(middleware, route := Route(host, middleware.path, service.name))
-        and services.service_for(table, host, middleware.path) == service.name
+        and services.service_for(declared, host, middleware.path) == service.name
     ]
 
 
@@ -59,31 +64,34 @@ def _applies(middleware: Middleware, route: Route) -> bool:
     return middleware.host in (None, route.host) and services.is_under(route.path, middleware.path)
 
 
-def errors(service: Service, table: Services) -> Iterator[Error]:
-    """A middleware that no request passes would protect nothing, and nobody would notice."""
+def errors(service: Service, declared: Services) -> Iterator[Error]:
+    """Validate a service's middlewares. One that matches no request would silently do nothing."""
     for index, entry in enumerate(service.middlewares):
         place = ("middlewares", index)
         if not re.fullmatch("[A-Za-z]{1,30}", entry.kind):
-            yield place, "names no middleware of Traefik's", CORRECT_IT
+            yield place, "is not a Traefik middleware", CORRECT_IT
         elif entry.kind in _USERS and not entry.secret:
             fix = Advice(f"write {entry.kind}: {{ secret: NAME }}, with a name in honeydue:secrets")
-            yield place, "must name its list of users as a secret", fix
-        elif entry.callee and entry.callee not in table:
-            yield place, f"names {entry.callee}, and there is no such row", CORRECT_IT
-        elif entry.callee and not table[entry.callee].port:
-            yield place, f"names {entry.callee}, which has no port", Advice("give that row a port")
-        elif not _gets_requests(entry, service, table):
+            yield place, "must reference a secret that contains its user list", fix
+        elif entry.callee and entry.callee not in declared:
+            yield place, f"references {entry.callee}, but there is no such service", CORRECT_IT
+        elif entry.callee and not declared[entry.callee].port:
+            yield place, f"references {entry.callee}, which has no port", Advice("set its port")
+        elif not _gets_requests(entry, service, declared):
             hosts = ", ".join(service.hosts) or "none"
-            yield place, f"would get no request. The hosts of this row: {hosts}", CORRECT_IT
+            yield place, f"matches no request. The service's hosts are: {hosts}", CORRECT_IT
 
 
-def _gets_requests(middleware: Middleware, service: Service, table: Services) -> bool:
-    routes = [*_own(middleware, service, table), *service.routes]
+def _gets_requests(middleware: Middleware, service: Service, declared: Services) -> bool:
+    routes = [*_routes_to(middleware, service, declared), *service.routes]
     return any(_applies(middleware, route) for route in routes)
 
 
 def user_errors(service: Service, secrets: Mapping[str, object]) -> Iterator[Error]:
-    """Traefik takes a password in clear, and then lets nobody in. Places begin with the secret."""
+    """Validate the user lists of authentication middlewares. Error paths start with the secret.
+
+    Traefik accepts a plaintext password in the list, but then rejects every login.
+    """
     for entry in service.middlewares:
         if entry.secret and entry.secret in secrets:
             line, source = _USERS[entry.kind]
@@ -93,6 +101,6 @@ def user_errors(service: Service, secrets: Mapping[str, object]) -> Iterator[Err
                 command = f"pulumi config set -s {{stack}} --secret --path {setting}"
                 fix = f"{source} {command}" if source.endswith("|") else f"{command} {source}"
                 cause = (
-                    f"must have a line for each user, with a hash: {service.name} has {entry.kind}"
+                    f"must list one user and hash per line: {service.name} uses it for {entry.kind}"
                 )
                 yield (entry.secret,), cause, Advice(fix)

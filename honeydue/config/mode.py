@@ -1,4 +1,4 @@
-"""Options of a single run. They are environment variables, because `pulumi up` passes no flag."""
+"""Per-run options. They are environment variables because `pulumi up` cannot forward flags."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The private address ranges. Each cluster has a network of its own, so all can have the same."""
+"""Private IP ranges. Each cluster has its own network, so all clusters can use the same ranges."""
 
 from __future__ import annotations
 
@@ -7,6 +7,6 @@ from typing import Final
 
 PRIVATE: Final = IPv4Network("10.10.0.0/16")
 NODES: Final = IPv4Network("10.10.1.0/24")
-"""A part of it. A node's address is host 10 + its number."""
-PODS: Final = IPv4Network("10.42.0.0/16")  # these two are K3s's own defaults
+"""The nodes' subnet of PRIVATE. The last octet of a node's address is 10 plus its number."""
+PODS: Final = IPv4Network("10.42.0.0/16")  # PODS and SERVICES are the K3s defaults
 SERVICES: Final = IPv4Network("10.43.0.0/16")

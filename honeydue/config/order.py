@@ -1,5 +1,7 @@
-"""The order in which the rows and their migrations start. It follows from the table alone, so a
-rebuild takes the same one as a release."""
+"""The start order of services and migrations.
+
+It depends only on the services config, so a rebuild uses the same order as a release.
+"""
 
 from __future__ import annotations
 
@@ -13,15 +15,15 @@ from honeydue.config.services import PRE_DEPLOY, Services
 Graph = dict[str, set[str]]
 
 
-def predecessors(table: Services) -> Graph:
-    """Return each row and `preDeploy` with all that comes before it, in a valid order.
+def predecessors(declared: Services) -> Graph:
+    """Map each service and `preDeploy` job to everything that precedes it, in topological order.
 
-    A callee comes before its caller, and rows that call each other start together. As far as that
-    allows, the migrations come first, one at a time, and then the primary.
+    A service starts before its callers, and services that call each other start together. Within
+    those constraints, migrations run first, one at a time, followed by the primary service.
     """
-    graph = _needs(table)
-    primary = [row for row in table.values() if row.primary]
-    for early in (*services.pre_deploy_jobs(table), *primary):
+    graph = _needs(declared)
+    primary = [service for service in declared.values() if service.primary]
+    for early in (*services.pre_deploy_jobs(declared), *primary):
         for name in graph.keys() - _reachable(graph, early.name) - {early.name}:
             graph[name].add(early.name)
     needs = {name: _reachable(graph, name) for name in graph}
@@ -29,25 +31,27 @@ def predecessors(table: Services) -> Graph:
     return {name: {*before[name]} for name in TopologicalSorter(before).static_order()}
 
 
-def errors(table: Services) -> Iterator[Error]:
-    """Refuse a migration that needs its own row. Places begin with the row."""
-    graph = _needs(table)
-    for job in services.pre_deploy_jobs(table):
-        if circle := [name for name in job.calls if job.name in _reachable(graph, name)]:
+def errors(declared: Services) -> Iterator[Error]:
+    """Reject a migration that depends on its own service. Error paths start with the service."""
+    graph = _needs(declared)
+    for job in services.pre_deploy_jobs(declared):
+        if cycle := [name for name in job.calls if job.name in _reachable(graph, name)]:
             cause = (
-                f"calls {circle[0]}, which cannot start before this preDeploy has run. "
-                "So production could not be rebuilt"
+                f"calls {cycle[0]}, which cannot start before this preDeploy has run. "
+                "This cycle would block a rebuild"
             )
-            others = ", ".join(name for name in job.calls if name not in circle)
-            fix = Advice(f"say what it needs: preDeploy: {{ command: […], calls: [{others}] }}")
+            others = ", ".join(name for name in job.calls if name not in cycle)
+            fix = Advice(f"restrict its calls: preDeploy: {{ command: […], calls: [{others}] }}")
             yield (job.service_name, "preDeploy"), cause, fix
 
 
-def _needs(table: Services) -> Graph:
-    graph = {pod.name: table.keys() & pod.calls for pod in services.with_pre_deploy_jobs(table)}
-    for row in table.values():
-        if row.pre_deploy:
-            graph[row.name].add(row.name + PRE_DEPLOY)
+def _needs(declared: Services) -> Graph:
+    graph = {
+        pod.name: declared.keys() & pod.calls for pod in services.with_pre_deploy_jobs(declared)
+    }
+    for service in declared.values():
+        if service.pre_deploy:
+            graph[service.name].add(service.name + PRE_DEPLOY)
     return graph
 
 

@@ -1,4 +1,4 @@
-"""The environment variables that point the program at fakes. They are refused for a real stack."""
+"""Environment variables that redirect requests to fakes. They are rejected for a real stack."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Reads a stack's settings: first each section, then the whole. Every error is reported at once."""
+"""Parse a stack's settings: validate each section, then the whole, and report all errors at
+once."""
 
 from __future__ import annotations
 
@@ -31,22 +32,24 @@ def parse(
     written: Mapping[str, object] | None = None,
     spelled: Mapping[str, object] | None = None,
 ) -> Settings:
-    """The settings, or a `SettingsError` with every problem.
+    """Return the validated settings, or raise a `SettingsError` that lists every problem.
 
-    `config` maps keys (`honeydue:` may be left out) to text as Pulumi hands it over, objects as
-    JSON, or to plain objects. `written`: the same as the file has it, with encrypted secrets.
-    `spelled`: the file again, with each value as its text.
+    `config` maps keys (the `honeydue:` prefix is optional) to plain objects, or to strings as
+    Pulumi provides them, with objects as JSON. `written` is the stack file's config, with secrets
+    still encrypted. `spelled` is the same, but with every scalar as its unparsed source text.
     """
     given: dict[str, Any] = {
         _short(key): _from_json(value) for key, value in config.items() if key[:7] != "pulumi:"
     }
-    rows, in_rows = read_services(stack, given)
-    wrong = [*encryption_errors(written or {}), *_misread(spelled or {}, given)]
-    wrong += [(("services", *place), cause, right) for place, cause, right in in_rows]
-    settings, in_sections = _read_sections(stack, given, rows)
-    wrong += checks.errors(settings) if settings else in_sections
-    if wrong or not settings:
-        raise _report(stack, wrong)
+    declared, service_errors = read_services(stack, given)
+    errors = [*encryption_errors(written or {}), *_misparsed_numbers(spelled or {}, given)]
+    errors += [
+        (("services", *place), cause, suggestion) for place, cause, suggestion in service_errors
+    ]
+    settings, section_errors = _read_sections(stack, given, declared)
+    errors += checks.errors(settings) if settings else section_errors
+    if errors or not settings:
+        raise _report(stack, errors)
     return settings
 
 
@@ -59,21 +62,21 @@ def _report(stack: str, errors: Iterable[Error]) -> SettingsError:
 
 
 def _read_sections(
-    stack: str, given: Mapping[str, Any], rows: Services
+    stack: str, given: Mapping[str, Any], declared: Services
 ) -> tuple[Settings | None, list[Error]]:
     """Return the settings, or the errors of their sections."""
-    sections = _with_names(stack, _with_needed_sections(given, rows))
+    sections = _with_names(stack, _with_needed_sections(given, declared))
     errors: list[Error] = []
     names = {"database": stacks.database(stack)}  # for the preset's defaults
-    if dns := _if_right(DnsSettings, sections["dns"]):
-        errors += checks.admin_host_errors(dns, rows)
+    if dns := _if_valid(DnsSettings, sections["dns"]):
+        errors += checks.admin_host_errors(dns, declared)
         names["zone"] = dns.zone
-    if database := _if_right(DatabaseSettings, sections["database"]):
-        share = preset.connections_of_a_pod(database, rows)
-        names["connections"] = str(min(share, preset.USUAL_CONNECTIONS))
-    errors += _read_variables(sections, rows, names)
-    if not sections.get("release") and _builds_the_application(rows):
-        app = _if_right(App, sections["app"])
+    if database := _if_valid(DatabaseSettings, sections["database"]):
+        share = preset.connections_of_a_pod(database, declared)
+        names["connections"] = str(min(share, preset.DEFAULT_CONNECTIONS))
+    errors += _read_variables(sections, declared, names)
+    if not sections.get("release") and _builds_the_application(declared):
+        app = _if_valid(App, sections["app"])
         head = f'"$(git -C {shlex.quote(app.path)} rev-parse --short HEAD)"' if app else ""
         errors.append((("release",), "is required", head))
     config = {key if ":" in key else f"honeydue:{key}": given[key] for key in given}
@@ -85,14 +88,16 @@ def _read_sections(
     return (None if errors else settings), errors
 
 
-def _if_right(kind: type[OneSection], given: object) -> OneSection | None:
+def _if_valid(kind: type[OneSection], given: object) -> OneSection | None:
     with suppress(ValidationError):
         return kind.model_validate(given, by_alias=True, by_name=False)
     return None
 
 
-def _read_variables(sections: dict[str, Any], rows: Services, names: dict[str, str]) -> list[Error]:
-    """Leave only the right variables in `environment` and `secrets`. Return the others' errors."""
+def _read_variables(
+    sections: dict[str, Any], declared: Services, names: dict[str, str]
+) -> list[Error]:
+    """Remove invalid variables from `environment` and `secrets`, and return their errors."""
     errors: list[Error] = []
     inherited = str(sections.get("inherited") or "")
     for section in ("environment", "secrets"):
@@ -103,17 +108,19 @@ def _read_variables(sections: dict[str, Any], rows: Services, names: dict[str, s
             continue
         values = {name: value for name, value in given.items() if value is not None}
         if section == "environment":
-            values = preset.complete(values, rows, **names)
-        wrong = checks.variable_errors(section, values, rows, inherited)
-        errors += wrong
-        right = values.keys() - {place[1] for place, _, _ in wrong}
-        sections[section] = {str(name): str(values[name]) for name in values if name in right}
+            values = preset.complete(values, declared, **names)
+        invalid = checks.variable_errors(section, values, declared, inherited)
+        errors += invalid
+        valid = values.keys() - {place[1] for place, _, _ in invalid}
+        sections[section] = {str(name): str(values[name]) for name in values if name in valid}
     return errors
 
 
 def read_services(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:
-    """The table of these settings as far as it is right, and its errors. This needs no secret and
-    no other setting to be right, so it also reads the settings of earlier releases."""
+    """Return the valid part of the services config, and its errors.
+
+    This needs no secrets and no other valid setting, so it also works for earlier releases.
+    """
     given = {_short(key): value for key, value in config.items()}
     dns = given["dns"] if isinstance(given.get("dns"), dict) else {}
     zone = str(dns.get("zone"))
@@ -121,40 +128,41 @@ def read_services(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Serv
     try:
         validators.host(zone)
     except ValueError:
-        zone = _NO_ZONE  # The zone has its own error, and may be a secret in the wrong place.
-    right_suffix = isinstance(suffix, str) and re.fullmatch("[a-z0-9-]*", suffix)
-    rows, errors = service_parsing.read(
-        given.get("services"), zone, str(suffix) if right_suffix else stacks.suffix(stack)
+        zone = _NO_ZONE  # The invalid zone is reported separately, and may be a secret.
+    is_valid_suffix = isinstance(suffix, str) and re.fullmatch("[a-z0-9-]*", suffix)
+    declared, errors = service_parsing.read(
+        given.get("services"), zone, str(suffix) if is_valid_suffix else stacks.suffix(stack)
     )
     if given.get("preset"):
-        rows = preset.with_stages(rows)
-    return rows, [error for error in errors if f"zone {_NO_ZONE}" not in error[1]]
+        declared = preset.with_stages(declared)
+    spurious = stacks.OUTSIDE_ZONE.format(zone=_NO_ZONE)
+    return declared, [error for error in errors if error[1] != spurious]
 
 
-def _builds_the_application(rows: Services) -> bool:
-    return any(service.repository == "" for service in rows.values())
+def _builds_the_application(declared: Services) -> bool:
+    return any(service.repository == "" for service in declared.values())
 
 
-def _with_needed_sections(config: Mapping[str, Any], rows: Services) -> dict[str, Any]:
-    """Add the sections that the table needs, so that each missing line of one is named."""
-    given = {**config, "services": rows}
+def _with_needed_sections(config: Mapping[str, Any], declared: Services) -> dict[str, Any]:
+    """Add required sections as empty objects, so that each missing field is reported separately."""
+    given = {**config, "services": declared}
     always = ("operator", "cluster", "dns", "database", "secrets", "environment")
     needed: dict[str, object] = {name: {} for name in always}
     for section, is_needed in (
-        ({"registry": {}}, services.built(rows)),
-        ({"app": {}, "release": None}, _builds_the_application(rows)),
+        ({"registry": {}}, services.built(declared)),
+        ({"app": {}, "release": None}, _builds_the_application(declared)),
     ):
         if is_needed:
             needed |= section
-        elif rows:  # It may still be a placeholder.
+        elif declared:  # Ignore an unused section, which may still contain placeholders.
             given |= dict.fromkeys(section)
-    if services.built(rows):
+    if services.built(declared):
         needed["docker:registryAuth"] = [{}]
     return given | {name: empty for name, empty in needed.items() if given.get(name) in (None, [])}
 
 
 def _with_names(stack: str, sections: Mapping[str, Any]) -> dict[str, Any]:
-    """Add the names that follow from the stack's."""
+    """Add the default cluster name, node names and host suffix, derived from the stack name."""
     named = dict(sections)
     if isinstance(cluster := named["cluster"], dict):
         name = cluster.get("name") or stacks.cluster(stack)
@@ -167,7 +175,7 @@ def _with_names(stack: str, sections: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def encryption_errors(written: Mapping[str, object]) -> Iterator[Error]:
-    """Secrets that anybody can read in the settings file, and encrypted plain values."""
+    """Yield errors for plaintext secrets, and for encrypted values that must be plaintext."""
     secrets = {place for place, field in fields(Settings).items() if is_secret(field)}
     for place, value in _values({_short(key): section for key, section in written.items()}):
         is_encrypted = isinstance(value, dict)
@@ -175,19 +183,21 @@ def encryption_errors(written: Mapping[str, object]) -> Iterator[Error]:
             if value and not is_encrypted:
                 yield place, "is not encrypted; if it was ever committed, revoke it", ""
         elif is_encrypted:
-            yield from _needed_in_clear(place)
+            yield from _plaintext_required(place)
 
 
-def _needed_in_clear(place: Place) -> Iterator[Error]:
+def _plaintext_required(place: Place) -> Iterator[Error]:
     if place[0] in ("environment", "services"):
-        cause = "is encrypted, but pods get it in clear; secrets belong into honeydue:secrets"
+        cause = "is encrypted, but pods will get it in plaintext; move secrets to honeydue:secrets"
         yield place, cause, REMOVE
     elif sides.is_of_a_release(f"honeydue:{'.'.join(names_in(place))}"):
-        yield place, "is encrypted, but is no secret: a rollback would write it in clear", ""
+        yield place, "must not be encrypted: a rollback would write it back in plaintext", ""
 
 
-def _misread(spelled: Mapping[str, object], given: Mapping[str, object]) -> Iterator[Error]:
-    """Whole numbers that arrive as other text than the operator wrote: 010 arrives as 8."""
+def _misparsed_numbers(
+    spelled: Mapping[str, object], given: Mapping[str, object]
+) -> Iterator[Error]:
+    """Yield errors for unquoted values that YAML parsing changes, such as 010, which becomes 8."""
     sections = ("environment", "services")
     arrived = dict(_values({name: given.get(name) for name in sections}))
     for place, spelling in _values({_short(key): value for key, value in spelled.items()}):
@@ -196,11 +206,11 @@ def _misread(spelled: Mapping[str, object], given: Mapping[str, object]) -> Iter
         is_odd = re.fullmatch(r"\+\d+|0[\dxob][\da-fA-F]*|\d+_[\d_]+", str(spelling))
         if is_text and is_odd and type(number) is int:
             fix = Advice("put it in quotes in Pulumi.{stack}.yaml")
-            yield place, "is read as a number, and would reach the pods as other text", fix
+            yield place, "is parsed as a number, so the pods would get a different value", fix
 
 
 def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
-    """Each single value with its place. An encrypted one is `{"secure": "v1:…"}`."""
+    """Yield the path and value of each leaf. An encrypted `{"secure": "v1:…"}` is one leaf."""
     if isinstance(given, list) or (isinstance(given, dict) and "secure" not in given):
         for key, value in given.items() if isinstance(given, dict) else enumerate(given):
             yield from _values(value, (*place, key))
@@ -213,7 +223,7 @@ def _short(key: str) -> str:
 
 
 def _from_json(value: object) -> object:
-    """Pulumi hands objects over as JSON text, and a key without a value as empty text."""
+    """Decode a config value. Pulumi passes objects as JSON, and null as an empty string."""
     if isinstance(value, str) and value[:1] in ("{", "["):
         with suppress(ValueError):
             return json.loads(value)

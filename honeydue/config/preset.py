@@ -1,10 +1,10 @@
-"""`honeydue:preset: honeydue`: honeyDue's variables, who reads each, and its usual value.
+"""The honeyDue preset: the application's variables, their defaults, and which images read them.
 
-`ENVIRONMENT` is checked against the setting `honeydue:environment`, and `SECRETS` against
-`honeydue:secrets`. Every other variable is passed on as it is. No other file knows the application.
+`ENVIRONMENT` describes `honeydue:environment`, and `SECRETS` describes `honeydue:secrets`. Other
+variables are passed through unchanged. Only this module is specific to the application.
 """
 
-# ruff: noqa: E501 - one line a variable
+# ruff: noqa: E501 - one line per variable
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ TARGETS: Final[tuple[Target, ...]] = ("api", "worker", "admin")
 """The stages of honeyDue's Dockerfile."""
 _BOTH: Final[tuple[Target, ...]] = ("api", "worker")
 CONNECTIONS: Final = "DB_MAX_OPEN_CONNS"
-USUAL_CONNECTIONS: Final = 13
-APNS_PORT: Final = 2197  # Apple's second port for push messages
+DEFAULT_CONNECTIONS: Final = 13
+APNS_PORT: Final = 2197  # Apple's alternative port for push notifications
 DATABASE: Final = {
     "host": ("environment", "DB_HOST"),
     "port": ("environment", "DB_PORT"),
@@ -36,32 +36,32 @@ DATABASE: Final = {
     "password": ("secrets", "POSTGRES_PASSWORD"),
     "sslMode": ("environment", "DB_SSLMODE"),
 }
-"""Where honeyDue says each part of its database."""
+"""The section and variable that hold each database connection parameter."""
 OF_ONE_STACK: Final = (
     *("POSTGRES_DB", "POSTGRES_PASSWORD", "SECRET_KEY"),
     *("B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"),
     *("ALLOWED_HOSTS", "CORS_ALLOWED_ORIGINS", "BASE_URL", "NEXT_PUBLIC_API_URL"),
 )
-"""They lead to production's data or hosts, so a staging has its own."""
+"""Variables that point to production's data or hosts, and are not copied to a staging stack."""
 
 
 @dataclass(frozen=True)
 class Variable:
-    """A variable or a secret that honeyDue reads. `targets`: the images that read it."""
+    """A variable or secret that honeyDue reads. `targets` lists the images that read it."""
 
     name: str
     check: Check
     default: str = ""
-    """Its value when the settings do not have it; `complete` fills in {api} and the like."""
+    """The value if the variable is unset. `complete` fills in placeholders such as {api}."""
     example: str = ""
     meaning: str = ""
     targets: tuple[Target, ...] = _BOTH
     required: bool = True
     source: str = ""
-    """The shell's words that supply a secret's value."""
+    """A shell pipe or redirection that supplies a secret's value in the suggested command."""
 
 
-_switch = one_of("true", "false")
+_boolean = one_of("true", "false")
 _hour = number(0, 23)
 _port = number(1, 65535)
 _name = matching(r"[A-Za-z_][A-Za-z0-9_-]{0,62}", "letters, digits, - and _")
@@ -78,7 +78,7 @@ def _optional(
 # fmt: off
 ENVIRONMENT: Final = (
     # Web
-    Variable("DEBUG", _switch, "false", meaning="whether the application runs in debug mode"),
+    Variable("DEBUG", _boolean, "false", meaning="whether the application runs in debug mode"),
     Variable("ALLOWED_HOSTS", validators.plain, "{hosts}", meaning="the hostnames that the API accepts", targets=("api",)),
     Variable("CORS_ALLOWED_ORIGINS", validators.plain, "{origins}", meaning="the origins whose scripts may call the API", targets=("api",)),
     Variable("BASE_URL", validators.https_url, "https://{api}", meaning="the base URL of links in emails"),
@@ -95,23 +95,23 @@ ENVIRONMENT: Final = (
     # Mail
     Variable("EMAIL_HOST", validators.host, example="smtp.provider.net", meaning="the mail server"),
     Variable("EMAIL_PORT", _port, "587", meaning="the SMTP port of the mail server"),
-    Variable("EMAIL_USE_TLS", _switch, "true", meaning="whether the SMTP connection uses TLS"),
+    Variable("EMAIL_USE_TLS", _boolean, "true", meaning="whether the SMTP connection uses TLS"),
     Variable("EMAIL_HOST_USER", matching(r"[^\s<>]+", "one word"), example="noreply@myhoneydue.com", meaning="the SMTP user name"),
     Variable("DEFAULT_FROM_EMAIL", validators.mail_address, "honeyDue <noreply@{zone}>", meaning="the sender address of emails"),
-    # Push messages of Apple; the key itself is the secret APNS_AUTH_KEY
+    # Apple push notifications; the key itself is the secret APNS_AUTH_KEY
     Variable("APNS_KEY_ID", _apple_id, example="AB12CD34EF", meaning="the ten characters in the name of Apple's .p8 file"),
     Variable("APNS_TEAM_ID", _apple_id, example="AB12CD34EF", meaning="your team ID at developer.apple.com, under Membership"),
     Variable("APNS_TOPIC", matching(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)+", "a bundle identifier, such as com.example.app"), example="com.myhoneydue.app", meaning="the app's bundle identifier"),
-    Variable("APNS_USE_SANDBOX", _switch, "false", meaning="whether push notifications use Apple's sandbox"),
-    # Push messages of Google, with the secret FCM_SERVER_KEY
+    Variable("APNS_USE_SANDBOX", _boolean, "false", meaning="whether push notifications use Apple's sandbox"),
+    # Google push notifications, with the secret FCM_SERVER_KEY
     _optional("FCM_PROJECT_ID", validators.plain, meaning="the Firebase project for push notifications"),
     # Uploads to Backblaze B2, with the secrets B2_KEY_ID and B2_APP_KEY
     _optional("B2_BUCKET_NAME", validators.bucket, meaning="the Backblaze B2 bucket for uploads"),
     _optional("B2_ENDPOINT", validators.host, "s3.us-west-004.backblazeb2.com", meaning="the S3 endpoint of the upload bucket"),
     _optional("B2_REGION", validators.plain, "us-west-004", meaning="the region of the upload bucket"),
-    # When the worker sends, as an hour of the day in UTC
+    # Notification schedule and feature flags
     *(_optional(f"{task}_HOUR", _hour, hour, ("worker",), meaning="the hour (UTC) at which the worker sends this notification") for task, hour in (("TASK_REMINDER", "14"), ("OVERDUE_REMINDER", "15"), ("DAILY_DIGEST", "3"))),
-    *(_optional(f"FEATURE_{name}_ENABLED", _switch, "true", meaning="whether this feature is enabled") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
+    *(_optional(f"FEATURE_{name}_ENABLED", _boolean, "true", meaning="whether this feature is enabled") for name in ("PUSH", "EMAIL", "WEBHOOKS", "ONBOARDING_EMAILS", "PDF_REPORTS", "WORKER")),
 )
 
 SECRETS: Final = (
@@ -126,80 +126,91 @@ SECRETS: Final = (
 # fmt: on
 
 _PLACEHOLDER: Final = re.compile(
-    # x and TODO only as words of their own: a random token may contain them. <…> has no @: it may
-    # be a mail address.
+    # Match xxx and TODO only as whole words, because a random token may contain them. Do not match
+    # <…> with an @ inside, which may be an email address.
     r"change[_-]?me|replace[_-]?me|your[-_]|example\.(com|org|net)"
     r"|(?<![a-z0-9])(x{3,}|todo|tbd|fixme)(?![a-z0-9])|<[a-z0-9 _./…-]*>",
     re.IGNORECASE,
 )
 _B2: Final = {"B2_BUCKET_NAME", "B2_ENDPOINT", "B2_KEY_ID", "B2_APP_KEY"}  # all or none
-_DOUBTFUL: Final = (
+_RISKY_VALUES: Final = (
     ("DEBUG", ("true",), "shows the application's settings to visitors", "false"),
-    ("DB_SSLMODE", ("disable", "allow", "prefer", "require"), "lets others in between read all data, because nothing checks the server's certificate", "verify-full"),
-    ("EMAIL_USE_TLS", ("false",), "sends the mail server's password in clear", "true"),
-    ("EMAIL_PORT", ("25", "465"), "is blocked by Hetzner until you ask for it, so no mail leaves", "587"),
+    ("DB_SSLMODE", ("disable", "allow", "prefer", "require"), "does not verify the server's certificate, so an attacker could intercept all data", "verify-full"),
+    ("EMAIL_USE_TLS", ("false",), "sends the SMTP password in plaintext", "true"),
+    ("EMAIL_PORT", ("25", "465"), "is blocked by Hetzner unless you request access, so no email will be sent", "587"),
 )  # fmt: skip
 
 
-# Whose variables they are
+# Applying the preset to services
 
 
-def with_stages(table: Services) -> dict[str, Service]:
-    """Mark the rows that are built from honeyDue's stages. Without its API, none is."""
-    stages = {n: row.build.target for n, row in table.items() if row.build and not row.repository}
+def with_stages(declared: Services) -> dict[str, Service]:
+    """Set `stage` on the services built from honeyDue's stages, provided that one builds `api`."""
+    stages = {
+        n: service.build.target
+        for n, service in declared.items()
+        if service.build and not service.repository
+    }
     known = TARGETS if "api" in stages.values() else ()
     return {
-        name: row.model_copy(update={"stage": stages[name]}) if stages.get(name) in known else row
-        for name, row in table.items()
+        name: service.model_copy(update={"stage": stages[name]})
+        if stages.get(name) in known
+        else service
+        for name, service in declared.items()
     }
 
 
 def has_pages(service: Service) -> bool:
-    """The API has hosts, too, but the pages are in the panel."""
+    """Return True for the admin panel, the only honeyDue service that serves web pages."""
     return service.stage == "admin"
 
 
-def database_place(part: str, table: Services) -> tuple[str, str]:
-    """Return the one setting that says this part of the database."""
-    return DATABASE[part] if is_honeydue(table) else ("database", part)
+def database_place(part: str, declared: Services) -> tuple[str, str]:
+    """Return the path of the setting that holds this database connection parameter."""
+    return DATABASE[part] if is_honeydue(declared) else ("database", part)
 
 
 def egress(service: Service, values: Mapping[str, str]) -> set[int]:
-    """Return the ports of the database, the mail server and Apple, for a row that gets them."""
+    """Return the database, SMTP and Apple push ports that the service is configured to use."""
     ports = [values.get(name, "") for name in ("DB_PORT", "EMAIL_PORT")]
     apple = {APNS_PORT} if service.secrets == ALL else set()
     return apple | {int(port) for port in ports if port.isdecimal()}
 
 
-def is_honeydue(table: Services) -> bool:
-    return any(service.stage for service in table.values())
+def is_honeydue(declared: Services) -> bool:
+    return any(service.stage for service in declared.values())
 
 
-def hosts_of(target: Target, table: Services) -> list[str]:
-    return services.hosts(row for row in table.values() if row.stage == target)
+def hosts_of(target: Target, declared: Services) -> list[str]:
+    return services.hosts(service for service in declared.values() if service.stage == target)
 
 
-def complete(given: Mapping[str, object], table: Services, **names: str) -> dict[str, object]:
-    """`given`, and for honeyDue the default of each variable that it lacks. `names`: `zone`,
-    `database` and `connections`. A default whose names are not all known is left out."""
+def complete(given: Mapping[str, object], declared: Services, **names: str) -> dict[str, object]:
+    """Return `given` plus the preset's defaults for unset variables, if the preset applies.
+
+    `names` supplies the placeholders `zone`, `database` and `connections`. A default with an
+    unresolved placeholder is omitted.
+    """
     values = {name: as_text(value) for name, value in given.items() if value is not None}
-    if not is_honeydue(table):
+    if not is_honeydue(declared):
         return values
-    if api := hosts_of("api", table):
-        origins = dict.fromkeys([*hosts_of("admin", table), *api[1:]] or api)
+    if api := hosts_of("api", declared):
+        origins = dict.fromkeys([*hosts_of("admin", declared), *api[1:]] or api)
         names |= {"api": api[0], "hosts": ",".join(api)}
         names["origins"] = ",".join(f"https://{host}" for host in origins)
-    usual: dict[str, object] = {
+    defaults: dict[str, object] = {
         variable.name: variable.default.format_map(names)
         for variable in ENVIRONMENT
         if variable.default and names.keys() >= {*re.findall(r"\{(\w+)\}", variable.default)}
     }
-    return usual | values
+    return defaults | values
 
 
 def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, str]:
-    """The part of `honeydue:environment` that a row gets: the content of its ConfigMap. A row of
-    honeyDue gets what it reads, so that no other variable restarts it."""
+    """Return the variables of `honeydue:environment` that go into a service's ConfigMap.
+
+    A honeyDue service gets only those that it reads, so that unrelated changes do not restart it.
+    """
     target = service.stage
     if not target:
         return dict(environment) if service.secrets == ALL else {}
@@ -214,16 +225,16 @@ def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, s
     }
 
 
-# Their checks
+# Validation
 
 
 def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
-    """Check the single values of `environment` or of `secrets`."""
+    """Validate the preset's variables in `environment` or `secrets`."""
     for place, known in (("environment", ENVIRONMENT), ("secrets", SECRETS)):
         for variable in known:
             name = variable.name
             if name in values and place != setting:
-                yield (name,), f"belongs into honeydue:{place}", REMOVE
+                yield (name,), f"belongs in honeydue:{place}", REMOVE
             elif _PLACEHOLDER.search(str(values.get(name))):
                 yield (name,), "is still a placeholder", ""
             elif name in values:
@@ -232,17 +243,18 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
                 yield (name,), f"is missing: {variable.meaning}", ""
 
 
-def connections_of_a_pod(database: DatabaseSettings, rows: Services) -> int:
-    """Return a pod's share of the database. PostgreSQL keeps three for its superuser."""
-    pods = [pod for pod in services.with_pre_deploy_jobs(rows) if pod.secrets == ALL]
-    # In a rolling update, the old pods still terminate while all new ones run.
-    twice = [pod for pod in pods if pod.name in rows and not (pod.singleton or pod.schedule)]
+def connections_of_a_pod(database: DatabaseSettings, declared: Services) -> int:
+    """Return the database connections available per pod. PostgreSQL reserves three for
+    superusers."""
+    pods = [pod for pod in services.with_pre_deploy_jobs(declared) if pod.secrets == ALL]
+    # During a rolling update, all new pods may run while the old ones are still terminating.
+    twice = [pod for pod in pods if pod.name in declared and not (pod.singleton or pod.schedule)]
     count = sum(pod.replicas for pod in (*pods, *twice)) or 1
     return max((database.max_connections - 3) // count, 1)
 
 
 def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
-    """The variables and secrets that honeyDue's others need. Places begin with the setting."""
+    """Yield an error for each missing B2 variable or secret, if only some of them are set."""
     given = _B2 & {name for name, value in values.items() if value}
     for name in _B2 - given if given else ():
         setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
@@ -252,16 +264,16 @@ def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
 def warnings(
     environment: Mapping[str, str], secrets: Collection[str], share: int
 ) -> Iterator[Error]:
-    """Warnings about honeyDue's variables: values that are usually wrong, and misspelt names.
+    """Yield warnings for risky values and misspelled names among honeyDue's variables.
 
-    `share`: the result of `connections_of_a_pod`.
+    `share` is the result of `connections_of_a_pod`.
     """
     if int(environment.get(CONNECTIONS, 0)) > share:
-        cause = "is more than database.maxConnections leaves to each pod during a rollout"
-        yield ("environment", CONNECTIONS), f"{cause}. Raise that, or lower this", str(share)
-    for name, values, cause, right in _DOUBTFUL:
+        cause = "exceeds each pod's share of database.maxConnections during a rollout"
+        yield ("environment", CONNECTIONS), f"{cause}. Lower it, or raise the limit", str(share)
+    for name, values, cause, suggestion in _RISKY_VALUES:
         if environment.get(name) in values:
-            yield ("environment", name), cause, right
+            yield ("environment", name), cause, suggestion
     for setting, names, known in (
         ("environment", environment, {variable.name for variable in ENVIRONMENT}),
         ("secrets", secrets, {secret.name for secret in SECRETS}),
@@ -269,4 +281,8 @@ def warnings(
         for name in sorted({*names} - known):
             for meant in difflib.get_close_matches(name, known, n=1, cutoff=0.9):
                 fix = Advice(f"if you meant {meant}, rename it in Pulumi.{{stack}}.yaml")
-                yield (setting, name), f"is passed on as it is, and looks like {meant}", fix
+                yield (
+                    (setting, name),
+                    f"is not a known variable, and may be a typo for {meant}",
+                    fix,
+                )

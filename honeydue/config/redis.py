@@ -1,4 +1,4 @@
-"""honeydue:redis: its memory, and what happens when that is full."""
+"""The `honeydue:redis` settings: the memory limit and the eviction policy."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ EvictionPolicy = Literal[
 
 
 class RedisSettings(Section):
-    """Redis' `maxmemory` and `maxmemory-policy`. Its pod gets half as much again."""
+    """The memory limit and eviction policy of Redis."""
 
     memory: Annotated[str, text(r"[1-9]\d*[MG]i", "a size such as 256Mi or 1Gi")] = "256Mi"
     """Redis `maxmemory`, in `Mi` or `Gi`. The pod gets 50% more."""
@@ -28,8 +28,8 @@ class RedisSettings(Section):
 
 AFTER_A_DATABASE_SWITCH: Final = (
     "A restored database reuses ids that Redis still holds, so a session or a queued task can",
-    "point at another user. If this one is restored, empty Redis right after the switch.",
-    "That loses its sessions, caches, and queued and scheduled tasks:",
+    "point to the wrong user. If this database was restored, flush Redis right after the switch.",
+    "Flushing deletes all sessions, caches, and queued and scheduled tasks:",
     "  kubectl -n honeydue exec deploy/redis -- redis-cli FLUSHALL",
 )
-"""The lines of a warning."""
+"""The warning that is printed when a release switches to another database."""

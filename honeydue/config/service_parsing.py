@@ -1,4 +1,4 @@
-"""Reads `honeydue:services`, and checks its rows against each other."""
+"""Parse `honeydue:services`, and validate the services against each other."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from honeydue.config.services import (
     SERVICE_NAME,
     SERVICE_URL,
     Build,
-    Row,
     Service,
+    ServiceConfig,
     Services,
     service_for,
 )
@@ -36,18 +36,18 @@ _INHERITED: Final = (
     *("user", "writable", "cpu", "memory", "disk"),
 )
 _NO_VOLUMES: Final = (
-    "asks for a volume. Nodes are rebuilt, and its data would be lost",
-    Advice("remove it. Keep data in a bucket or at a vendor; for temporary files, use writable"),
+    "requests a volume, which is not supported: its data would be lost when a node is rebuilt",
+    Advice("remove it. Use a bucket or a managed service; for temporary files, use writable"),
 )
 _NO_PORTS: Final = (
-    "opens a port. Only HTTP comes from outside, through Cloudflare",
-    Advice("remove it, and give the row a port and hosts; for callers, also expose"),
+    "publishes a port, which is not supported: only HTTP through Cloudflare reaches the cluster",
+    Advice("remove it, and set port and hosts; for additional internal ports, set expose"),
 )
 _NO_ROOT: Final = (
-    "gives the pod rights of root, which Pod Security refuses",
-    Advice("remove it. For an image that writes into its own folders: writable: [/]"),
+    "requests root privileges, which Pod Security admission rejects",
+    Advice("remove it. If the image writes to its own directories, set writable: [/]"),
 )
-_NOT_OFFERED: Final[Mapping[str, tuple[str, str]]] = {
+_UNSUPPORTED: Final[Mapping[str, tuple[str, str]]] = {
     **dict.fromkeys(("volume", "volumes"), _NO_VOLUMES),
     "ports": _NO_PORTS,
     **dict.fromkeys(
@@ -56,10 +56,10 @@ _NOT_OFFERED: Final[Mapping[str, tuple[str, str]]] = {
     ),
     **dict.fromkeys(
         ("autoscale", "autoscaling"),
-        ("is not offered: the servers do not grow", Advice("remove it, and set replicas")),
+        ("is not supported: the cluster has a fixed size", Advice("remove it, and set replicas")),
     ),
 }
-"""Fields of other tools → the cause and the way out."""
+"""Maps unsupported fields that other tools have to an explanation and a fix."""
 _NOT_IN_A_PATCH: Final[Mapping[str, tuple[str, str]]] = {
     **dict.fromkeys(("persistentVolumeClaim", "ephemeral", "hostPath", "nfs"), _NO_VOLUMES),
     **dict.fromkeys(("hostPort", "hostNetwork"), _NO_PORTS),
@@ -68,111 +68,119 @@ _NOT_IN_A_PATCH: Final[Mapping[str, tuple[str, str]]] = {
 
 
 def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], list[Error]]:
-    """The table and all its errors, whose places begin with the row.
+    """Return the services and all their errors. Error paths start with the service name.
 
-    A wrong field counts as not set, so that the rest of its row is still checked. `zone` and
-    `suffix` complete the hosts (stacks.host).
+    An invalid field is treated as unset, so that the rest of the service is still validated. `zone`
+    and `suffix` are used to expand short hostnames (`stacks.host`).
     """
     if not isinstance(given, dict) or not given:
-        return {}, [((), "must have a row for each service", Advice(f"copy the table of {BOOK}"))]
-    rows, errors = _read_rows(given)
-    names = sorted(rows, key=lambda name: (not rows[name].primary, name))
-    table = {name: _complete(name, rows, zone, suffix) for name in names}
+        return {}, [((), "must define at least one service", Advice(f"see the examples in {BOOK}"))]
+    configs, errors = _read_configs(given)
+    names = sorted(configs, key=lambda name: (not configs[name].primary, name))
+    declared = {name: _complete(name, configs, zone, suffix) for name in names}
     for name in names:
-        errors += _at(name, [*_check(name, given, rows, table, zone)])
-    primaries = [name for name in names if rows[name].primary]
+        errors += _at(name, [*_check(name, given, configs, declared, zone)])
+    primaries = [name for name in names if configs[name].primary]
     for name in primaries[1:]:
-        errors.append(((name, "primary"), f"{primaries[0]} is the primary already", REMOVE))
-    return table, [*errors, *order.errors(table)]
+        errors.append(((name, "primary"), f"{primaries[0]} is already the primary", REMOVE))
+    return declared, [*errors, *order.errors(declared)]
 
 
-def _read_rows(given: Mapping[str, Any]) -> tuple[dict[str, Row], list[Error]]:
+def _read_configs(given: Mapping[str, Any]) -> tuple[dict[str, ServiceConfig], list[Error]]:
     errors: list[Error] = []
-    rows: dict[str, Row] = {}
+    configs: dict[str, ServiceConfig] = {}
     for name, fields in given.items():
         if not re.fullmatch(SERVICE_NAME, str(name)):
-            cause = "is no name of a row: up to 40 lower-case letters, digits and -"
-            errors.append(((str(name),), cause, Advice("rename the row")))
+            cause = "is not a valid service name: use up to 40 lower-case letters, digits and -"
+            errors.append(((str(name),), cause, Advice("rename the service")))
         elif name in RESERVED or name.endswith(PRE_DEPLOY):
-            errors.append(((name,), "is a name that this program uses", Advice("rename the row")))
+            errors.append(((name,), "is a reserved name", Advice("rename the service")))
         else:
-            rows[name], wrong = _row(fields)
-            errors += _at(name, wrong)
-    return rows, errors
+            configs[name], invalid = _read_config(fields)
+            errors += _at(name, invalid)
+    return configs, errors
 
 
 def _check(
-    name: str, given: Mapping[str, Any], rows: Mapping[str, Row], table: Services, zone: str
+    name: str,
+    given: Mapping[str, Any],
+    configs: Mapping[str, ServiceConfig],
+    declared: Services,
+    zone: str,
 ) -> Iterator[Error]:
-    service = table[name]
+    service = declared[name]
     fields = given[name] if isinstance(given[name], dict) else {}
     written = {field: value for field, value in fields.items() if value is not None}
-    yield from _source(service, written, rows)
-    yield from _contradictions(rows[name], written)
-    yield from _calls(rows[name], given)
+    yield from _source(service, written, configs)
+    yield from _contradictions(configs[name], written)
+    yield from _calls(configs[name], given)
     yield from _calls_of_pre_deploy(service)
-    yield from _hosts(service, table, zone)
-    yield from middlewares.errors(service, table)
-    yield from _health_checks(service, table)
+    yield from _hosts(service, declared, zone)
+    yield from middlewares.errors(service, declared)
+    yield from _health_checks(service, declared)
     yield from _files(service)
     yield from _variables(service)
     yield from _patch(service.patch, ("patch",))
     yield from _patched_containers(service)
 
 
-def _at(row: str, errors: list[Error]) -> list[Error]:
-    return [((row, *place), cause, right) for place, cause, right in errors]
+def _at(name: str, errors: list[Error]) -> list[Error]:
+    return [((name, *place), cause, suggestion) for place, cause, suggestion in errors]
 
 
-def _row(given: object) -> tuple[Row, list[Error]]:
-    """The row without its wrong fields, and their errors."""
+def _read_config(given: object) -> tuple[ServiceConfig, list[Error]]:
+    """Parse one service. Return it without its invalid fields, and the errors for those fields."""
     fields = given if isinstance(given, dict) else {}
     try:
-        return Row.model_validate(fields, by_alias=True, by_name=False), []
+        return ServiceConfig.model_validate(fields, by_alias=True, by_name=False), []
     except ValidationError as failure:
         errors = [_explained(*error) for error in errors_of(failure)]
-    wrong = {place[0] for place, _, _ in errors}
-    right = {key: value for key, value in fields.items() if key in _ALIASES and key not in wrong}
-    return Row.model_validate(right), errors
+    invalid = {place[0] for place, _, _ in errors}
+    valid = {key: value for key, value in fields.items() if key in _ALIASES and key not in invalid}
+    return ServiceConfig.model_validate(valid), errors
 
 
-_ALIASES: Final = {field.alias for field in Row.model_fields.values()}
+_ALIASES: Final = {field.alias for field in ServiceConfig.model_fields.values()}
 
 
-def _explained(place: Place, cause: str, right: str) -> Error:
-    if place[0] in _NOT_OFFERED:
-        return place, *_NOT_OFFERED[str(place[0])]
+def _explained(place: Place, cause: str, suggestion: str) -> Error:
+    if place[0] in _UNSUPPORTED:
+        return place, *_UNSUPPORTED[str(place[0])]
     if place[0] == "middlewares":
-        right = middlewares.CORRECT_IT
+        suggestion = middlewares.CORRECT_IT
     if place == ("build",):
-        right = Advice("write build: {} for the Dockerfile at the top, or build: { context: web }")
+        suggestion = Advice(
+            "write build: {} for the top-level Dockerfile, or build: { context: web }"
+        )
     if place == ("image",):
-        right = Advice("add the digest that this prints: docker buildx imagetools inspect IMAGE")
-    return tuple(part for part in place if part != "[key]"), cause, right
+        suggestion = Advice("append the digest printed by: docker buildx imagetools inspect IMAGE")
+    return tuple(part for part in place if part != "[key]"), cause, suggestion
 
 
-def _complete(name: str, rows: Mapping[str, Row], zone: str, suffix: str) -> Service:
-    row = rows[name]
-    fields = dict(row)
-    if base := rows.get(row.extends or ""):
-        fields |= {key: getattr(base, key) for key in _INHERITED if key not in row.model_fields_set}
-        fields["environment"] = base.environment | row.environment
-        fields["files"] = base.files | row.files
-    fields["hosts"] = tuple(stacks.host(entry, zone, suffix) for entry in row.hosts)
+def _complete(name: str, configs: Mapping[str, ServiceConfig], zone: str, suffix: str) -> Service:
+    config = configs[name]
+    fields = dict(config)
+    if base := configs.get(config.extends or ""):
+        fields |= {
+            key: getattr(base, key) for key in _INHERITED if key not in config.model_fields_set
+        }
+        fields["environment"] = base.environment | config.environment
+        fields["files"] = base.files | config.files
+    fields["hosts"] = tuple(stacks.host(entry, zone, suffix) for entry in config.hosts)
     fields["middlewares"] = tuple(
         entry.model_copy(update={"host": entry.host and stacks.host(entry.host, zone, suffix)})
-        for entry in row.middlewares
+        for entry in config.middlewares
     )
     return Service.model_construct(
-        **fields, name=name, service_name=name, image_service=row.extends or name
+        **fields, name=name, service_name=name, image_service=config.extends or name
     )
 
 
-# The checks. `written`: the row's fields as the settings have them, right or wrong.
+# Validation. `written` holds a service's raw fields, including invalid ones.
 
 
 def _source(
-    service: Service, written: Mapping[str, Any], rows: Mapping[str, Row]
+    service: Service, written: Mapping[str, Any], configs: Mapping[str, ServiceConfig]
 ) -> Iterator[Error]:
     sources = [field for field in _SOURCES if field in written]
     if len(sources) != 1:
@@ -180,59 +188,69 @@ def _source(
         yield (
             (),
             cause,
-            Advice("give it one of build, image and extends; `build: {}` builds the Dockerfile"),
+            Advice(
+                "set exactly one of build, image and extends; `build: {}` builds the Dockerfile"
+            ),
         )
-    elif service.extends and service.extends not in rows:
-        yield ("extends",), f"names no row: there are {', '.join(rows)}", ""
-    elif service.extends and (further := rows[service.extends].extends):
-        yield ("extends",), "names a row that extends another one", further
+    elif service.extends and service.extends not in configs:
+        yield ("extends",), f"must be one of the services: {', '.join(configs)}", ""
+    elif service.extends and (further := configs[service.extends].extends):
+        yield ("extends",), "references a service that itself uses extends", further
     elif service.build and not service.extends:
         yield from _commit(service.name, service.build)
 
 
-def _commit(row: str, build: Build) -> Iterator[Error]:
+def _commit(name: str, build: Build) -> Iterator[Error]:
     if build.path and not build.commit:
-        release = Advice(f"ops deploy --stack {{stack}} --service {row}")
-        yield ("build", "commit"), "is missing: another repository has its own", release
+        release = Advice(f"ops deploy --stack {{stack}} --service {name}")
+        yield ("build", "commit"), "is missing: build.path requires it", release
     elif build.commit and not build.path:
-        yield ("build", "commit"), "needs build.path; else honeydue:release counts", REMOVE
+        yield (
+            ("build", "commit"),
+            "requires build.path; otherwise honeydue:release is built",
+            REMOVE,
+        )
 
 
-def _contradictions(row: Row, written: Mapping[str, Any]) -> Iterator[Error]:
-    has_health_path = str(written.get("healthcheck")) == row.health_path
-    if row.schedule:
+def _contradictions(config: ServiceConfig, written: Mapping[str, Any]) -> Iterator[Error]:
+    has_health_path = str(written.get("healthcheck")) == config.health_path
+    if config.schedule:
         for field in ("port", "expose", "hosts", "healthcheck", "primary", "replicas", "singleton"):
             if field in written:
-                yield (field,), "has no meaning beside schedule: a job runs once, and ends", REMOVE
-    elif "port" not in written and (row.hosts or row.expose or has_health_path):
+                yield (field,), "does not apply to a service with a schedule", REMOVE
+    elif "port" not in written and (config.hosts or config.expose or has_health_path):
         yield ("port",), "is missing: hosts, expose and a healthcheck path need it", ""
-    if {80, row.port} & {*row.expose}:
-        yield ("expose",), "has 80 or the row's port, which both lead to that port", REMOVE
-    if row.singleton and row.replicas > 1:
-        yield ("singleton",), f"allows one pod, and replicas asks for {row.replicas}", REMOVE
+    if {80, config.port} & {*config.expose}:
+        yield (
+            ("expose",),
+            "must not list 80 or the service's port: both are already exposed",
+            REMOVE,
+        )
+    if config.singleton and config.replicas > 1:
+        yield ("singleton",), f"allows only one pod, but replicas is {config.replicas}", REMOVE
 
 
-def _health_checks(service: Service, table: Services) -> Iterator[Error]:
+def _health_checks(service: Service, declared: Services) -> Iterator[Error]:
     if service.port and not isinstance(service.healthcheck, str):
         fix = Advice("write the path to probe, such as healthcheck: /health")
         yield ("healthcheck",), "is a command, which is only for services without a port", fix
     for index, path in enumerate(service.smoke_test):
-        if all(service_for(table, route.host, path) != service.name for route in service.routes):
+        if all(service_for(declared, route.host, path) != service.name for route in service.routes):
             yield ("smokeTest", index), "is not routed to this service on any of its hosts", REMOVE
 
 
-def _calls(row: Row, given: Mapping[str, Any]) -> Iterator[Error]:
-    for index, name in enumerate(row.calls):
+def _calls(config: ServiceConfig, given: Mapping[str, Any]) -> Iterator[Error]:
+    for index, name in enumerate(config.calls):
         if name == REDIS:
             continue
         if name not in given:
-            fix = Advice(f"correct that name, or add a row {name}")
-            yield ("calls", index), f"names {name}, and there is no such row", fix
+            fix = Advice(f"correct the name, or add a service named {name}")
+            yield ("calls", index), f"references {name}, but there is no such service", fix
         elif isinstance(given[name], dict) and given[name].get("port") is None:
             yield (
                 ("calls", index),
-                f"names {name}, which has no port",
-                Advice(f"give {name} a port"),
+                f"references {name}, which has no port",
+                Advice(f"set a port for {name}"),
             )
 
 
@@ -240,22 +258,22 @@ def _calls_of_pre_deploy(service: Service) -> Iterator[Error]:
     job = service.pre_deploy_job or service
     for name in sorted({*job.calls} - {*service.calls}):
         fix = Advice(f"add {name} to the calls of {service.name}")
-        yield ("preDeploy", "calls"), f"names {name}, which its row does not call", fix
+        yield ("preDeploy", "calls"), f"lists {name}, which the service itself does not call", fix
 
 
-def _hosts(service: Service, table: Services, zone: str) -> Iterator[Error]:
+def _hosts(service: Service, declared: Services, zone: str) -> Iterator[Error]:
     for index, route in enumerate(service.routes):
         if cause := stacks.host_problem(route.host, zone):
             yield ("hosts", index), cause, Advice("write a name without dots, such as app")
             continue
         first = next(
             other
-            for other in table.values()
+            for other in declared.values()
             if any(route[:2] == claimed[:2] for claimed in other.routes)
         )
         if first is not service or route in service.routes[:index]:
-            cause = f"is {service.hosts[index]}, which {first.name} has already"
-            yield ("hosts", index), cause, Advice("remove one of them, or give one a path")
+            cause = f"is {service.hosts[index]}, which {first.name} already uses"
+            yield ("hosts", index), cause, Advice("remove one of them, or add a path to one")
 
 
 def _files(service: Service) -> Iterator[Error]:
@@ -263,12 +281,12 @@ def _files(service: Service) -> Iterator[Error]:
     for path, file in service.files.items():
         around = [other for other in service.files if path.startswith(f"{other}/")]
         if path in mounted:
-            yield ("files", path), "is a writable folder", Advice("take another path")
+            yield ("files", path), "is a writable directory", Advice("use a different path")
         elif around and not (file.secret and service.files[around[0]].secrets):
-            cause = f"is inside of {around[0]}, where only a secret can be"
-            yield ("files", path), cause, Advice("take another path")
+            cause = f"is inside the mount {around[0]}; only a secret can nest, in a secrets mount"
+            yield ("files", path), cause, Advice("use a different path")
         elif file.secrets and not _has_secrets(service):
-            yield ("secrets",), f"is missing, so the folder {path} would be empty", "all"
+            yield ("secrets",), f"is missing, so the directory {path} would be empty", "all"
 
 
 def _has_secrets(service: Service) -> bool:
@@ -279,35 +297,38 @@ def _variables(service: Service) -> Iterator[Error]:
     try:
         in_order((service.pre_deploy_job or service).environment)
     except CycleError as error:
-        cause = f"has variables that name each other: {', '.join(error.args[1][1:])}"
-        yield ("environment",), cause, Advice("write one of their values out")
+        cause = f"has variables that reference each other: {', '.join(error.args[1][1:])}"
+        yield ("environment",), cause, Advice("replace one of the references with a literal value")
 
 
 def address_warnings(
-    service: Service, table: Services, own: Iterable[str], shared: Iterable[str]
+    service: Service, declared: Services, own: Iterable[str], shared: Iterable[str]
 ) -> Iterator[Error]:
-    """Warn of a row's URL that leads nowhere. One in a `shared` value may be for another row."""
+    """Warn about URLs of other services that this service cannot reach.
+
+    A URL in a `shared` variable may be meant for another service, so any caller is sufficient.
+    """
     place = ("services", service.name)
-    called = {name for row in table.values() for name in row.calls}
+    called = {name for other in declared.values() for name in other.calls}
     for texts, callees in ((own, {*service.calls}), (shared, called)):
         for url in re.finditer(SERVICE_URL, " ".join(texts)):
-            if not (row := table.get(url["name"])):
+            if not (other := declared.get(url["name"])):
                 continue
-            if row.name not in callees:
-                fix = Advice(f"add {row.name} to the calls of {service.name}")
-                yield place, f"has the address {url[0]}, and may not reach it", fix
-            elif int(url["port"] or 80) not in (80, row.port, *row.expose):
-                fix = Advice(f"write http://{row.name}, which leads to its port {row.port}")
-                yield place, f"has the address {url[0]}, which is no port of that row", fix
+            if other.name not in callees:
+                fix = Advice(f"add {other.name} to the calls of {service.name}")
+                yield place, f"uses {url[0]}, which the network policy will block", fix
+            elif int(url["port"] or 80) not in (80, other.port, *other.expose):
+                fix = Advice(f"write http://{other.name}, which routes to port {other.port}")
+                yield place, f"uses {url[0]}, but that service does not expose this port", fix
 
 
 def references(value: str) -> list[str]:
-    """The variables that Kubernetes fills into a value: `$(DB_HOST)`. `$$` is a plain `$`."""
+    """Return the variables that a value references as `$(NAME)`. `$$` is an escaped `$`."""
     return [name for name in re.findall(r"\$\$|\$\(([^)]+)\)", value) if name]
 
 
 def in_order(environment: Mapping[str, str]) -> list[str]:
-    """The names, each after those that its value names: Kubernetes knows only earlier ones."""
+    """Return the variable names in dependency order. Kubernetes expands only earlier variables."""
     needs = {
         name: [other for other in references(value) if other in environment and other != name]
         for name, value in sorted(environment.items())
@@ -316,14 +337,14 @@ def in_order(environment: Mapping[str, str]) -> list[str]:
 
 
 def _patch(value: object, place: Place) -> Iterator[Error]:
-    """Kubernetes would take such a Deployment, and refuse only its pods."""
+    """Reject unsupported pod settings. Kubernetes would accept the Deployment but not its pods."""
     if isinstance(value, list):
         for index, item in enumerate(value):
             yield from _patch(item, (*place, index))
     for key, item in value.items() if isinstance(value, dict) else ():
         if key in _NOT_IN_A_PATCH and item not in (None, False):
             yield (*place, key), *_NOT_IN_A_PATCH[key]
-        elif _asks_for_root(key, item):
+        elif _requests_root(key, item):
             yield (*place, key), *_NO_ROOT
         elif key == "image" and not re.fullmatch(IMAGE, str(item)):
             yield (*place, key), "has no digest", _explained(("image",), "", "")[2]
@@ -331,7 +352,7 @@ def _patch(value: object, place: Place) -> Iterator[Error]:
             yield from _patch(item, (*place, key))
 
 
-def _asks_for_root(key: str, value: object) -> bool:
+def _requests_root(key: str, value: object) -> bool:
     if key == "add":  # of a container's capabilities
         return value not in (None, [], ["NET_BIND_SERVICE"])
     return key in ("runAsUser", "runAsNonRoot") and not value
@@ -346,4 +367,4 @@ def _patched_containers(service: Service) -> Iterator[Error]:
         return
     for index, container in enumerate(containers):
         if container.get("name") != service.name and not {"name", "image"} <= container.keys():
-            yield (*place, index), "is neither the row's container, nor another with an image", fix
+            yield (*place, index), "has neither the service's name nor its own name and image", fix

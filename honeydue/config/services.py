@@ -1,6 +1,6 @@
-"""A row of the table `honeydue:services`: its fields, with their defaults.
+"""The model of a service in `honeydue:services`, and queries over all services.
 
-docs/book/06-services.md explains them. service_parsing.py reads the rows, and checks them together.
+service_parsing.py parses and validates them. docs/book/06-services.md has examples.
 """
 
 from __future__ import annotations
@@ -19,17 +19,17 @@ from pydantic import (
 )
 
 from honeydue.config import database, validators
-from honeydue.config.base import Commit, Folder, Section, WholeNumber, YesOrNo, as_text, text
+from honeydue.config.base import Boolean, Commit, Folder, Integer, Section, as_text, text
 from honeydue.config.hashing import content_hash
 
 REDIS: Final = "redis"
 REDIS_PEERS: Final = "redis-peers"
 PRE_DEPLOY: Final = "-pre-deploy"
-"""Ends the name of the pods that run a row's `preDeploy`."""
+"""The name suffix of the pods that run a service's `preDeploy`."""
 RUN: Final = ".run"
-"""Ends the name of the pods of `ops run`. No Service selects them."""
+"""The name suffix of the pods that `ops run` creates. No Kubernetes Service selects them."""
 SERVICE_NAME: Final = r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?"
-"""With PRE_DEPLOY and a hash, it fits into the 63 characters of a label."""
+"""Short enough to fit a 63-character label together with PRE_DEPLOY and a hash."""
 IMAGE: Final = r"[a-z0-9][\w.:/-]*@sha256:[0-9a-f]{64}"
 ALL: Final = "all"
 SERVICE_URL: Final = (
@@ -40,7 +40,7 @@ SERVICE_URL: Final = (
 
 def _exact_text(value: object) -> object:
     if not isinstance(value := as_text(value), str):
-        raise ValueError("must be text, in quotes: without them, YAML reads 1.10 as 1.1")
+        raise ValueError("must be a string, in quotes: without them, YAML reads 1.10 as 1.1")
     return validators.filled_in(value)
 
 
@@ -50,14 +50,14 @@ def _number_as_text(value: object) -> object:
 
 Text = Annotated[str, BeforeValidator(_exact_text)]
 Words = tuple[Text, ...]
-Ports = tuple[Annotated[WholeNumber, Field(ge=1, le=65535)], ...]
+Ports = tuple[Annotated[Integer, Field(ge=1, le=65535)], ...]
 DatabaseForm = Annotated[
     str, text(database.FORM, f"{', '.join(database.PARTS)}, url, or a scheme such as ecto://")
 ]
-ServiceName = Annotated[str, text(SERVICE_NAME, "the name of a row")]
-VariableName = Annotated[str, text(validators.VARIABLE, "the name of a variable")]
-Variables = dict[Annotated[str, text(r"[A-Za-z_][\w.-]*", "the name of a variable")], Text]
-Image = Annotated[str, text(IMAGE, "<name>:<tag>@sha256:<digest>: anybody may move a tag")]
+ServiceName = Annotated[str, text(SERVICE_NAME, "a service name")]
+VariableName = Annotated[str, text(validators.VARIABLE, "a variable name")]
+Variables = dict[Annotated[str, text(r"[A-Za-z_][\w.-]*", "a variable name")], Text]
+Image = Annotated[str, text(IMAGE, "<name>:<tag>@sha256:<digest>, because tags are mutable")]
 AbsolutePath = Annotated[
     str, text(r"/[^\s:]*", "a path that begins with /"), AfterValidator(posixpath.normpath)
 ]
@@ -79,13 +79,13 @@ Size = Annotated[
 
 
 class Build(Section):
-    """How an image is built. Without `path`, from the application's repository and release."""
+    """An image build. Without `path`, it uses `honeydue:app` at the commit `honeydue:release`."""
 
     target: Annotated[str, text(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
     """Dockerfile stage to build. Default: the last stage."""
-    context: Annotated[str, text(r"(?!.*\.\.)[^/~].*", "a folder of the repository")] = "."
+    context: Annotated[str, text(r"(?!.*\.\.)[^/~].*", "a directory in the repository")] = "."
     """Build context, as a directory relative to the repository root."""
-    dockerfile: Annotated[str, text(r"[^/~].*", "a path from the context")] = "Dockerfile"
+    dockerfile: Annotated[str, text(r"[^/~].*", "a path relative to the context")] = "Dockerfile"
     """Path of the Dockerfile, relative to `context`."""
     args: Variables = {}
     """Build arguments. Changing one rebuilds the image."""
@@ -96,14 +96,16 @@ class Build(Section):
     commit: Commit | None = None
     """Commit to build from `path`, and required with it. `ops deploy --service NAME` updates it."""
 
-    def key(self, row: str) -> str:
-        """Return `api/237c6b8/5d41402abc`. An image whose key has a digest is not built again."""
-        return f"{row}/{self.commit}/{self.fingerprint(row)}"
+    def key(self, service: str) -> str:
+        """Return the key of this build in `honeydue:images`, such as `api/237c6b8/5d41402abc`."""
+        return f"{service}/{self.commit}/{self.fingerprint(service)}"
 
-    def fingerprint(self, row: str) -> str:
-        """With another one, the same commit has another image. A new token gives the same one, so
-        only the names of the secrets count."""
-        stage = {} if self.target == row else {"--target": self.target or ""}
+    def fingerprint(self, service: str) -> str:
+        """Return a hash of the build options that affect the image, apart from the commit.
+
+        Only the names of secrets are hashed, so rotating a token does not trigger a rebuild.
+        """
+        stage = {} if self.target == service else {"--target": self.target or ""}
         file = {} if self.dockerfile == "Dockerfile" else {"--file": self.dockerfile}
         secrets = {f"--secret {name}": "" for name in self.secrets}
         context = {} if self.context == "." else {"--context": self.context}
@@ -111,7 +113,7 @@ class Build(Section):
 
 
 class PreDeploy(Section):
-    """A command that must succeed before the rollout. A list is the command alone."""
+    """A command that must succeed before the rollout. A list is shorthand for `command`."""
 
     command: Annotated[Words, Field(min_length=1)]
     """Command to run. It replaces the image's CMD."""
@@ -130,7 +132,7 @@ class PreDeploy(Section):
 
 
 class MountedFile(Section):
-    """What is at a path of the container: one secret, a folder with all of them, or a text."""
+    """The content mounted at a path: one secret, a directory of all secrets, or literal text."""
 
     secret: VariableName | None = None
     """Name of the secret to mount as a file."""
@@ -149,8 +151,7 @@ class MountedFile(Section):
 
 
 class Middleware(Section):
-    """One of Traefik's, written as `{ rateLimit: { average: 5 } }`. `host` and `path` narrow the
-    requests that it gets."""
+    """A Traefik middleware, written as `{ rateLimit: { average: 5 } }`."""
 
     kind: str
     """Traefik's name for the middleware, taken from the entry's key."""
@@ -170,13 +171,13 @@ class Middleware(Section):
         if len(kinds) != 1 or not isinstance(fields[kinds[0]] or {}, dict):
             raise ValueError(
                 "must be one of Traefik's middlewares with its options, such as"
-                " { headers: { frameDeny: true } }, and beside it only host and path"
+                " { headers: { frameDeny: true } }; the only other keys allowed are host and path"
             )
         return {"kind": kinds[0], "options": fields[kinds[0]] or {}, **where}
 
     @property
     def callee(self) -> str | None:
-        """The Service of this namespace that Traefik asks for it: for a page, or for a login."""
+        """The service that Traefik calls for error pages or forward authentication, if any."""
         if self.kind == "errors" and isinstance(service := self.options.get("service"), dict):
             return str(service.get("name"))
         address = str(self.options.get("address")) if self.kind == "forwardAuth" else ""
@@ -185,13 +186,13 @@ class Middleware(Section):
 
     @property
     def secret(self) -> str | None:
-        """The name of its list of users in honeydue:secrets."""
+        """The name of the secret in `honeydue:secrets` that contains the user list, if any."""
         name = self.options.get("secret") if self.kind in ("basicAuth", "digestAuth") else None
         return name if isinstance(name, str) and re.fullmatch(validators.VARIABLE, name) else None
 
 
-class Row(Section):
-    """One row, as the operator writes it."""
+class ServiceConfig(Section):
+    """One service, as written in the stack file."""
 
     build: Build | None = None
     """Builds the image from a Dockerfile. `{}` builds the one in the repository root. Set exactly
@@ -210,17 +211,17 @@ class Row(Section):
     pre_deploy: PreDeploy | None = None
     """Job that must succeed before the rollout, such as a database migration. A list is shorthand
     for `{ command: [...] }`."""
-    schedule: Annotated[str, AfterValidator(validators.cron_line)] | None = Field(
+    schedule: Annotated[str, AfterValidator(validators.cron_expression)] | None = Field(
         default=None, examples=["'0 3 * * *'"]
     )
     """Cron expression, in UTC. The service runs as a CronJob, one run at a time."""
-    replicas: WholeNumber = Field(default=1, ge=0)
+    replicas: Integer = Field(default=1, ge=0)
     """Number of pods."""
-    singleton: YesOrNo = False
+    singleton: Boolean = False
     """Stops the old pod before the new one starts during a rollout. It allows only one replica."""
-    primary: YesOrNo = False
+    primary: Boolean = False
     """Marks the one service that rolls out first, gets a canary, and has a higher pod priority."""
-    port: WholeNumber | None = Field(default=None, ge=1, le=65535, examples=["8080"])
+    port: Integer | None = Field(default=None, ge=1, le=65535, examples=["8080"])
     """HTTP port that the container listens on. It is also passed as the variable `PORT`."""
     expose: Ports = ()
     """Additional ports for the services that call this one. They are not routed from any host."""
@@ -244,7 +245,7 @@ class Row(Section):
     egress: Ports = ()
     """TCP ports that the service may connect to outside the cluster, in addition to 443 and the
     port of its `database`."""
-    reads_pods: YesOrNo = False
+    reads_pods: Boolean = False
     """Allows the service to list the pods in its namespace and read their logs."""
     environment: Variables = {}
     """Environment variables of this service. `$(NAME)` expands to another variable or a secret.
@@ -259,7 +260,7 @@ class Row(Section):
     files: dict[AbsolutePath, MountedFile] = {}
     """Files to mount, by absolute path. Each sets exactly one of `secret`, `secrets` and `text`. A
     mounted secret is not passed as a variable, unless `environment` has `NAME: $(NAME)`."""
-    user: WholeNumber = Field(default=1000, ge=1, lt=2**31)
+    user: Integer = Field(default=1000, ge=1, lt=2**31)
     """Numeric user ID that the container runs as. Root is not allowed."""
     writable: tuple[AbsolutePath, ...] = ()
     """Writable directories in addition to `/tmp`. `/` makes the whole filesystem writable."""
@@ -270,9 +271,9 @@ class Row(Section):
     """Memory request and limit of each pod."""
     disk: Size = "256Mi"
     """Size limit of each writable directory. A pod that exceeds it is evicted."""
-    start_seconds: WholeNumber = Field(default=120, ge=1)
+    start_seconds: Integer = Field(default=120, ge=1)
     """Seconds that a container may take to start before it is restarted."""
-    stop_seconds: WholeNumber = Field(default=45, ge=1)
+    stop_seconds: Integer = Field(default=45, ge=1)
     """Seconds that a pod may take to terminate before it is killed."""
     patch: dict[str, Any] = {}
     """Patch that is merged into the pod spec, as by `kubectl patch`. The main container is named
@@ -311,29 +312,29 @@ class Row(Section):
     @classmethod
     def _not_root(cls, user: object) -> object:
         if user in (0, "0", "root"):
-            raise ValueError("is root, which no pod may be. Most images work with any other number")
+            raise ValueError("must not be root. Most images work with any other user ID")
         return user
 
 
 class Route(NamedTuple):
-    """Requests for `host` whose path begins with `path` go to the row `row`."""
+    """Routes requests for `host` under the prefix `path` to the service `service_name`."""
 
     host: str
     path: str
     service_name: str
 
 
-class Service(Row):
-    """A row, complete: with the fields of the row that it extends, and with whole host names."""
+class Service(ServiceConfig):
+    """A resolved service: `extends` is applied, and hostnames are fully qualified."""
 
     name: str
-    """Of its Deployment, CronJob or Job, and in the label of its pods."""
+    """The name of the Deployment, CronJob or Job, also used as a pod label."""
     service_name: str
-    """The row that declares it. Only the Job of a `preDeploy` has another name."""
+    """The key in `honeydue:services`. It differs from `name` only for a `preDeploy` Job."""
     image_service: str
-    """The row that declares its image."""
+    """The service that declares the image. It is another service if `extends` is set."""
     stage: str = ""
-    """Which of the preset's stages it is built from, if any."""
+    """The preset's Dockerfile stage that the image is built from, if any."""
 
     @property
     def routes(self) -> list[Route]:
@@ -342,14 +343,14 @@ class Service(Row):
 
     @property
     def repository(self) -> str | None:
-        """The path of its own checkout. "" for the application's, None when it is not built."""
+        """The checkout path: "" for the application's repository, or None for a prebuilt image."""
         if not self.build:
             return None
         return posixpath.normpath(self.build.path) if self.build.path else ""
 
     @property
     def named_secrets(self) -> set[str]:
-        """Those that it asks for by name, for its pods, its build or its middlewares."""
+        """The secrets that the service's pods, build or middlewares reference by name."""
         return self.pod_secrets | self.build_secrets | self.middleware_secrets
 
     @property
@@ -362,14 +363,14 @@ class Service(Row):
 
     @property
     def pod_secrets(self) -> set[str]:
-        """Those that it names in `secrets` or in `files`."""
+        """The names in `honeydue:secrets` that `secrets` or `files` reference."""
         listed = () if self.secrets == ALL else self.secrets
         in_files = (file.secret for file in self.files.values() if file.secret)
         return {*listed, *in_files} - self.database.keys()
 
     @property
     def pre_deploy_job(self) -> Service | None:
-        """The Job of its `preDeploy`: the same pod with another command, which serves nobody."""
+        """The `preDeploy` Job, if any: the same pod with another command, and no port or hosts."""
         if not self.pre_deploy:
             return None
         defaults = (
@@ -378,7 +379,7 @@ class Service(Row):
         )
         return self.model_copy(
             update={
-                **{field: Row.model_fields[field].default for field in defaults},
+                **{field: ServiceConfig.model_fields[field].default for field in defaults},
                 "name": self.name + PRE_DEPLOY,
                 "entrypoint": self.pre_deploy.entrypoint or self.entrypoint,
                 "command": self.pre_deploy.command,
@@ -389,24 +390,30 @@ class Service(Row):
 
 
 Services = Mapping[str, Service]
-"""The rows by their names. The primary comes first, and the others in alphabetical order."""
+"""Services by name: the primary first, then the others in alphabetical order."""
 
 
-def pre_deploy_jobs(table: Services) -> list[Service]:
-    """The Job of each row with a `preDeploy`, in the order in which they run."""
+def pre_deploy_jobs(declared: Services) -> list[Service]:
+    """Return the `preDeploy` Jobs of all services, in the order in which they run."""
     return [
-        pre_deploy_job for service in table.values() if (pre_deploy_job := service.pre_deploy_job)
+        pre_deploy_job
+        for service in declared.values()
+        if (pre_deploy_job := service.pre_deploy_job)
     ]
 
 
-def with_pre_deploy_jobs(table: Services) -> list[Service]:
-    """Everything that has pods."""
-    return [*table.values(), *pre_deploy_jobs(table)]
+def with_pre_deploy_jobs(declared: Services) -> list[Service]:
+    """Return all workloads: the services and their `preDeploy` Jobs."""
+    return [*declared.values(), *pre_deploy_jobs(declared)]
 
 
-def built(table: Services) -> list[Service]:
-    """The rows that have an image built for them."""
-    return [row for row in table.values() if row.build and row.image_service == row.name]
+def built(declared: Services) -> list[Service]:
+    """Return the services that build their own image."""
+    return [
+        service
+        for service in declared.values()
+        if service.build and service.image_service == service.name
+    ]
 
 
 def routes(services: Iterable[Service]) -> list[Route]:
@@ -414,12 +421,12 @@ def routes(services: Iterable[Service]) -> list[Route]:
 
 
 def hosts(services: Iterable[Service]) -> list[str]:
-    """Their host names, each once, without paths."""
+    """Return the unique hostnames of these services, without paths."""
     return list(dict.fromkeys(route.host for route in routes(services)))
 
 
-def has_redis(table: Services) -> bool:
-    return any(REDIS in service.calls for service in table.values())
+def has_redis(declared: Services) -> bool:
+    return any(REDIS in service.calls for service in declared.values())
 
 
 def is_under(path: str, prefix: str) -> bool:
@@ -427,7 +434,7 @@ def is_under(path: str, prefix: str) -> bool:
     return f"{path.partition('?')[0]}/".startswith(f"{prefix.rstrip('/')}/")
 
 
-def service_for(table: Services, host: str, path: str) -> str:
-    """The row that answers this request, by the longest path that fits. Empty when none does."""
-    fitting = [r for r in routes(table.values()) if r.host == host and is_under(path, r.path)]
-    return max(fitting, key=lambda route: len(route.path)).service_name if fitting else ""
+def service_for(declared: Services, host: str, path: str) -> str:
+    """Return the name of the service with the longest matching route, or "" if none matches."""
+    matches = [r for r in routes(declared.values()) if r.host == host and is_under(path, r.path)]
+    return max(matches, key=lambda route: len(route.path)).service_name if matches else ""

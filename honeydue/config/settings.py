@@ -1,7 +1,6 @@
-"""The settings of one stack, and what a row gets of them. parsing.py reads and checks them.
+"""The top-level settings model, and the values that each service derives from it.
 
-In Pulumi.<stack>.yaml they are in camelCase, under `honeydue:`. A secret's `description` says where
-a new one comes from.
+In Pulumi.<stack>.yaml, keys are in camelCase with the prefix `honeydue:`. parsing.py loads them.
 """
 
 from __future__ import annotations
@@ -13,7 +12,7 @@ from pydantic import Field, SecretStr, field_validator
 
 from honeydue.config import preset, service_parsing, services, variables, versions
 from honeydue.config.alerts import Alerts
-from honeydue.config.base import MAY_BE_OFF, Commit, Section, WholeNumber, YesOrNo, text
+from honeydue.config.base import MAY_BE_OFF, Boolean, Commit, Integer, Section, text
 from honeydue.config.cluster import ClusterSettings, HcloudToken, K3sRelease, Operator
 from honeydue.config.database import Connection, DatabaseSettings
 from honeydue.config.dns import CloudflareToken, DnsSettings
@@ -26,8 +25,10 @@ Person = Annotated[str, text(r"[a-z][a-z0-9-]{0,30}", "a short name in lower cas
 
 
 class Move(Section):
-    """Exists as long as the old cluster does (docs/moving-in.md). `ops move` writes
-    `users` and `worker` before it moves them."""
+    """The state of a migration from an old cluster (docs/moving-in.md).
+
+    `ops move` writes `users` and `worker` before it performs the corresponding step.
+    """
 
     users: Literal["old", "new"]
     """The cluster that receives user traffic."""
@@ -43,13 +44,13 @@ class Move(Section):
 
 
 class Settings(Section):
-    """Everything in Pulumi.<stack>.yaml, validated. `parsing.parse` makes it."""
+    """The validated contents of Pulumi.<stack>.yaml. Create it with `parsing.parse`."""
 
     hcloud_token: HcloudToken
     """Hetzner Cloud API token, with read and write access to the project."""
     cloudflare_token: CloudflareToken
     """Cloudflare API token for the zone."""
-    protect: YesOrNo = True
+    protect: Boolean = True
     """Protects the stack from deletion. Set it to `false` and run `pulumi up` before
     `pulumi destroy`."""
     preset: Literal["honeydue"] | None = None
@@ -100,7 +101,7 @@ class Settings(Section):
     images: Digests = {}
     """Digests of the images that are already built and will not be rebuilt. `ops deploy` maintains
     it."""
-    kubeconfigs: dict[Person, WholeNumber] = {}
+    kubeconfigs: dict[Person, Integer] = {}
     """The people who get a kubeconfig, each with a serial number. Changing the number issues a new
     kubeconfig and revokes the old one. `operator` always has one. Default: `{ operator: 1 }`."""
     environment: dict[str, str]
@@ -122,7 +123,7 @@ class Settings(Section):
 
     @property
     def config(self) -> Mapping[str, Any]:
-        """The same as plain data, as the operator has written it. Secrets are in clear."""
+        """The raw settings, without defaults. Secrets are in plaintext."""
         return self._config
 
     @field_validator("kubeconfigs")
@@ -130,7 +131,7 @@ class Settings(Section):
     def _with_the_operator(cls, people: dict[str, int]) -> dict[str, int]:
         return {"operator": 1} | people
 
-    # What a row gets
+    # Per-service values
 
     @property
     def secret_values(self) -> dict[str, str]:
@@ -161,14 +162,15 @@ class Settings(Section):
         return self.database.ca if service.secrets == ALL else None
 
     def secret_values_of(self, service: Service) -> dict[str, str]:
-        """A row's secrets in clear, with its variables of the database. Not those of Redis."""
+        """Return a service's secrets and database variables in plaintext, except those for
+        Redis."""
         values = self.secret_values
         for name, form in service.database.items():
             values[name] = self.database.in_form(form, self.connection_of(service))
         return {name: values[name] for name in self.secrets_of(service) if name in values}
 
     def egress_of(self, service: Service) -> list[int]:
-        """The TCP ports that a row may reach outside of the cluster, sorted."""
+        """Return the sorted TCP ports that a service may connect to outside the cluster."""
         ports = {HTTPS, *service.egress}
         if service.database:
             ports.add(int(self.connection_of(service)["port"]))
@@ -177,7 +179,7 @@ class Settings(Section):
         return sorted(ports)
 
     def variables_of(self, service: Service) -> dict[str, str]:
-        """The shared variables of a row. Its own `environment` comes on top."""
+        """Return the shared variables that a service gets, without its own `environment`."""
         shared = preset.shared_with(service, self.environment)
         written = self._config.get("honeydue:environment") or {}
         if service.name != service.service_name and written.get(preset.CONNECTIONS) is None:
@@ -189,14 +191,17 @@ class Settings(Section):
         return shared
 
     def secrets_of(self, service: Service) -> list[str]:
-        """The names of a row's secrets, sorted."""
+        """Return the sorted names of a service's secrets."""
         names = {*self.secrets} if service.secrets == ALL else set()
         of_redis = variables.OF_REDIS if REDIS in service.calls else ()
         return sorted(names.union(service.pod_secrets, service.database, of_redis))
 
     def secret_variables_of(self, service: Service) -> list[str]:
-        """Those of its secrets that are no files, and those that its `environment` names. A folder
-        takes only the operator's secrets out of the variables, and not those of Redis."""
+        """Return the names of the secrets that a service gets as environment variables.
+
+        A secret that is mounted as a file is excluded, unless `environment` references it. Mounting
+        a directory of secrets excludes only those in `honeydue:secrets`, not those for Redis.
+        """
         files = {file.secret for file in service.files.values()}
         if any(file.secrets for file in service.files.values()):
             files.update(self.secrets)
@@ -208,14 +213,18 @@ class Settings(Section):
         return [name for name in self.secrets_of(service) if name in named or name not in files]
 
     def values_of(self, service: Service) -> dict[str, str]:
-        """All variables and secrets that the operator gives a row, secrets in clear."""
+        """Return all variables and secrets that are configured for a service, in plaintext."""
         return self.variables_of(service) | self.secret_values_of(service) | service.environment
 
     @property
     def builds(self) -> dict[str, Build]:
-        """Row → its build, complete with its commit, its checkout and all its arguments."""
+        """The build of each service, with its commit, checkout path and arguments resolved."""
         shared = variables.build_arguments(self.environment)
-        builds = {row.name: row.build for row in services.built(self.services) if row.build}
+        builds = {
+            service.name: service.build
+            for service in services.built(self.services)
+            if service.build
+        }
         for name, build in builds.items():
             if not build.path and self.app:
                 own = {"path": self.app.path, "commit": self.release, "args": shared | build.args}
@@ -226,7 +235,7 @@ class Settings(Section):
 
     @property
     def hosts(self) -> list[str]:
-        """Every host that has DNS records. The primary's come first."""
+        """Every host that has DNS records, starting with those of the primary service."""
         return services.hosts(self.services.values())
 
     @property
@@ -236,13 +245,16 @@ class Settings(Section):
 
     @property
     def cluster_identifier(self) -> str:
-        """The Kubernetes provider's identity of the cluster, equal from the first deploy to the
-        last: without it a changed kubeconfig would plan the replacement of every workload."""
+        """A stable cluster identity for the Kubernetes provider.
+
+        Without it, a changed kubeconfig would make Pulumi replace every workload.
+        """
         return f"{self.cluster.name}-{self.stack}"
 
     @property
     def image_prefix(self) -> str:
-        """`gitea.treytartt.com/admin/honeydue`; `-<row>` follows. Empty without a registry."""
+        """The prefix of image names, `<registry>/<namespace>/<cluster>`, or "" without a
+        registry."""
         if not (self.registry_auth and self.registry):
             return ""
         return f"{self.registry_auth[0].server}/{self.registry.namespace}/{self.cluster.name}"

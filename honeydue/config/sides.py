@@ -36,11 +36,11 @@ OF_A_RELEASE: Final = (
     "honeydue:database.ca",
     "honeydue:database.maxConnections",
 )
-"""A rollback brings these back. All others are infrastructure, apart from IMAGES."""
+"""The settings that a rollback restores. All others, except IMAGES, are infrastructure."""
 
 
 def is_of_a_release(path: str) -> bool:
-    """Return True when a rollback brings this setting back, such as `honeydue:redis.memory`."""
+    """Return True if a rollback restores this setting, such as `honeydue:redis.memory`."""
     return any(f"{path}.".startswith(f"{own}.") for own in OF_A_RELEASE)
 
 
@@ -55,8 +55,8 @@ def infrastructure_of(config: Config) -> dict[str, Any]:
 
 
 def with_release(config: Config, release: Config) -> dict[str, Any]:
-    """Return the infrastructure of `config` with the whole of another release."""
+    """Return `config` with all its release settings replaced by those of `release`."""
     change = {path: value(release, path) for path in OF_A_RELEASE}
-    if not change[ADMIN_HOSTS]:  # The settings refuse people who have no host to open.
+    if not change[ADMIN_HOSTS]:  # adminEmails is invalid without adminHosts.
         change[ADMIN_EMAILS] = None
     return applied(config, change)

@@ -1,5 +1,8 @@
-"""The names of a stack. They follow from its own name, so a second stack beside production needs no
-setting that differs, and a copied settings file takes nothing of production's."""
+"""Default names that are derived from the stack name.
+
+A second stack therefore needs no naming settings, and a copied stack file does not claim
+production's resources.
+"""
 
 from __future__ import annotations
 
@@ -9,32 +12,33 @@ from typing import Final
 PRODUCTION: Final = "prod"
 TRIAL: Final = "trial"
 APPLICATION: Final = "honeydue"
+OUTSIDE_ZONE: Final = "is not in the zone {zone}"
 SCHEMA_COMMENT: Final = "# yaml-language-server: $schema=docs/reference/stack.schema.json"
 """The first line of a stack file. It enables completion and validation in editors."""
 
 
 def cluster(stack: str) -> str:
-    """`honeydue`, or `honeydue-staging`: servers, network and images are named after it."""
+    """Return the default cluster name, such as `honeydue` or `honeydue-staging`."""
     return APPLICATION if stack == PRODUCTION else f"{APPLICATION}-{_label(stack)}"
 
 
 def database(stack: str) -> str:
-    """The default of POSTGRES_DB: `honeydue`, or `honeydue_staging`."""
+    """Return the default of POSTGRES_DB, such as `honeydue` or `honeydue_staging`."""
     return cluster(stack).replace("-", "_")
 
 
 def suffix(stack: str) -> str:
-    """What the stack adds to the names of its hosts."""
+    """Return the default suffix for the stack's hostnames."""
     return "" if stack == PRODUCTION else _label(stack)
 
 
 def host(entry: str, zone: str, suffix: str) -> str:
-    """Completes an entry of `hosts`, and keeps its path.
+    """Expand an entry of `hosts` to a fully qualified hostname, keeping its path.
 
         app       app.myhoneydue.com    app-staging.myhoneydue.com
         @         myhoneydue.com        staging.myhoneydue.com
 
-    A name with a dot is complete already.
+    A name that contains a dot is already fully qualified.
     """
     name, slash, path = entry.rstrip("/").partition("/")
     if "." not in name:
@@ -44,15 +48,15 @@ def host(entry: str, zone: str, suffix: str) -> str:
 
 
 def host_problem(host: str, zone: str) -> str:
-    """Says why Cloudflare cannot serve this host. Empty when it can."""
+    """Return the reason why Cloudflare cannot serve this host, or an empty string if it can."""
     if not f".{host}".endswith(f".{zone}"):
-        return f"is not in the zone {zone}"
+        return OUTSIDE_ZONE.format(zone=zone)
     label = host.removesuffix(zone).removesuffix(".")
     if "." in label:
-        return f"is more than one level below {zone}; Cloudflare's free certificate covers one"
+        return f"is more than one level below {zone}, so Cloudflare's free certificate omits it"
     return "is longer than the 63 characters of a DNS label" if len(label) > 63 else ""
 
 
 def _label(stack: str) -> str:
-    """The stack's name as a part of host names and server names."""
+    """Return the stack name in a form that is valid in hostnames and server names."""
     return re.sub(r"[^a-z0-9]+", "-", stack.lower()).strip("-")

@@ -1,8 +1,7 @@
-"""How long each part of the way from Cloudflare to a pod keeps a connection and a request.
+"""Timeouts for requests and connections between Cloudflare and the pods, and for rollouts.
 
-The side that sends must close an idle connection first. Else a request can arrive on a connection
-that the other side is just closing: a GET is sent again, a POST fails. The picture is in the book:
-docs/book/06-services.md.
+The client side must close an idle connection first. Otherwise a request can arrive while the server
+is closing the connection: a GET is retried, but a POST fails. See docs/book/06-services.md.
 """
 
 from __future__ import annotations
@@ -10,32 +9,31 @@ from __future__ import annotations
 from typing import Final
 
 UPLOAD_SECONDS: Final = 600
-"""How long a request may take to arrive. Traefik's own limit of 60 cuts off uploads from phones."""
+"""The time limit for receiving a request. Traefik's default of 60 cuts off mobile uploads."""
 GRACE_SECONDS: Final = UPLOAD_SECONDS + 60
-"""How long a terminating pod may go on with the requests that it has. With nothing to do it exits
-at once."""
+"""How long a terminating pod may take to finish its requests. An idle pod exits immediately."""
 TRAEFIK_DRAIN_SECONDS: Final = 60
-"""How long Traefik may finish its requests when it terminates. Keep it short: its port is closed
-meanwhile. Long uploads have ended before, while `ops nodes` drained the node."""
+"""How long a terminating Traefik may take to finish its requests. Keep it short, because its port
+is closed meanwhile. Long uploads finish earlier, while `ops nodes` drains the node."""
 
 TRAEFIK_IDLE_SECONDS: Final = 960
-"""Cloudflare closes after 900:
+"""Longer than Cloudflare's idle timeout of 900 seconds:
 https://developers.cloudflare.com/fundamentals/reference/connection-limits/"""
 POD_IDLE_SECONDS: Final = 4
-"""Traefik closes an idle connection to a pod after this time. Node.js closes after 5."""
+"""Traefik's idle timeout for connections to pods. It must be below the 5 seconds of Node.js."""
 
 EDGE_SECONDS: Final = 30
-"""Until all of Cloudflare's machines know a changed setting of the zone."""
+"""How long a changed zone setting takes to propagate to all of Cloudflare's servers."""
 
 OPTIONAL_SECONDS: Final = 4
-"""How long a run waits for an answer that it can do without."""
+"""The timeout for optional requests, whose failure does not stop a run."""
 
 ROLLOUT_SECONDS: Final = 600
-"""A rollout without progress for so long has failed."""
+"""A rollout fails after this long without progress."""
 PRE_DEPLOY_SECONDS: Final = 3600
-"""How long `up` waits for a `preDeploy`. The Job goes on after that."""
+"""How long `pulumi up` waits for a `preDeploy`. The Job keeps running after the timeout."""
 
 
 def rollout_seconds(start_seconds: int) -> int:
-    """Longer than a pod's start may take, by six minutes for its image and its node."""
+    """Return the rollout timeout, allowing six extra minutes for scheduling and the image pull."""
     return max(ROLLOUT_SECONDS, start_seconds + 360)

@@ -1,6 +1,6 @@
-"""The checks of single values that pydantic does not have. They raise ValueError with the cause.
+"""Validators for individual values. Each raises ValueError with the cause.
 
-A value may be a secret, or a secret that was pasted into the wrong place: no message repeats it.
+Messages never include the value, because it may be a secret, even in a non-secret setting.
 """
 
 from __future__ import annotations
@@ -16,46 +16,46 @@ from typing import Final
 
 from cronsim import CronSim, CronSimError
 
-Check = Callable[[str], str]  # returns the value as it came
+Check = Callable[[str], str]  # returns the value unchanged
 
 VARIABLE: Final = r"[A-Za-z_][A-Za-z0-9_]{0,127}"
 """The name of a shared variable or of a secret."""
 _LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _HOST = rf"({_LABEL}\.)+[a-z]([a-z0-9-]*[a-z0-9])?"
 _PORT = r":([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
-_QUOTES = "\"'`“”‘’«»"  # noqa: RUF001 - what word processors make of them
+_QUOTES = "\"'`“”‘’«»"  # noqa: RUF001 - includes typographic quotes
 
 
 def plain(value: str) -> str:
-    """Checks a value for the slips of copying and pasting."""
-    # A PEM is the only value of several lines.
+    """Reject common copy-and-paste mistakes, such as stray quotes and invisible characters."""
+    # Only PEM values may span several lines.
     line = value.replace("\n", "") if value.startswith("-----BEGIN") else value
     if not line.strip():
         raise ValueError("is empty")
     if any(unicodedata.category(character) in ("Cc", "Cf", "Cs") for character in line):
-        raise ValueError("contains a line break (Windows?) or another invisible character")
+        raise ValueError("contains a line break or another invisible character")
     if line != line.strip() or line[0] in _QUOTES or line[-1] in _QUOTES:
-        raise ValueError("begins or ends with a blank or a quote mark")
+        raise ValueError("begins or ends with whitespace or a quote")
     if len(value) > 16384:
         raise ValueError("is longer than 16384 characters")
     return filled_in(value)
 
 
 def filled_in(value: str) -> str:
-    """Checks a value that this program does not know. Only its own placeholder is wrong."""
+    """Accept any value except CHANGE_ME and text that an environment variable cannot hold."""
     if value == "CHANGE_ME":
         raise ValueError("is still a placeholder")
     if re.search("[\0\ud800-\udfff]", value):
-        raise ValueError("contains a character that no variable can hold")
+        raise ValueError("contains a character that is invalid in an environment variable")
     return value
 
 
-def matching(pattern: str, wanted: str) -> Check:
-    """Requires the whole value to match. `wanted` completes the error "must be …"."""
+def matching(pattern: str, expected: str) -> Check:
+    """Return a check that the whole value matches. `expected` completes the error "must be …"."""
 
     def check(value: str) -> str:
         if not re.fullmatch(pattern, plain(value), re.ASCII):
-            raise ValueError(f"must be {wanted}")
+            raise ValueError(f"must be {expected}")
         return value
 
     return check
@@ -66,11 +66,11 @@ def one_of(*words: str) -> Check:
 
 
 def number(low: int, high: int) -> Check:
-    """Both limits are included."""
+    """Return a check for an integer from `low` to `high`, inclusive."""
 
     def check(value: str) -> str:
         if not re.fullmatch(r"0|[1-9][0-9]{0,8}", plain(value)) or not low <= int(value) <= high:
-            raise ValueError(f"must be a whole number from {low} to {high}")
+            raise ValueError(f"must be an integer from {low} to {high}")
         return value
 
     return check
@@ -82,34 +82,35 @@ _SHORTHANDS: Final = {
 }
 
 
-def cron_line(value: str) -> str:
-    """Checks a schedule as Kubernetes reads it, and returns its five fields."""
+def cron_expression(value: str) -> str:
+    """Validate a Kubernetes CronJob schedule, and return it in five-field form."""
     line = _SHORTHANDS.get(value, value)
     fields = line.split()
-    # Other crons know L, #, and 7 for Sunday.
+    # Unlike other cron implementations, Kubernetes rejects L, #, and 7 for Sunday.
     if len(fields) == 5 and not re.search(r"(?i)\bL|\dL|#", line) and "7" not in fields[4]:
         with suppress(CronSimError):
             CronSim(line, datetime.now(UTC))
             return " ".join(fields)
     raise ValueError(
-        "must be a cron line in UTC: minute, hour, day, month, and weekday from 0 to 6"
+        "must be a cron expression in UTC: minute, hour, day, month, and weekday from 0 to 6"
     )
 
 
 # Hosts and addresses
 
 host: Final = matching(
-    rf"(?=.{{1,253}}$){_HOST}", "a host name in lower case, without https://, port and path"
+    rf"(?=.{{1,253}}$){_HOST}", "a lower-case hostname, without a scheme, port or path"
 )
 host_and_port: Final = matching(
-    rf"{_HOST}({_PORT})?", "a host name in lower case, with a port if needed, without https://"
+    rf"{_HOST}({_PORT})?", "a lower-case hostname with an optional port, without https://"
 )
 registry: Final = matching(
-    rf"({_HOST})({_PORT})?|http://127(\.[0-9]{{1,3}}){{3}}{_PORT}",  # http: on this machine
-    "a host name in lower case, with a port if needed, without https://",
+    rf"({_HOST})({_PORT})?|http://127(\.[0-9]{{1,3}}){{3}}{_PORT}",  # http only for loopback
+    "a lower-case hostname with an optional port, without https://",
 )
 https_url: Final = matching(
-    rf"https://{_HOST}({_PORT})?(/[^\s?#]*)?", "https://<host>, without a password, ? and #"
+    rf"https://{_HOST}({_PORT})?(/[^\s?#]*)?",
+    "an https:// URL without credentials, query or fragment",
 )
 mail_address: Final = matching(
     rf"[A-Za-z0-9._%+-]+@{_HOST}|[^<>@]+ <[A-Za-z0-9._%+-]+@{_HOST}>",
@@ -121,11 +122,11 @@ bucket: Final = matching(
 
 
 def host_or_public_address(value: str) -> str:
-    """Pods have no IPv6, and the network policies let them reach no private network."""
+    """Require a hostname or public IPv4 address. Pods cannot reach IPv6 or private networks."""
     if not re.fullmatch(r"[0-9.]+", plain(value)):
         return host(value)
     if not IPv4Address(value).is_global:
-        raise ValueError("is not a public address, and pods reach no others")
+        raise ValueError("is not a public address, so pods cannot reach it")
     return value
 
 
@@ -137,15 +138,15 @@ _NOT_PUBLIC: Final = (
 
 
 def operator_network(value: object) -> IPv4Network | IPv6Network:
-    """The firewall sees public addresses only. /16 and /32 are a provider's whole pool."""
+    """Parse a public CIDR range no larger than an ISP's pool: /16 for IPv4, or /32 for IPv6."""
     if "/" not in plain(str(value)):
-        raise ValueError("must be a network; one address is written with /32, or /128 for IPv6")
+        raise ValueError("must be a CIDR range; for a single address, append /32 (IPv6: /128)")
     try:
         parsed = ip_network(str(value))
-    except ValueError:  # Its message repeats the value.
-        raise ValueError("is no network, or names a host in one; one address has /32") from None
+    except ValueError:  # The original message includes the value.
+        raise ValueError("is not a CIDR range, or has host bits set; use /32 for one IP") from None
     if parsed.prefixlen < (16 if parsed.version == 4 else 32):
-        raise ValueError("opens the port to (nearly) the whole internet; name your own address")
+        raise ValueError("opens the port to a large part of the internet; use your own address")
     if any(parsed.version == other.version and parsed.overlaps(other) for other in _NOT_PUBLIC):
         raise ValueError("is not a public network; the firewall sees only public addresses")
     return parsed
@@ -163,14 +164,14 @@ def password(value: str) -> str:
 
 
 def random_secret(value: str) -> str:
-    """Signs sessions, or encrypts users' data, so it must be hard to guess."""
+    """Require a value that is hard enough to guess for a signing or encryption key."""
     if len(plain(value)) < 32 or len(set(value)) < 12:
         raise ValueError("must be at least 32 random characters")
     return value
 
 
 def pem(kind: str) -> Check:
-    """`kind`: the words after BEGIN, such as PRIVATE KEY."""
+    """Return a check for one PEM block. `kind` is the label after BEGIN, such as PRIVATE KEY."""
     return matching(
         rf"-----BEGIN ({kind})-----\n[A-Za-z0-9+/=\n]+\n-----END \1-----\n?",
         "the content of the whole key file, from BEGIN to END",
@@ -179,19 +180,19 @@ def pem(kind: str) -> Check:
 
 _certificates: Final = matching(
     r"(-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+\n-----END CERTIFICATE-----\n*)+",
-    "certificates only, each from BEGIN to END",
+    "PEM certificates only, each from BEGIN to END",
 )
 
 
-def authorities(value: str) -> str:
-    """PEM of one or more CAs."""
+def ca_certificates(value: str) -> str:
+    """Require one or more CA certificates in PEM format."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
         context.load_verify_locations(cadata=_certificates(value))
     except ssl.SSLError:
-        raise ValueError("is damaged: download the file again") from None
+        raise ValueError("is not a valid certificate: download the file again") from None
     if not context.get_ca_certs():
-        raise ValueError("is a server's certificate, and not that of its CA")
+        raise ValueError("is a server certificate, not a CA certificate")
     return value
 
 

@@ -1,4 +1,4 @@
-"""The rules for `honeydue:environment` and `honeydue:secrets` that hold for every application."""
+"""Application-independent validation of `honeydue:environment` and `honeydue:secrets`."""
 
 from __future__ import annotations
 
@@ -12,32 +12,33 @@ from honeydue.config.hashing import content_hash
 from honeydue.config.services import Services
 
 OF_REDIS: Final = ("REDIS_URL", "REDIS_PASSWORD")
-"""The secrets that a row gets with `calls: [redis]`."""
+"""The generated secrets that a service gets with `calls: [redis]`."""
 PUBLIC: Final = "NEXT_PUBLIC_"
-"""Next.js compiles variables that begin with this into the panel, where everybody can read them."""
+"""Next.js compiles variables with this prefix into its client bundle, which makes them public."""
 
 
 def build_arguments(environment: Mapping[str, object]) -> dict[str, str]:
-    """Those that every image of the application's repository is built with."""
+    """Return the build arguments for every image that is built from the application's
+    repository."""
     return {name: str(value) for name, value in environment.items() if name.startswith(PUBLIC)}
 
 
 def fingerprint(name: object, value: object) -> str:
-    """Stands for a variable with this value in honeydue:inherited. None: it was not set."""
+    """Return the hash of a variable and its value (None if unset), for `honeydue:inherited`."""
     return content_hash({"variable": ascii((name, value))})
 
 
-def errors(values: Mapping[str, object], table: Services) -> Iterator[Error]:
-    """Check the names and the types. Places begin with the variable."""
+def errors(values: Mapping[str, object], declared: Services) -> Iterator[Error]:
+    """Validate variable names and value types. Error paths start with the variable."""
     for key, value in values.items():
         name = str(key)
         if not re.fullmatch(validators.VARIABLE, name):
-            yield (name,), "is no name of a variable: letters, digits and _", REMOVE
-        elif name in OF_REDIS and services.has_redis(table):
-            cause = "is set by this program; for a Redis of your own, take redis out of all calls"
+            yield (name,), "is not a valid variable name: use letters, digits and _", REMOVE
+        elif name in OF_REDIS and services.has_redis(declared):
+            cause = "is set automatically; to use your own Redis, remove redis from all calls"
             yield (name,), cause, REMOVE
         elif not isinstance(value, str):
-            yield (name,), "must be text, in quotes", ""
+            yield (name,), "must be a string, in quotes", ""
         else:
             yield from checked(name, value, validators.filled_in)
 
@@ -49,11 +50,11 @@ def checked(name: str, value: str, check: validators.Check) -> Iterator[Error]:
         yield (name,), str(error), ""
 
 
-def missing_secrets(values: Mapping[str, object], table: Services) -> Iterator[Error]:
-    """Check that the rows get the secrets that they name."""
-    for service in sorted(table.values(), key=lambda row: bool(row.extends)):
+def missing_secrets(values: Mapping[str, object], declared: Services) -> Iterator[Error]:
+    """Yield errors for referenced secrets that are missing, and for invalid user lists."""
+    for service in sorted(declared.values(), key=lambda service: bool(service.extends)):
         generated = OF_REDIS if services.REDIS in service.calls else ()
         needed = service.build_secrets | service.middleware_secrets
         for name in (needed | service.pod_secrets.difference(generated)) - {*values}:
-            yield (name,), f"is missing: the row {service.name} names it", ""
+            yield (name,), f"is missing: service {service.name} references it", ""
         yield from middlewares.user_errors(service, values)

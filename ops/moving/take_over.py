@@ -17,7 +17,7 @@ from honeydue.config import preset, stacks, variables
 from honeydue.config.changes import SERVICES, Config
 from honeydue.config.parsing import read_services
 from honeydue.config.preset import SECRETS
-from honeydue.config.services import ALL, REDIS, Build, Row
+from honeydue.config.services import ALL, REDIS, Build, ServiceConfig
 from honeydue.config.validators import VARIABLE
 from honeydue.config.variables import OF_REDIS, PUBLIC
 from ops.moving.application import OldApplication, http_probes
@@ -47,7 +47,7 @@ _OF_THE_TEMPLATE: Final = (
     "stopSeconds",
 )
 """Fields that keep their value from the shipped stack file, unless the old cluster sets them."""
-_DEFAULTS: Final = {field.alias: field.default for field in Row.model_fields.values()}
+_DEFAULTS: Final = {field.alias: field.default for field in ServiceConfig.model_fields.values()}
 _INHERITED: Final = ("secrets", "calls", "egress", "user", "writable", "cpu", "memory", "disk")
 # Validated even if inherited: the old cluster is on a different network, and its admin panel did
 # not read this URL at runtime.

@@ -48,9 +48,9 @@ SLIPS: Final = {
     # Settings
     "with secrets.STRIPE_KEY in-clear-text; pulumi up --yes": "is not encrypted",
     "with database.backups.secretKey in-clear-text; ops status": "do not commit",
-    "with environment.POSTGRES_PASSWORD in-clear-text; ops deploy": "belongs into honeydue:secrets",
-    "with environment.EMAIL_PROT 587; ops deploy": "looks like EMAIL_PORT",
-    "with environment.EMAIL_PORT 5877o; ops deploy": "must be a whole number",
+    "with environment.POSTGRES_PASSWORD in-clear-text; ops deploy": "belongs in honeydue:secrets",
+    "with environment.EMAIL_PROT 587; ops deploy": "typo for EMAIL_PORT",
+    "with environment.EMAIL_PORT 5877o; ops deploy": "must be an integer",
     "with protekt false; ops rebuild": "write protect instead of protekt",
     "with 'operator.apiCidrs[0]' 192.168.1.7/32; pulumi up --yes": "is not a public network",
     "with 'cluster.nodes[3].name' honeydue-4; pulumi up --yes": "etcd needs a majority",

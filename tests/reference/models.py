@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final, Union, get_args, get_origin
 from pydantic.fields import FieldInfo
 
 from honeydue.config.base import Section
-from honeydue.config.services import Middleware, Row, Service
+from honeydue.config.services import Middleware, Service, ServiceConfig
 from honeydue.config.settings import Settings
 
 UNIONS: Final = (Union, UnionType)
@@ -64,7 +64,7 @@ def unwrap(annotation: Any) -> tuple[Any, list[Any]]:
         for item in arguments[1:]:
             metadata += item.metadata if isinstance(item, FieldInfo) else [item]
         return kind, metadata
-    return (Row if annotation is Service else annotation), []
+    return (ServiceConfig if annotation is Service else annotation), []
 
 
 def constraint(metadata: list[Any], name: str) -> Any:

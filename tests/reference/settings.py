@@ -34,7 +34,7 @@ variables are passed through unchanged. The placeholders in the defaults are:
 - `{{origins}}`: the URLs of the admin panel and of the API's other hosts.
 - `{{zone}}`: `honeydue:dns.zone`.
 - `{{database}}`: `honeydue` in prod, otherwise `honeydue_STACK`.
-- `{{connections}}`: {preset.USUAL_CONNECTIONS}, or fewer if the pods would exceed
+- `{{connections}}`: {preset.DEFAULT_CONNECTIONS}, or fewer if the pods would exceed
   `honeydue:database.maxConnections` during a rollout."""
 
 

@@ -50,12 +50,12 @@ def test_a_row_gets_the_database_under_its_own_names_and_its_port_is_open() -> N
 @pytest.mark.parametrize(
     ("change", "words"),
     [
-        (both(ANOTHER_PRODUCT, row("api", database={"A": "url"})), "the row api needs it"),
-        (config("database.host", "pg.vendor.net"), "it is honeydue:environment.DB_HOST"),
-        (row("api", database={"SECRET_KEY": "url"}), "is said already"),
+        (both(ANOTHER_PRODUCT, row("api", database={"A": "url"})), "service api needs it"),
+        (config("database.host", "pg.vendor.net"), "reads it from honeydue:environment.DB_HOST"),
+        (row("api", database={"SECRET_KEY": "url"}), "is defined twice"),
         (row("api", release_command="migrate"), "write preDeploy"),
         (row("api", build="."), "write build: {}"),
-        (row("api", build={"context": "../web"}), "a folder of the repository"),
+        (row("api", build={"context": "../web"}), "a directory in the repository"),
         (config("operator.apiCidrs", ["2001:db8::/64"]), "reached by IPv4"),
     ],
 )
@@ -66,8 +66,8 @@ def test_an_error_says_what_to_declare(change: sample.Change, words: str) -> Non
 @pytest.mark.parametrize(
     ("url", "calls", "words"),
     [
-        ("http://api:8000/v1", [], ["may not reach it"]),
-        ("http://api:9000", ["api"], ["is no port of that row"]),
+        ("http://api:8000/v1", [], ["will block"]),
+        ("http://api:9000", ["api"], ["does not expose this port"]),
         ("http://api:8000", ["api"], []),
         ("https://api.vendor.net", [], []),
     ],

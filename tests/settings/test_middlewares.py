@@ -56,7 +56,7 @@ def test_a_middleware_takes_no_path_from_another_row() -> None:
     [
         ({**HEADERS, **LIMIT}, "must be one of Traefik's middlewares"),
         ("compress", "must be one of Traefik's middlewares"),
-        ({"host": "www", **HEADERS}, "would get no request"),
+        ({"host": "www", **HEADERS}, "matches no request"),
         ({"basicAuth": {"users": ["anna:hunter2"]}}, "secret: NAME"),
         ({"path": "login", **LIMIT}, "a path such as /login"),
     ],
