@@ -80,9 +80,7 @@ def drill(home: Home) -> int:
         phases.append((time.monotonic(), "the restored database is in use"))
     put_back(server)
     if missing := before - objects():
-        print(
-            "error: these objects were not restored:", *sorted(missing), sep="\n  ", file=sys.stderr
-        )
+        print("error: objects not restored:", *sorted(missing), sep="\n  ", file=sys.stderr)
         return 1
     text = TEXT.format(
         date=f"{datetime.now(UTC):%Y-%m-%d}",
