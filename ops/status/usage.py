@@ -59,7 +59,7 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
         yield from _warning(f"{name}'s disk", size - free, DISK * size, cause, fix)
     used, free = _memory(node)
     cause = "when it is full, Kubernetes will evict pods from the node"
-    fix = "add a node: docs/book/02-nodes-and-network.md#more-room"
+    fix = "add a node: docs/book/02-nodes-and-network.md#add-capacity"
     yield from _warning(f"{name}'s memory", used, used + free - FREE_MEMORY, cause, fix)
 
 
