@@ -236,7 +236,7 @@ def keeps_restarting(pod: Json, now: datetime) -> bool:
             started, finished = map(datetime.fromisoformat, (last["startedAt"], last["finishedAt"]))
             running = status["state"].get("running", {}).get("startedAt")
             since = datetime.fromisoformat(running) if running else finished
-            stable_after = timedelta(minutes=3 if running else 10) + (finished - started)
+            stable_after = timedelta(minutes=2 if running else 10) + (finished - started)
             if now - since < stable_after and finished - started < timedelta(hours=1):
                 return True
     return False
@@ -338,19 +338,19 @@ def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body:
 # Services
 
 
-def is_unavailable(deployment: Json, pods: Iterable[Json]) -> bool:
+def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> bool:
     """Return True if the Deployment should have pods, but none is ready or being replaced."""
     if not deployment["spec"].get("replicas") or deployment["status"].get("readyReplicas"):
         return False
     own = [pod for pod in pods if service_of(pod) == deployment["metadata"]["name"]]
-    return not any(map(_is_starting_or_stopping, own))
+    return not any(_is_starting_or_stopping(pod, now) for pod in own)
 
 
-def _is_starting_or_stopping(pod: Json) -> bool:
+def _is_starting_or_stopping(pod: Json, now: datetime) -> bool:
     """Detect a temporary state, which the startup probe or the grace period puts a limit on."""
     running = [status for status in _containers(pod) if "running" in status["state"]]
-    if "deletionTimestamp" in pod["metadata"]:
-        return bool(running)
+    if deadline := pod["metadata"].get("deletionTimestamp"):  # On a dead node, a pod outlasts it.
+        return bool(running) and now < datetime.fromisoformat(deadline)
     return not exit_count(pod) and any(not status.get("started") for status in running)
 
 
@@ -404,6 +404,8 @@ def runs_of(cron_job: Json, jobs: Iterable[Json]) -> list[Json]:
 
 def job_problem(cron_job: Json, jobs: Iterable[Json], now: datetime) -> Problem | None:
     """Report a CronJob whose last run failed, or that has missed a run."""
+    if cron_job["spec"].get("suspend"):
+        return None
     name, runs = cron_job["metadata"]["name"], runs_of(cron_job, jobs)
     ended = [job for job in runs if has_condition(job, "Complete") or has_condition(job, "Failed")]
     if ended and has_condition(ended[-1], "Failed"):
@@ -421,7 +423,7 @@ def _missed_run(cron_job: Json, active: Sequence[Json], now: datetime) -> Proble
     if scheduled := cron_job["status"].get("lastScheduleTime"):
         since = max(since, datetime.fromisoformat(scheduled))
     due = next(CronSim(spec["schedule"], since))
-    if spec.get("suspend") or now < due + LATE:
+    if now < due + LATE:
         return None
     cause = f"it missed the run scheduled for {due:%d %b, %H:%M} UTC"
     if not active:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -83,7 +84,7 @@ class World:
             self.log += [(self.now, self.status)] * 30
             found = Monitor(CONFIG, self.get).problems(self.now)
             own = [problem for problem in found if problem.urgent == urgent]
-            pings += self.alerts[urgent].pings(own, self.now)
+            pings += self.alerts[urgent].pings(own)
         return ["" if is_success else text for is_success, text in pings]
 
 
@@ -157,7 +158,7 @@ def test_a_node_event_warns_until_the_node_restarts(reason: str) -> None:
     event(world, reason)
     assert "fix: ops nodes" in world.after(3, urgent=False)[-1]
     event(world, "Starting")
-    assert world.after(1, urgent=False) == [""]
+    assert world.after(2, urgent=False) == [""]
 
 
 def test_a_missed_backup_is_a_warning() -> None:
@@ -168,12 +169,25 @@ def test_a_missed_backup_is_a_warning() -> None:
     assert "database-backup" in world.after(3, urgent=False)[-1]
 
 
-def test_a_restart_reports_no_recovery_and_an_old_problem_hides_no_new_one() -> None:
-    alert, old, new = Alert(), Problem("K3s", "old", "", ""), Problem("backup", "failed", "", "")
-    pings = [ping for minute in range(99) for ping in alert.pings([old], START + minute * MINUTE)]
-    assert not any(is_success for is_success, _ in pings)
-    for minute, expected in ((100, [True, False]), (200, [False])):
-        assert [ping[0] for ping in alert.pings([old, new], START + minute * MINUTE)] == expected
+@pytest.mark.parametrize(
+    ("rounds", "expected"),
+    [
+        pytest.param("a a a a", "down", id="a restart reports no false recovery"),
+        pytest.param("- a a - - - a", "up", id="short problems"),
+        pytest.param("- a a - a a - a - -", "up down up", id="an intermittent outage"),
+        pytest.param("a ab ab ab ab", "down", id="one incident"),
+        pytest.param("a a a ab ab ab ab", "down up down", id="a second problem"),
+        pytest.param("ab ab ab a a a a a ab ab ab", "down up down", id="a returning problem"),
+    ],
+)
+def test_the_operator_is_notified_once_for_each_lasting_problem(rounds: str, expected: str) -> None:
+    alert = Alert()
+    states = [
+        "up" if is_success else "down"
+        for subjects in rounds.split()
+        for is_success, _ in alert.pings([Problem(one, "", "", "") for one in subjects.strip("-")])
+    ]
+    assert [state for state, _ in groupby(states)] == expected.split()
 
 
 def test_every_known_expiry_warns_at_least_30_days_ahead() -> None:

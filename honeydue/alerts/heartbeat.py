@@ -22,7 +22,7 @@ from honeydue.application.network_rules import heartbeat_policy
 from honeydue.application.redis_manifests import REDIS
 from honeydue.application.rollout import SKIP_AWAIT
 from honeydue.clients.kubernetes import HEARTBEAT, NAME, NAMESPACE, SYSTEM
-from honeydue.config import services, stacks, versions
+from honeydue.config import services, versions
 from honeydue.config.hashing import content_hash
 from honeydue.config.settings import Settings
 from honeydue.kubernetes import manifests
@@ -153,7 +153,7 @@ def _pod(
                     # New URLs restart the pod. They are random, so this hash reveals nothing.
                     "annotations": {"honeydue.com/urls": content_hash(urls)},
                 },
-                "spec": _pod_spec(code_name, config, _shell(args.settings)),
+                "spec": _pod_spec(code_name, config, args.settings.stack),
             },
         },
         opts=opts.merge(pulumi.ResourceOptions(depends_on=dependencies)),
@@ -167,15 +167,6 @@ def _key(path: str) -> str:
 def _read(path: str) -> str:
     package, _, inside = path.partition("/")
     return files(package).joinpath(inside).read_text()
-
-
-def _shell(settings: Settings) -> commands.Shell:
-    """Return the shell that the commands in alerts are built for.
-
-    It depends only on the stack, so that the pod's spec is the same whoever deploys.
-    """
-    is_default = settings.stack in (stacks.PRODUCTION, "rehearsal")
-    return commands.Shell(stack="" if is_default else settings.stack)
 
 
 def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
@@ -192,23 +183,20 @@ def _config(args: HeartbeatArgs, kubeconfigs: Mapping[str, str]) -> str:
             astuple(one) for one in checks if urlsplit(one.url).hostname not in args.parked
         ),
         redis=(f"{REDIS.name}.{NAMESPACE}.svc.cluster.local", REDIS.port) if has_redis else None,
-        expiries=[*expiries(settings.config, kubeconfigs, _shell(settings))],
+        expiries=[*expiries(settings.config, kubeconfigs, commands.Shell(settings.stack))],
         k3s_support=versions.SUPPORTED_UNTIL,
     )
     return json.dumps(asdict(config))
 
 
-def _pod_spec(
-    code_name: str, config: pulumi.Output[str], shell: commands.Shell
-) -> core.PodSpecArgsDict:
+def _pod_spec(code_name: str, config: pulumi.Output[str], stack: str) -> core.PodSpecArgsDict:
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
     items: list[core.KeyToPathArgsDict] = [{"key": _key(path), "path": path} for path in SOURCES]
     env: list[core.EnvVarArgsDict] = [
         {"name": "PYTHONPATH", "value": "/opt/code"},
         {"name": "CONFIG", "value": config},
+        {"name": commands.STACK, "value": stack},
     ]
-    if shell.stack:
-        env.append({"name": commands.STACK, "value": shell.stack})
     container: core.ContainerArgsDict = {
         "name": HEARTBEAT,
         "image": versions.PYTHON_IMAGE,

@@ -16,11 +16,13 @@ import socket
 import ssl
 import sys
 import time
+from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from http.client import HTTPException  # noqa: TID251 - the image has no httpx
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 from urllib import request
@@ -32,8 +34,10 @@ from honeydue.health import Json, Problem
 
 INTERVAL_SECONDS: Final = 60
 CONFIRMATIONS: Final = 3
-"""An alert needs problems in this many consecutive rounds. A deploy causes shorter ones."""
-RENOTIFY_AFTER: Final = timedelta(hours=1)
+WINDOW: Final = 5
+"""An alert needs a problem in CONFIRMATIONS of the last WINDOW rounds. A deploy causes fewer."""
+RECOVERY: Final = 2
+"""A recovery needs this many consecutive rounds without a problem."""
 MAINTENANCE_PER_NODE: Final = timedelta(minutes=40)
 TIMEOUT_SECONDS: Final = 10
 REDIS_USER: Final = "heartbeat"
@@ -124,7 +128,8 @@ class Monitor:
     def _services(self, now: datetime) -> Iterator[Problem]:
         deployments = self._list(f"/apis/apps/v1/{_APPLICATION}/deployments")
         pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
-        for name in self._config.deployments:
+        # After a failed deploy, the cluster can have a service that the config does not list yet.
+        for name in sorted({*self._config.deployments, *deployments}):
             own = [pod for pod in pods if health.service_of(pod) == name]
             crashing = [pod for pod in own if health.keeps_restarting(pod, now)]
             if name not in deployments:
@@ -135,7 +140,7 @@ class Monitor:
                 yield _service_problem(
                     name, "keeps restarting", health.describe_restarts(crashing[0])
                 )
-            elif health.is_unavailable(deployments[name], own):
+            elif health.is_unavailable(deployments[name], own, now):
                 yield _service_problem(name, "unavailable", "none of its pods is ready")
 
     def _redis(self, _: datetime) -> Iterator[Problem]:
@@ -156,10 +161,15 @@ class Monitor:
     def _requests(self, now: datetime) -> Iterator[Problem]:
         proxies = self._list(f"{_SYSTEM}/pods?labelSelector=app.kubernetes.io/name=traefik")
         logged: list[health.Request] = []
-        for name, pod in proxies.items():
-            if health.has_condition(pod, "Ready"):
+        for name in [name for name, pod in proxies.items() if health.has_condition(pod, "Ready")]:
+            try:
                 log = self._get(f"{_SYSTEM}/pods/{name}/log?sinceSeconds=300&tailLines=10000")
                 logged += health.read_access_log(log)
+            except (OSError, HTTPException) as error:  # The other nodes' logs still count.
+                yield Problem(name, "check failed", _reason(error), commands.ops("status"))
+        yield from self._error_rates(logged, now)
+
+    def _error_rates(self, logged: Sequence[health.Request], now: datetime) -> Iterator[Problem]:
         pods = self._list(f"/api/v1/{_APPLICATION}/pods").values()
         for name in self._config.deployments:
             own = health.served_by([pod for pod in pods if health.service_of(pod) == name], logged)
@@ -224,6 +234,8 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
     except HTTPError as error:
         response = error
     except (OSError, HTTPException) as error:
+        if redirects.first in expected:  # The target of an intended redirect need not be ours.
+            return None
         return Problem(
             url, "fails", f"no response: {_reason(error)}", commands.ops("status"), urgent=True
         )
@@ -243,34 +255,34 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
 class Alert:
     """Decides what to send to one check at Healthchecks, which notifies when its state changes."""
 
-    rounds: int = 0
-    """The number of consecutive rounds with problems."""
-    is_up: bool = False
-    notified: set[tuple[str, str]] = field(default_factory=set)
-    notified_at: datetime | None = None
+    recent: deque[set[str]] = field(default_factory=lambda: deque(maxlen=WINDOW))
+    """The subjects that had a problem, in each of the last rounds."""
+    notified: set[str] = field(default_factory=set)
+    is_up: bool | None = None
+    """None until the first ping: after a restart, the check may be up or down."""
 
-    def pings(self, problems: Sequence[Problem], now: datetime) -> list[tuple[bool, str]]:
+    def pings(self, problems: Sequence[Problem]) -> list[tuple[bool, str]]:
         """Return this round's pings: whether each reports success, and its text."""
-        self.rounds = self.rounds + 1 if problems else 0
-        if not problems:
-            self.is_up, self.notified_at = True, None
-            return [(True, "No problems.")]
-        if self.rounds < CONFIRMATIONS:
-            # After a restart the check may be down, and a success would be a false recovery.
-            return [(True, "Rechecking a possible problem.")] if self.is_up else []
-        failure = False, "\n\n".join(map(_describe, problems))
-        return [*self._renotify({problem[:2] for problem in problems}, now), failure]
+        self.recent.append({problem.about for problem in problems})
+        counts = Counter(chain(*self.recent))
+        self.notified &= counts.keys()
+        confirmed = {subject for subject in self.recent[-1] if counts[subject] >= CONFIRMATIONS}
+        if confirmed:
+            return self._fail(problems, confirmed)
+        if not any([*self.recent][-RECOVERY:]):
+            self.is_up = True
+        text = "Rechecking a possible problem." if problems else "No problems."
+        return [(True, text)] if self.is_up else []
 
-    def _renotify(self, titles: set[tuple[str, str]], now: datetime) -> list[tuple[bool, str]]:
-        """Return a success ping if a new problem appears while the check has long been down.
-
-        Healthchecks notifies only on a state change, so the old problem would hide the new one.
-        """
-        was_down = self.notified_at
-        if was_down and (titles <= self.notified or now - was_down < RENOTIFY_AFTER):
-            return []
-        self.notified, self.notified_at = titles, now
-        return [(True, "This is not a recovery. A new problem follows.")] if was_down else []
+    def _fail(self, problems: Sequence[Problem], confirmed: set[str]) -> list[tuple[bool, str]]:
+        """Report a failure. If an old problem would hide a new one, reset the check first."""
+        pings = [(False, "\n\n".join(map(_describe, problems)))]
+        if self.is_up is not False or confirmed - self.notified:
+            self.notified |= self.recent[-1]
+            if self.is_up is False:
+                pings.insert(0, (True, "This is not a recovery. A new problem follows."))
+        self.is_up = False
+        return pings
 
 
 def _describe(problem: Problem) -> str:
@@ -302,7 +314,7 @@ def main() -> None:
         undelivered = {}
         for severity, alert in alerts.items():
             own = [problem for problem in problems if problem.urgent == (severity == "urgent")]
-            for is_success, text in alert.pings(own, now):
+            for is_success, text in alert.pings(own):
                 url = os.environ[f"{severity.upper()}_URL"]
                 if failure := ping(url, is_success, f"{heading}\n\n{text}"):
                     undelivered[severity] = failure

@@ -270,7 +270,9 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
     pods = [pod.to_dict() for pod in snapshot.objects.pods]
     for deployment in filter(is_ours, snapshot.objects.deployments):
         name = name_of(deployment)
-        if name not in explained and health.is_unavailable(deployment.to_dict(), pods):
+        if name not in explained and health.is_unavailable(
+            deployment.to_dict(), pods, datetime.now(UTC)
+        ):
             fix = f"{health.KUBECTL} describe deployment {name}"
             yield Finding(name, "unavailable", "", "none of its pods is ready", fix)
 

@@ -19,7 +19,7 @@ def test_outages_are_reported_with_fixes_that_work(operator: Operator) -> None:
     operator.must(*KUBECTL, "delete", "deployment/admin")
     assert "Redis: rejects writes" in operator.run(*OPS, "status").out
     text = wait_for_ping(operator, "rejects writes", "admin: unavailable", ".test/: fails")
-    operator.must("sh", "-c", re.findall("fix: (pulumi config .*)", text)[0] + " --yes")
+    operator.must("sh", "-c", re.findall("fix: (.*pulumi config .*)", text)[0] + " --yes")
     assert operator.must(*redis, "SET", "task", "kept") == "OK\n"
     operator.must(*redis, "DEL", "large")
     wait_for_ping(operator, "No problems")
@@ -29,7 +29,7 @@ def test_the_loss_of_its_own_node_is_reported(operator: Operator) -> None:
     query = ("get", "pods", "--output=jsonpath={.items[0].spec.nodeName}")
     node = operator.must("kubectl", "-n", "honeydue-heartbeat", *query)
     operator.rehearsal("lose", "server", node)
-    wait_for_ping(operator, f"{node}: down", "fix: ops rebuild")
+    wait_for_ping(operator, f"{node}: down", "fix: PULUMI_STACK=rehearsal ops rebuild")
     operator.must(*OPS, "rebuild", "--yes")
     wait_for_ping(operator, "No problems")
 
