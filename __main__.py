@@ -114,7 +114,7 @@ application_args = ApplicationArgs(
     api=access.api,
     running=access.nodes,
     cloudflare_cidrs=cloudflare_cidrs,
-    stopped=on_standby.rows,
+    stopped=on_standby.stopped,
 )
 application = Application("honeydue", application_args, in_cluster)
 

@@ -14,7 +14,7 @@ from honeydue.release.drift import Expected, as_declared
 class Standby:
     hosts: Mapping[str, str] = field(default_factory=dict)
     """Maps each host that the old cluster serves to the temporary name of our DNS records."""
-    rows: Sequence[str] = ()
+    stopped: Sequence[str] = ()
     """The services that must not run pods or scheduled jobs in this cluster yet."""
     expected: Expected = as_declared
 

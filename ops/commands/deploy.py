@@ -29,7 +29,9 @@ from ops.terminal import Clock, confirmed, report, say
 from ops.vendors.inventory import require_vendors
 from ops.vendors.state import complete_state, pending_types
 
-Commit = Annotated[str | None, typer.Argument(show_default="the checked-out commit")]
+Commit = Annotated[
+    str | None, typer.Argument(help="The commit to deploy.", show_default="the checked-out commit")
+]
 Service = Annotated[
     str, typer.Option(metavar="SERVICE", help="Deploy a commit of this service's own repository.")
 ]

@@ -71,7 +71,7 @@ def test_an_image_that_runs_and_is_gone_is_named(
     (gone,) = images.missing(stack(), cluster("0000001", "0000002"))
     assert gone.endswith(f"/honeydue-api@{digest('0000002')}")
     monkeypatch.setenv("HONEYDUE_REGISTRY", "http://127.0.0.1:9")
-    with pytest.raises(OpsError, match="does not say"):
+    with pytest.raises(OpsError, match="could not check whether"):
         images.missing(stack(), cluster("0000001"))
 
 

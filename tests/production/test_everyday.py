@@ -230,7 +230,7 @@ def test_every_table_example_of_everyday_tasks_works(operator: Operator, user: U
     said(operator, *DEPLOY, "--service", "web")
     said(operator, *ROLLBACK)
     change(operator, {"admin": {"middlewares": []}})
-    assert "loses its password" in said(operator, *DEPLOY, code=1)
+    assert "will lose its password" in said(operator, *DEPLOY, code=1)
     said(operator, *DEPLOY, "--allow-danger")
     user.soon(lambda: user.statuses(6, ADMIN) == {200})
     said(operator, *ROLLBACK)

@@ -89,7 +89,7 @@ def test_nodes_join_and_leave_by_the_settings_although_up_is_killed(
         assert len(names_in_dns(operator)) == 6
         assert operator.changes() == {}
         lines(operator, *NODES)
-        operator.kill_at("honeydue-5 leaves", *up)
+        operator.kill_at("removing honeydue-5", *up)
         operator.must(*OPS, "repair", "--yes")
     assert [answer for answer in answers if answer[1] != 200] == []
     assert operator.servers() == before

@@ -24,8 +24,9 @@ def accounts(operator: Operator) -> object:
     return [hetzner[kind] for kind in RESOURCES], zone
 
 
+@pytest.mark.parametrize("nodes", [3, 1])
 def test_the_trial_works_and_leaves_production_as_it_was(
-    operator: Operator, user: User, tmp_path: Path
+    operator: Operator, user: User, tmp_path: Path, nodes: int
 ) -> None:
     (tmp_path / ".ssh").mkdir()
     (tmp_path / ".ssh/id_ed25519.pub").write_text(
@@ -47,6 +48,9 @@ def test_the_trial_works_and_leaves_production_as_it_was(
             answer = operator.run(*words, typed=f"{'h' * 64}\n{'c' * 40}\n", **shell)
             print(f"$ {command}\n{answer.text[-2500:]}")
             assert (answer.code, expected in answer.text) == (int(is_lost), True)
+            for _ in range(3 - nodes) if "init" in words else ():
+                remove = ("config", "rm", "--stack=trial", "--path", "honeydue:cluster.nodes[1]")
+                operator.must("pulumi", *remove, **shell)
     assert {status for _, status in responses} == {200}
     assert accounts(operator) == before
     assert operator.changes() == {}

@@ -50,7 +50,7 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     with pytest.raises(OpsError, match="git pull"):
         run_again(monkeypatch, move("new", "none"))
     monkeypatch.setenv(ROLLBACK, "1")
-    assert standby.read(sample.settings(move("new", "none"))).rows == []
+    assert standby.read(sample.settings(move("new", "none"))).stopped == []
 
 
 def test_to_remove_the_setting_too_early_moves_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
