@@ -1,4 +1,4 @@
-"""What more than one folder of tests asks for."""
+"""Fixtures and hooks shared by several test directories."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from tests.registry.forge import forge, forge_home
 __all__ = ["forge", "forge_home"]
 
 
-# A shell without job control starts what goes to the background with Ctrl-C ignored, and children
-# inherit that: tests of Ctrl-C would wait for what never comes.
+# A shell without job control starts background jobs with SIGINT ignored. Child processes inherit
+# that, so tests of Ctrl-C would hang.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 # `make test` has installed them before the tests that need them.
 os.environ["PATH"] = binaries.path()
@@ -48,14 +48,14 @@ def _allow_overrides() -> Iterator[None]:
 
 @pytest.fixture(autouse=True)
 def _plain_advice() -> Iterator[None]:
-    """A program that has run in this process may have set it."""
+    """Reset the stack for suggested commands, which an in-process run may have set."""
     os.environ.pop(commands.STACK, None)
     yield
     os.environ.pop(commands.STACK, None)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The long ones come first, or one process would work on them alone at the end."""
+    """Run long tests first, so that one worker is not left with them at the end."""
     items.sort(key=_place)
 
 
@@ -66,8 +66,10 @@ def _place(item: pytest.Item) -> int:
 
 
 class Sharing(LoadScopeScheduling):  # type: ignore[misc]  # xdist has no types
-    """`make test` has two processes, as CI has cores, and shares the files out to them. Those of
-    two folders stay together: one production serves the first, one Kubernetes the second."""
+    """Distribute test files between the two workers of `make test`, one per CI core.
+
+    Two directories are not split, because their tests share a rehearsal or a cluster.
+    """
 
     def _split_scope(self, nodeid: str) -> str:
         file = nodeid.partition("::")[0]

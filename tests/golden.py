@@ -1,4 +1,4 @@
-"""Files that record what the program makes, reviewed like code."""
+"""Golden files, which record the program's output and are reviewed like code."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pathlib import Path
 
 
 def agrees(path: Path, text: str) -> None:
-    """`GOLDEN=write` records it anew: look at the difference."""
+    """Compare with the golden file. `GOLDEN=write` regenerates it; review the diff."""
     if os.environ.get("GOLDEN") == "write":
         path.write_text(text)
     assert text == path.read_text(), f"differs from {path}; if meant, record it: GOLDEN=write"

@@ -16,7 +16,7 @@ PASSWORD = "p@ss 100%"
 
 
 class LocalRedis:
-    """Its folder has a `redis-cli` that leads to it."""
+    """A Redis server whose directory has a `redis-cli` that connects to it."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder

@@ -1,5 +1,7 @@
-"""A machine that runs workflows as Gitea's runner does. That one is made from act, which runs here
-without Docker and without a network. A job's checkout is a copy of the folder that it is given."""
+"""Run workflows with act, on which Gitea's runner is based.
+
+It needs neither Docker nor a network. Each job checks out a copy of the given directory.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +16,13 @@ from rehearsal.tools.binaries import WORKFLOWS
 
 @dataclass(frozen=True)
 class Runner:
-    """`folder`: what it keeps. `environment`: of the machine, as each job finds it."""
+    """A runner that stores its data in `folder` and passes `environment` to each job."""
 
     folder: Path
     environment: Mapping[str, str]
 
     def start(self, event: str, checkout: Path, *options: str, **secrets: str) -> str:
-        """Runs every workflow that the event starts, to its end. What they print."""
+        """Run every workflow that the event triggers, and return the output."""
         cache.make(WORKFLOWS)
         command = [str(WORKFLOWS.bin / "act"), event, *options]
         command += ["--workflows=.gitea/workflows", "--no-cache-server"]

@@ -55,7 +55,7 @@ def test_a_part_uses_only_what_is_installed_for_it(part: str, may: set[str]) -> 
     assert [use for use in imports(part) if use[1] not in allowed] == []
 
 
-def test_one_file_starts_programs_so_that_none_gets_all_secrets_of_the_shell() -> None:
+def test_only_one_module_starts_subprocesses_so_shell_secrets_do_not_leak() -> None:
     starts = [
         (file, "env" in {word.arg for word in node.keywords})
         for file, node in (*nodes("honeydue"), *nodes("ops"))

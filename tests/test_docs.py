@@ -1,5 +1,4 @@
-"""The documentation against the program: what it tells you to type, to set and to open exists.
-Nothing is run here."""
+"""Check that the commands, settings and links in the docs exist, without running them."""
 
 from __future__ import annotations
 
@@ -49,7 +48,7 @@ def arguments(page: Path, program: str) -> Iterator[list[str]]:
 
 
 @EVERY
-def test_ops_takes_every_command_line(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_ops_accepts_every_documented_command(page: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Stack, "open", lambda name="prod": Stack(name, ROOT))
     for name, *words in filter(None, arguments(page, r"(?:^|[ /])ops")):
         if name.startswith("-") or {*words} & {*cli.HELP}:
@@ -60,11 +59,11 @@ def test_ops_takes_every_command_line(page: Path, monkeypatch: pytest.MonkeyPatc
             assert words[0] in command.commands, words
             command = command.commands[words.pop(0)]
         if words:  # a command alone may only be mentioned
-            command.make_context("ops", words)  # raises for what it does not know
+            command.make_context("ops", words)  # raises on unknown arguments
 
 
 def messages(source: Path) -> Iterator[str]:
-    """Every text in the code that is no docstring. What is filled in later is "X"."""
+    """Collect all string literals except docstrings, with "X" for interpolated values."""
     tree = ast.parse(source.read_text())
     skipped: set[ast.AST] = set()
     for node in ast.walk(tree):
@@ -80,7 +79,7 @@ def messages(source: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("folder", ["ops", "honeydue", "rehearsal"])
-def test_every_command_that_a_message_names_exists(folder: str) -> None:
+def test_every_command_in_a_message_exists(folder: str) -> None:
     wrong = [
         f"{source.name}: {match[0]}"
         for source in (ROOT / folder).rglob("*.py")
@@ -92,12 +91,12 @@ def test_every_command_that_a_message_names_exists(folder: str) -> None:
 
 
 @EVERY
-def test_the_rehearsal_takes_every_command_line(page: Path) -> None:
+def test_the_rehearsal_accepts_every_documented_command(page: Path) -> None:
     top: Any = typer.main.get_command(app)
     for words in filter(None, arguments(page, "python -m rehearsal")):
         if "--help" not in words:
             command = top if words[0].startswith("-") else top.commands[words.pop(0)]
-            command.make_context("rehearsal", words)  # raises for what it does not know
+            command.make_context("rehearsal", words)  # raises on unknown arguments
 
 
 @EVERY
@@ -109,7 +108,7 @@ def test_make_has_every_target(page: Path) -> None:
 
 
 @EVERY
-def test_every_link_leads_to_a_page_and_a_heading(page: Path) -> None:
+def test_every_link_points_to_an_existing_page_and_heading(page: Path) -> None:
     for target, anchor in re.findall(r"\]\(([^)#:]*)#?([^):]*)\)", page.read_text()):
         linked = page.parent / target if target else page
         assert linked.exists(), target
@@ -119,7 +118,7 @@ def test_every_link_leads_to_a_page_and_a_heading(page: Path) -> None:
             assert anchor in anchors, f"{target}#{anchor}"
 
 
-def test_every_page_that_the_program_names_exists() -> None:
+def test_every_page_that_the_program_references_exists() -> None:
     sources = [ROOT / "Makefile", *ROOT.glob("*.yaml"), *ROOT.glob("*.txt")]
     for folder in ("honeydue", "ops", "rehearsal", "tests"):
         sources += (ROOT / folder).rglob("*.py")

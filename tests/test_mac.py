@@ -48,7 +48,7 @@ NOT_ON_A_MAC: Final = r"""(?x)
 """
 
 
-def test_the_makefile_asks_nothing_that_make_3_81_does_not_know() -> None:
+def test_the_makefile_is_compatible_with_make_3_81() -> None:
     assert [match[0] for match in re.finditer(NEWER_MAKE, RUN["Makefile"])] == []
 
 
@@ -58,14 +58,14 @@ def test_a_command_line_needs_neither_gnu_s_tools_nor_bash_4(name: str) -> None:
 
 
 @pytest.mark.parametrize("page", TYPED)
-def test_what_the_documentation_says_can_be_pasted_into_zsh(page: str) -> None:
-    """There a comment is more arguments, and * ? [ outside of quotes must fit a file."""
+def test_documented_commands_can_be_pasted_into_zsh(page: str) -> None:
+    """Interactive zsh treats comments as arguments, and unquoted * ? [ must match a file."""
     for line in re.sub(r"\bjq [-\w: ]*'[^']*'", "", TYPED[page]).splitlines():
         bare = re.sub(r"'[^']*'|\"[^\"]*\"", "", line)
         assert not re.search(r"(^|\s)#|[*?\[]", bare), line
 
 
-def test_a_command_that_a_message_names_can_be_pasted() -> None:
+def test_commands_in_messages_can_be_pasted() -> None:
     """A comma after it would belong to its last word, and zsh refuses words in parentheses."""
     command = r"(?m)(?:^ *|: )((?:ops|pulumi|export|sudo)(?: [^ ;:\n]+)+)"
     wrong = [
@@ -89,7 +89,7 @@ CALLS: Final[dict[str, Callable[[Path], object]]] = {
 
 
 @pytest.mark.parametrize("program", CALLS)
-def test_a_missing_program_is_named_with_what_installs_it_on_both_systems(
+def test_a_missing_tool_is_reported_with_install_commands_for_both_systems(
     program: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     file = tmp_path / "Pulumi.test.yaml"
@@ -134,7 +134,7 @@ os._exit(0)  # a server that stops may say so
 """
 
 
-def test_grpc_leaves_the_programs_alone_that_run_beside_pulumi() -> None:
+def test_grpc_does_not_interfere_with_subprocesses() -> None:
     """A Mac starts them by fork(), and gRPC's own work then closes their pipes or writes into
     them. Linux has vfork(), unless Python is told otherwise."""
     environment = {key: value for key, value in os.environ.items() if not key.startswith("GRPC")}

@@ -1,5 +1,8 @@
-"""The workflows for Gitea Actions. tests/production/test_workflows.py runs those that need a whole
-production; tests/test_docs.py holds each `ops` in them to the program."""
+"""Test the Gitea Actions workflows.
+
+tests/production/test_workflows.py runs those that need a rehearsal, and tests/test_docs.py
+validates their `ops` commands.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +72,7 @@ def test_production_secrets_reach_only_this_repositorys_runner() -> None:
             assert not (has_secrets and "pull_request" in started), file.name
 
 
-def test_foreign_actions_are_pinned_by_commit() -> None:
+def test_third_party_actions_are_pinned_by_commit() -> None:
     for file in (ROOT / ".gitea").rglob("*.yaml"):
         for action in re.findall(r"uses: (?!\./)(.*)", file.read_text()):
             assert re.fullmatch(r"[\w-]+/[\w-]+@[0-9a-f]{40} # v[\d.]+", action), file.name
@@ -78,7 +81,7 @@ def test_foreign_actions_are_pinned_by_commit() -> None:
 def test_make_update_takes_the_newest_image_of_the_same_kind_and_its_digest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The registry lists its tags page by page, to those who have fetched a token."""
+    """The registry paginates its tags and requires a token."""
     for name in (".ci/update.py", "honeydue/config/versions.py"):
         (tmp_path / name).parent.mkdir(parents=True)
         (tmp_path / name).write_text((ROOT / name).read_text())

@@ -1,4 +1,4 @@
-"""Holds every request that a stand-in takes, and its answer, against the vendor's contract."""
+"""Validate every request and response of a fake API against the vendor's contract."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Contract:
                     yield from self._compare(item[name], self._shapes[inner], f"{where}.{name}")
 
     def _taken_though_wrong(self, call: Call, body: dict[str, Any], sent: str) -> Iterator[str]:
-        """Tries the same request with an invented field, and without each required one."""
+        """Retry the request with an unknown field, and without each required field."""
         wrong = {"an invented field": body | {"colour": "red"}}
         for name in (field.partition("=")[0] for field in sent.split() if "?" not in field):
             wrong[f"no {name}"] = {key: body[key] for key in body if key != name}

@@ -1,4 +1,4 @@
-"""What a vendor does on a bad day: a fault stands before a stand-in's answer.
+"""Inject faults into the responses of a fake vendor API.
 
     inject(hetzner.app, Fault("status", "POST", "/servers", status=503))
 
@@ -37,7 +37,7 @@ RATE_LIMIT = Fault("status", status=429, code="rate_limit_exceeded")
 
 
 def inject(app: RestApi, fault: Fault, silence: Callable[[], None] = lambda: None) -> None:
-    """`silence`: what happens before the connection is closed."""
+    """Add faults to the app. `silence` runs before a connection is dropped."""
     answer, left = app.respond, iter(range(fault.times))
 
     def faulty(call: Call) -> Reply:
@@ -55,7 +55,7 @@ def inject(app: RestApi, fault: Fault, silence: Callable[[], None] = lambda: Non
             answer(call)
         silence()
         connection: socket.socket = call.environ["werkzeug.socket"]
-        # Reset when it is closed: a client that still sends would wait for its time-out.
+        # Reset on close, or a client that is still sending would wait for its timeout.
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         connection.shutdown(socket.SHUT_RDWR)
         raise ClientDisconnected

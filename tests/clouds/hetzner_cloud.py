@@ -1,4 +1,4 @@
-"""A running Hetzner stand-in for tests, with a datacenter that only notes what it is told."""
+"""A fake Hetzner API for tests, with a datacenter that only records calls."""
 
 from __future__ import annotations
 
@@ -31,19 +31,19 @@ class Running:
         return f"{self.url}/v1"
 
     def ask(self, method: str, path: str, body: Any = None) -> tuple[int, dict[str, Any]]:
-        """One raw request with the token, as hcloud-go sends it: (status, JSON)."""
+        """Send a raw authenticated request as hcloud-go does, and return (status, JSON)."""
         answer = self.session.request(method, self.endpoint + path, json=body, timeout=60)
         return answer.status_code, answer.json() if answer.content else {}
 
     def operate(self, method: str, path: str, body: Any = None) -> None:
-        """The operator's side; raises when it refuses."""
+        """Call the fake's operator API, and raise if the call fails."""
         url = f"{self.url}/_rehearsal{path}"
         self.session.request(method, url, json=body, timeout=60).raise_for_status()
 
 
 @contextmanager
 def running(folder: Path, **options: Any) -> Iterator[Running]:
-    """The stand-in on any free port; actions are done at once unless told otherwise."""
+    """Run the fake on a free port. By default, actions complete immediately."""
     options = {"action_seconds": 0.0, "token": TOKEN, "block": 90, **options}
     datacenter = mock.Mock()
     cloud = FakeHetzner(folder / "hetzner.json", datacenter=datacenter, **options)

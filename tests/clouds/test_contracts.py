@@ -1,4 +1,4 @@
-"""The life of a production at both vendors, with answers exactly as they are documented."""
+"""Test a stack's lifecycle at both vendors against their documented API contracts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.faults.lab import Lab
 pytestmark = pytest.mark.gate
 
 
-def test_each_request_and_each_answer_has_the_documented_fields(tmp_path: Path) -> None:
+def test_requests_and_responses_have_the_documented_fields(tmp_path: Path) -> None:
     lab = Lab(tmp_path)
     contracts = Contract("hetzner", lab.hetzner.app), Contract("cloudflare", lab.cloudflare.app)
     with (lab.program / "__main__.py").open("a") as program:

@@ -1,4 +1,4 @@
-"""What the operator reads when a vendor refuses, and which requests are sent again."""
+"""Test the error messages and retries for requests that a vendor rejects."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ from rehearsal.fakes import ZONES
 from tests.clouds.faults import Fault, inject
 from tests.clouds.hetzner_cloud import BASE, TOKEN, Running, running
 
-# Code → words of the fix, and the methods that are sent again.
+# Error code → expected text in the fix, and the HTTP methods that are retried.
 HETZNER: Final = {
     "json_error": ("correct that", ""),
     "unauthorized": ("set --secret honeydue:hcloudToken", ""),

@@ -1,5 +1,7 @@
-"""One real Kubernetes for all tests of this folder: a node that booted from the program's own
-user_data. Its pods are pretended."""
+"""A real Kubernetes cluster shared by the tests in this directory.
+
+Its node boots from the program's user_data. Pods are simulated.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +22,7 @@ from tests.rehearsal.machines import machine, real_keys, user_data
 def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     home = Home(tmp_path_factory.mktemp("kubernetes"))
     cache.make(*binaries.PRODUCTION)
-    # An address of this process' own, below those that rehearsals choose.
+    # An address unique to this process, below the range that rehearsals use.
     address = f"127.34.{os.getpid() // 254 % 256}.{1 + os.getpid() % 254}"
     cluster = LocalDatacenter(home)
     cluster.start(machine(user_data(address=address, keys=real_keys()), address))

@@ -1,4 +1,4 @@
-"""What runs against what was declared, on a real API server and with the real kubectl."""
+"""Test drift detection with a real API server and kubectl."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 
 class Production:
-    """The program's objects, applied as Pulumi's plugin does it."""
+    """The program's objects, applied the way Pulumi's provider applies them."""
 
     def __init__(self, kubeconfig: str, folder: Path) -> None:
         self.cluster, self._api, self._file = Cluster(kubeconfig), Api.of(kubeconfig), folder / "k"
         self._file.write_text(kubeconfig)
-        # The rule which images may run would refuse those of the other tests.
+        # The image admission policy would reject other tests' images.
         self.entries: list[dict[str, Any]] = [
             {key: getattr(resource, key) for key in ("type", "urn", "inputs", "outputs")}
             for resource in declared()
@@ -59,7 +59,7 @@ class Production:
         revert.restore(self.cluster, self.drifts())
 
     def entry(self, kind: str, name: str) -> dict[str, Any]:
-        """A copy."""
+        """Return a copy of the object's state entry."""
         named = (entry for entry in self.entries if entry["inputs"]["metadata"]["name"] == name)
         return copy.deepcopy(next(e for e in named if e["inputs"]["kind"] == kind))
 
@@ -96,7 +96,7 @@ BY_HAND = {
 }
 
 
-def test_each_change_by_hand_is_found_without_its_value_and_undone(production: Production) -> None:
+def test_manual_changes_are_reported_without_values_and_reverted(production: Production) -> None:
     assert production.drifts() == []
     for line, name in BY_HAND.items():
         production.shell(line)
@@ -108,7 +108,7 @@ def test_each_change_by_hand_is_found_without_its_value_and_undone(production: P
         assert production.drifts() == [], line
 
 
-def test_rollout_restart_and_foreign_objects_are_no_drift(production: Production) -> None:
+def test_rollout_restart_and_unmanaged_objects_are_not_drift(production: Production) -> None:
     production.shell("kubectl rollout restart deploy/api; kubectl annotate deploy/api note=mine")
     production.shell("kubectl create service clusterip mine --tcp=80")
     assert production.drifts() == []
@@ -117,7 +117,7 @@ def test_rollout_restart_and_foreign_objects_are_no_drift(production: Production
 
 @pytest.mark.parametrize("undo", [False, True])
 def test_drift_includes_pods_with_another_secret(production: Production, undo: bool) -> None:
-    """A killed release has given them, or `kubectl rollout undo` has brought them back."""
+    """An interrupted deploy or `kubectl rollout undo` can leave such pods."""
     other = json.loads(
         json.dumps(production.entry("Deployment", "api")).replace("-secrets-", "-old-")
     )
@@ -159,7 +159,7 @@ def test_objects_left_by_a_killed_release_are_deleted(production: Production) ->
     assert production.cluster.find(Service, "new-row") is None
 
 
-def test_an_immutable_object_that_was_made_anew_is_restored(production: Production) -> None:
+def test_a_recreated_immutable_object_is_restored(production: Production) -> None:
     (name,) = (
         name_in(e["inputs"]) for e in production.entries if "config-api" in name_in(e["inputs"])
     )

@@ -1,5 +1,4 @@
-"""The two rows of docs/book/15-metrics-and-logs.md, as the program renders them, on a real API
-server."""
+"""Test the two services from docs/book/15-metrics-and-logs.md on a real API server."""
 
 from __future__ import annotations
 
@@ -54,7 +53,7 @@ VENDOR: Final = "metrics.vendor.net"
 
 @pytest.fixture
 def api(kubeconfig: str) -> Api:
-    """Has the program's namespace, configuration, rights and admission policy, but no workload."""
+    """Apply the program's namespace, config, RBAC and admission policy, but no workloads."""
     api = Api.of(kubeconfig)
     kinds = ["Namespace", "PriorityClass", "ConfigMap", "Secret", "ServiceAccount", "Role"]
     kinds += ["RoleBinding", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"]
@@ -73,7 +72,7 @@ def api(kubeconfig: str) -> Api:
 
 
 def pod_of(row: str, name: str) -> Object:
-    """No node takes it, so its status is the test's."""
+    """Build a pod that is never scheduled, so that the test controls its status."""
     template = workloads(BOOK)[row].inputs["spec"]["template"]
     metadata = template["metadata"] | {"name": name, "namespace": NAMESPACE}
     spec = json.loads(json.dumps(template["spec"])) | {"schedulerName": "nobody"}
@@ -81,7 +80,7 @@ def pod_of(row: str, name: str) -> Object:
 
 
 @pytest.mark.parametrize("row", ["metrics", "logs"])
-def test_the_row_reaches_the_api_server_and_its_vendor(row: str) -> None:
+def test_the_service_can_reach_the_api_server_and_its_vendor(row: str) -> None:
     assert reaches(row, NODE, 6443, BOOK)
     assert reaches(row, "kube-dns", 53, BOOK)
     assert reaches(row, APPLE, 443, BOOK)
@@ -89,7 +88,7 @@ def test_the_row_reaches_the_api_server_and_its_vendor(row: str) -> None:
 
 
 @pytest.mark.parametrize("row", ["metrics", "logs"])
-def test_the_rows_pod_is_admitted(api: Api, row: str) -> None:
+def test_the_services_pod_is_admitted(api: Api, row: str) -> None:
     def refusal(**change: Any) -> str:
         manifest = pod_of(row, row)
         manifest["spec"]["containers"][0] |= change
@@ -135,7 +134,7 @@ def test_the_shipper_reads_this_namespaces_pods_and_logs_and_nothing_else(api: A
 
 @contextmanager
 def serving(address: str, port: int, tls: Pair | None = None) -> Iterator[list[tuple[str, ...]]]:
-    """Has one metric, and takes whatever is sent. Yields the requests: path, credentials, body."""
+    """Serve one metric and accept any write. Yield requests as (path, credentials, body)."""
     requests: list[tuple[str, ...]] = []
 
     class Handler(BaseHTTPRequestHandler):
@@ -163,7 +162,7 @@ def serving(address: str, port: int, tls: Pair | None = None) -> Iterator[list[t
 
 
 def mounted_files(api: Api, kubeconfig: str, spec: Object) -> dict[str, bytes]:
-    """Path → content, as a kubelet would give them to this pod."""
+    """Return the files that a kubelet would mount in this pod, as path → content."""
     token = api.call("POST", f"{CORE}/serviceaccounts/{spec['serviceAccountName']}/token", {})
     authority = yaml.safe_load(kubeconfig)["clusters"][0]["cluster"]["certificate-authority-data"]
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -187,7 +186,7 @@ def mounted_files(api: Api, kubeconfig: str, spec: Object) -> dict[str, bytes]:
 
 @contextmanager
 def running_vmagent(api: Api, root: Path, spec: Object, files: dict[str, bytes]) -> Iterator[Any]:
-    """In a root of its own, as the pod's user, who may write only to the pod's empty folders."""
+    """Run vmagent in its own root as the pod's user, with only emptyDir volumes writable."""
     program, (container,) = str(shutil.which("vmagent")), spec["containers"]
     linked = subprocess.run(["ldd", program], capture_output=True, text=True, check=False).stdout
     programs = {path: Path(path).read_bytes() for path in (program, *re.findall(r"/\S+", linked))}
@@ -202,7 +201,7 @@ def running_vmagent(api: Api, root: Path, spec: Object, files: dict[str, bytes])
             (folder := root / mount["mountPath"].lstrip("/")).mkdir(parents=True)
             os.chown(folder, user, user)
     variables = {"KUBERNETES_SERVICE_HOST": api.host, "KUBERNETES_SERVICE_PORT": str(api.port)}
-    # A change of user would make the kernel forget the signal, so a parent stays and passes it on.
+    # Changing user clears the parent-death signal, so a parent process forwards it.
     command = dying_with_parent(["timeout", "600"], "TERM")
     command += ["chroot", f"--userspec={user}:{user}", str(root), program, *container["args"]]
     with subprocess.Popen(
@@ -220,7 +219,7 @@ def running_vmagent(api: Api, root: Path, spec: Object, files: dict[str, bytes])
 def test_vmagent_sends_the_metrics_of_apis_pods_to_the_vendor(
     api: Api, kubeconfig: str, tmp_path: Path
 ) -> None:
-    # Addresses of this process' own, as that of its API server.
+    # Addresses unique to this process, like its API server's.
     first, second, admin, vendor = (api.host.replace("127.34.", f"127.{n}.") for n in range(30, 34))
     for name, address in (("api-1", first), ("api-2", second), ("admin-1", admin)):
         manifest = pod_of(name.partition("-")[0], name)

@@ -16,11 +16,11 @@ __all__ = ["_vendors", "cloudflare", "hetzner"]
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 
-def test_the_api_server_keeps_every_object_as_the_program_spells_it(kubeconfig: str) -> None:
-    """Else the official plugin could show a change in every preview."""
+def test_the_api_server_stores_every_object_unchanged(kubeconfig: str) -> None:
+    """Otherwise the official provider could show a diff in every preview."""
     api = Api.of(kubeconfig)
     for resource in declared():
-        # The rule which images may run would refuse those of the other tests.
+        # The image admission policy would reject other tests' images.
         if resource.type.startswith("kubernetes:") and "Admission" not in resource.type:
             path = f"{path_of(resource.type, id_of(resource.inputs))}?fieldManager=test&force=true"
             live = api.call("PATCH", path, resource.inputs, APPLY)
@@ -28,7 +28,7 @@ def test_the_api_server_keeps_every_object_as_the_program_spells_it(kubeconfig: 
 
 
 def named_in(inputs: Any, live: Any) -> Any:
-    """Of `live`, what the inputs name."""
+    """Return the fields of `live` that the inputs specify."""
     if isinstance(inputs, dict) and isinstance(live, dict):
         return {key: named_in(value, live.get(key)) for key, value in inputs.items()}
     if isinstance(inputs, list) and isinstance(live, list) and len(inputs) == len(live):

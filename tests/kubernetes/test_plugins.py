@@ -1,4 +1,4 @@
-"""Pulumi's own Kubernetes plugin and our imitation pass the same tests."""
+"""Run the same tests against Pulumi's Kubernetes provider and our fake."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ class Project:
 def project(
     request: pytest.FixtureRequest, kubeconfig: str, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[Project]:
-    """Each test goes on from the one before."""
+    """Provide a shared project. Each test continues from the previous test's state."""
     home = Home(tmp_path_factory.mktemp("plugin"))
     variables = os.environ | environment(home.root, home.programs)
     variables["PULUMI_HOME"] = str(home.pulumi)

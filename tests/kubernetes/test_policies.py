@@ -1,4 +1,4 @@
-"""Which images a real API server lets in, with the program's policy in force."""
+"""Test the image admission policy on a real API server."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def until(condition: Callable[[], object], seconds: float = 600) -> None:
 
 
 def manifest_of(kind: str, *images: str, namespace: str = "default", **more: Any) -> Object:
-    """`more`: of the pod."""
+    """Build a manifest. `more` holds extra fields for the pod."""
     name = f"{kind.lower()}-{next(_numbers)}"
     containers = [{"name": f"c{number}", "image": image} for number, image in enumerate(images)]
     spec: Object = {"containers": containers, **more}
@@ -64,13 +64,13 @@ def path(item: Object) -> str:
 
 
 def create(api: Api, item: Object, query: str = "") -> str:
-    """Its path."""
+    """Create the object and return its API path."""
     api.call("POST", path(item) + query, item)
     return f"{path(item)}/{item['metadata']['name']}"
 
 
 def images_of(api: Api, owner: str) -> list[str]:
-    """Those of the pods that are neither gone nor going."""
+    """Return the images of the pods that are not terminating."""
     name = owner.rpartition("/")[2]
     pods = api.call("GET", f"/api/v1/pods?labelSelector=app={name}")["items"]
     return [
@@ -99,7 +99,7 @@ def refuses(api: Api) -> bool:
 
 @pytest.fixture(scope="module")
 def older(kubeconfig: str) -> tuple[str, str]:
-    """A Deployment by tag and a pod of its own, which were there before the policy."""
+    """Create a Deployment with a tagged image and a standalone pod that predate the policy."""
     api = Api.of(kubeconfig)
     release = create(api, manifest_of("Deployment", f"{OWN}-api:237c6b8"))
     acquire_lock = manifest_of("Pod", "alpine:latest")
@@ -191,7 +191,7 @@ def test_admission_lets_an_older_release_be_scaled_and_replaced_by_digest(
 def test_admission_stays_within_the_cel_cost_budget(api: Api) -> None:
     many = [f"{OWN}-{'long-' * 40}{number}{DIGEST}" for number in range(200)]
     release = create(api, manifest_of("Deployment", *many))
-    # Every image is now compared with every image of before.
+    # Every new image is now compared with every previous image.
     api.patch(release, {"spec": {"replicas": 0}})
 
 

@@ -1,4 +1,4 @@
-"""Once means once, and old pods keep what they need: with Kubernetes' own controllers."""
+"""Test with real controllers that nothing runs twice and old pods keep their dependencies."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from tests.kubernetes.test_policies import until
 
 pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
-IMAGE: Final = DATABASE_IMAGES["restic"]  # Any admission policy of the tests beside admits it.
+IMAGE: Final = DATABASE_IMAGES["restic"]  # Allowed by other tests' admission policies.
 ROLLING: Final = {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1, "maxUnavailable": 0}}
 SECURITY: Final = {
     "allowPrivilegeEscalation": False,
@@ -75,7 +75,7 @@ def names(cluster: Cluster, kind: type[Pod | Job]) -> set[str]:
     return {label(item) for item in items}
 
 
-def test_a_renamed_singleton_has_ended_before_the_new_one_may_start(cluster: Cluster) -> None:
+def test_a_renamed_singleton_stops_before_the_new_one_starts(cluster: Cluster) -> None:
     for name in ("mailer", "clock"):
         create(cluster, name)
         rollout.wait(cluster, name, no_report)
@@ -98,7 +98,7 @@ def test_a_singleton_on_a_lost_node_gets_no_successor(cluster: Cluster) -> None:
         cluster.delete(Node, "lost")
 
 
-def test_a_rollout_without_progress_ends_at_its_deadline(cluster: Cluster) -> None:
+def test_a_stalled_rollout_fails_at_its_deadline(cluster: Cluster) -> None:
     create(cluster, "unplaced", schedulerName="nobody", terminationGracePeriodSeconds=1)
     cluster.patch(Deployment, "unplaced", spec={"progressDeadlineSeconds": 1})
     with pytest.raises(OpsError, match="no progress for 2 seconds"):
@@ -109,7 +109,7 @@ def test_a_rollout_without_progress_ends_at_its_deadline(cluster: Cluster) -> No
     ("name", "scheduler", "paused", "started"),
     [("back", "earlier", False, 3), ("paused", "earlier", True, 0), ("untried", "other", False, 1)],
 )
-def test_only_pods_that_come_back_start_at_once_and_never_displace_those_that_serve(
+def test_only_rolled_back_pods_start_together_and_never_displace_serving_pods(
     cluster: Cluster, name: str, scheduler: str, paused: bool, started: int
 ) -> None:
     """Only the default scheduler exists, so the pods of the others never get ready."""
@@ -119,7 +119,7 @@ def test_only_pods_that_come_back_start_at_once_and_never_displace_those_that_se
         live = rollout.observed(cluster, name, no_report)
         if "paused" in change:
             rollout.start_all_pods(cluster, live)
-        time.sleep(1.5)  # The controller could take it back. And creation times have whole seconds.
+        time.sleep(1.5)  # The controller could revert it, and timestamps have whole seconds.
         specs = [filled(one.spec) for one in cluster.all(ReplicaSet, labels={NAME: name})]
         return {filled(filled(one.template).spec).schedulerName: one.replicas for one in specs}
 
@@ -132,7 +132,7 @@ def test_only_pods_that_come_back_start_at_once_and_never_displace_those_that_se
     assert sizes(replicas=1)["default-scheduler"]
 
 
-def test_a_job_that_has_run_does_not_run_again_for_another_time(cluster: Cluster) -> None:
+def test_a_schedule_change_does_not_rerun_a_job(cluster: Cluster) -> None:
     ran, wanted = (datetime.now(UTC) - timedelta(minutes=ago) for ago in (2, 1))
     schedule = f"{wanted:%M %H} * * *"
     for name in ("digest", "unguarded"):
@@ -152,7 +152,7 @@ def test_a_job_that_has_run_does_not_run_again_for_another_time(cluster: Cluster
     assert not filled(cluster.get(CronJob, "unguarded").spec).suspend
 
 
-def test_a_policy_and_a_callee_stay_until_the_last_old_pod_has_ended(
+def test_a_policy_and_a_callee_are_kept_until_the_last_old_pod_exits(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     create(cluster, "callee")
@@ -160,7 +160,7 @@ def test_a_policy_and_a_callee_stay_until_the_last_old_pod_has_ended(
     going = [cluster.request("GET", path(Deployment, "callee")).json]
     about = {"namespace": NAMESPACE, "labels": labels("caller")}
     going.append({"kind": "NetworkPolicy", "metadata": about})
-    # A pretended job ends at once, so this one is only in the answers.
+    # A simulated Job finishes immediately, so this one exists only in mocked responses.
     (job,) = jobs = cluster.all(Pod, labels={NAME: "callee"})
     job.metadata = ObjectMeta(name="job", uid="job", labels=labels("caller.run"))
     filled(job.spec).restartPolicy = "Never"

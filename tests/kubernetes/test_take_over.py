@@ -75,7 +75,7 @@ def result(kubeconfig: str, tmp_path_factory: pytest.TempPathFactory) -> Iterato
     kubectl("delete", "namespace", "shapes", "--wait=false")
 
 
-def test_each_workload_becomes_a_row(result: Result) -> None:
+def test_each_workload_becomes_a_service(result: Result) -> None:
     table = result.settings.services
     assert [*table] == ["shop", "celery", "identity", "invoices", "migrate"]
     assert str(table["shop"].image).startswith("ghcr.io/somebody/shop:2.1@sha256:")
@@ -87,7 +87,7 @@ def test_each_workload_becomes_a_row(result: Result) -> None:
     assert result.imported.workers == {"celery": "celery", "invoices": "invoices"}
 
 
-def test_a_migration_with_another_entrypoint_is_a_row_without_pods(result: Result) -> None:
+def test_a_migration_with_another_entrypoint_is_a_service_without_pods(result: Result) -> None:
     row = result.settings.services["migrate"]
     assert row.replicas == 0
     assert row.pre_deploy_job
@@ -104,7 +104,7 @@ def test_calls_get_their_new_addresses(result: Result) -> None:
     assert "identity" in shop.calls
 
 
-def test_two_secrets_of_one_name_both_arrive_and_none_is_in_clear(result: Result) -> None:
+def test_secrets_with_the_same_name_are_both_imported_and_encrypted(result: Result) -> None:
     identity = result.settings.services["identity"]
     assert identity.environment == {"DATABASE_URL": "$(IDENTITY_DATABASE_URL)"}
     assert "canary-identity" in result.imported.secrets["IDENTITY_DATABASE_URL"]
@@ -115,7 +115,7 @@ def test_two_secrets_of_one_name_both_arrive_and_none_is_in_clear(result: Result
     )
 
 
-def test_everything_without_a_counterpart_is_named(result: Result) -> None:
+def test_everything_without_a_counterpart_is_reported(result: Result) -> None:
     lines = {
         f"{title}: {rest}"
         for title, rest in Subtraction(result.old, result.settings).lines()
@@ -153,7 +153,7 @@ def test_everything_without_a_counterpart_is_named(result: Result) -> None:
     }
 
 
-def test_what_the_operator_takes_out_of_the_settings_is_named(result: Result) -> None:
+def test_settings_that_the_operator_removes_are_reported(result: Result) -> None:
     table = {row: {**fields} for row, fields in result.imported.services.items() if row != "celery"}
     del table["shop"]["middlewares"]
     secrets = {

@@ -1,4 +1,4 @@
-"""A real Kubernetes rolls the only worker as the program says."""
+"""Test the singleton worker's rollout strategy on a real cluster."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def api(kubeconfig: str) -> Api:
 
 
 def worker(api: Api) -> str:
-    """Its path. The pod is pretended, the strategy is the program's."""
+    """Create a simulated worker with the program's strategy, and return its API path."""
     created = manifest_of("Deployment", "old", namespace="kube-system")
     created["spec"]["strategy"] = strategy(singleton=True)
     created["spec"]["template"]["spec"]["nodeName"] = "nobody-ends-it-here"

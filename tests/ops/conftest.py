@@ -26,7 +26,7 @@ def programs(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="session")
 def deployed(programs: Path, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, int]:
-    """The state of a production whose release aaaaaaa runs, and the port of its URL."""
+    """Return the state of a stack that runs release aaaaaaa, and the port of its URL."""
     folder = tmp_path_factory.mktemp("deployed")
     variables = os.environ | environment(folder, programs)
     with Production(folder).serving() as port:
@@ -43,7 +43,7 @@ def production(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> Iterator[Production]:
-    """Release aaaaaaa runs, and is well. The commands find it as their own."""
+    """Provide a healthy stack that runs release aaaaaaa, and point the commands at it."""
     monkeypatch.setattr(stack, "PROJECT", tmp_path)
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PULUMI_STACK", "test")

@@ -1,6 +1,6 @@
-"""A small production for `ops`: a real Pulumi stack in a folder, whose program has no plugins.
+"""A minimal production for `ops` tests: a real local Pulumi stack without providers.
 
-The URL of a release in `unhealthy` answers 503.
+The URL of a release listed in `unhealthy` returns 503.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Production:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
         self.unhealthy: set[str] = set()
-        self.hiccups = 0  # so many answers are errors, whatever runs
+        self.hiccups = 0  # number of requests that will fail regardless of the release
         files = {
             "Pulumi.yaml": PROJECT,
             "Pulumi.test.yaml": SETTINGS,
@@ -64,16 +64,16 @@ class Production:
 
     @property
     def state(self) -> Path:
-        """Pulumi's own file."""
+        """Locate Pulumi's state file."""
         return self.folder / "state/.pulumi/stacks/honeydue/test.json"
 
     @property
     def release(self) -> str:
-        """What the settings name."""
+        """Return the release specified in the settings."""
         return str(self.stack.settings.written()["honeydue:release"])
 
     def objects(self, *objects: Any) -> None:
-        """Puts them into the cluster."""
+        """Add the objects to the cluster."""
         for item in objects:
             kind, name = item["kind"], item["metadata"]["name"]
             if kind == "Node":
@@ -84,7 +84,7 @@ class Production:
                 self.cluster.others[f"{kind.lower()}s/{name}"] = item
 
     def maintain(self, command: str, minutes: float = 0, **steps: str) -> None:
-        """`ops nodes` has begun so many minutes ago, and has not ended."""
+        """Simulate an unfinished `ops nodes` run that started the given minutes ago."""
         began = datetime.now(UTC) - timedelta(minutes=minutes)
         plan = {
             "metadata": {"creationTimestamp": began.isoformat()},
@@ -94,7 +94,7 @@ class Production:
 
     @contextmanager
     def serving(self, port: int = 0) -> Iterator[int]:
-        """Answers at the public URL, on this port or on any free one."""
+        """Serve the public URL on the given port, or on a free one."""
 
         def answer(environ: Any, start: Any) -> Any:
             self.hiccups -= 1

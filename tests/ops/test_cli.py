@@ -15,7 +15,9 @@ from tests.ops.production import Production
 
 
 @pytest.mark.usefixtures("production")
-def test_wrong_usage_and_refusals_have_their_codes(capsys: pytest.CaptureFixture[str]) -> None:
+def test_usage_errors_and_refusals_have_their_exit_codes(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
     assert cli.main(["deploy", "--no-such-option"]) == 2
     assert cli.main(["nodes", "--stack", "test", "restart"]) == 2  # it would take another stack
     assert cli.main(["rollback", "9999999", "--yes"]) == 1
@@ -71,7 +73,7 @@ def test_the_help_loads_neither_pulumi_nor_a_vendor(tmp_path: Path) -> None:
 
 @pytest.mark.usefixtures("production")
 @pytest.mark.parametrize("name", cli.COMMANDS)
-def test_after_make_down_each_command_says_make_rehearse(
+def test_after_make_down_each_command_suggests_make_rehearse(
     name: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("HONEYDUE_EDGE", "127.0.0.1:1,ca.pem")

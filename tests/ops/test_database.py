@@ -1,4 +1,4 @@
-"""The backups as `status` and the commands see them: the real restic on a stand-in of S3."""
+"""Test backup status and commands with the real restic and a fake S3."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ SETTINGS: Final = {
 
 
 class Bucket:
-    """`stack` keeps its backups here, since `days` ago."""
+    """The bucket that holds the backups of `stack`."""
 
     def __init__(self, url: str) -> None:
         self.credentials = restic_variables(
@@ -58,7 +58,7 @@ class Bucket:
         )
 
     def findings(self, days: float) -> dict[str, str]:
-        """Title → fix, when the job was made so many days ago."""
+        """Return the findings as title → fix, for a backup job of the given age in days."""
         created = (datetime.now(UTC) - timedelta(days=days)).isoformat()
         jobs = [{"urn": "urn:pulumi:prod::honeydue::CronJob::database-backup", "created": created}]
         _, findings = backups.check(self.stack, jobs)
@@ -80,7 +80,7 @@ def bucket(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Bucket]:
     s3.stop()
 
 
-def test_status_asks_the_bucket_what_is_there(bucket: Bucket) -> None:
+def test_status_lists_the_backups_in_the_bucket(bucket: Bucket) -> None:
     backup, verify = "the database's backup: late", "the database's verify: late"
     assert bucket.findings(days=0.1) == {}, "nothing can have been saved yet"
     deleted = "the database's backups: missing"
@@ -95,7 +95,7 @@ def test_status_asks_the_bucket_what_is_there(bucket: Bucket) -> None:
     assert [*bucket.findings(days=30)] == ["the database: lost rows"]
 
 
-def test_status_does_not_wait_for_a_silent_bucket(
+def test_status_does_not_wait_for_an_unreachable_bucket(
     bucket: Bucket, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(backups, "TIMEOUT_SECONDS", 1)
@@ -104,7 +104,7 @@ def test_status_does_not_wait_for_a_silent_bucket(
         bucket.findings(days=30)
 
 
-def test_restore_says_how_much_room_it_needs_before_it_writes(
+def test_restore_reports_the_space_it_needs_before_writing(
     bucket: Bucket, capsys: pytest.CaptureFixture[str]
 ) -> None:
     bucket.restic("init")

@@ -38,7 +38,7 @@ Done = subprocess.CompletedProcess[str]
 
 
 class Pods:
-    """`job` runs steps as the containers of one pod, and returns what they say."""
+    """Simulated pods. `job` runs steps as one pod's containers and returns their output."""
 
     def __init__(self, folder: Path, server: Postgres) -> None:
         self.folder, self.bucket, self.clients = folder / "pod", folder / "bucket", path()
@@ -93,7 +93,7 @@ def test_the_script_passes_shellcheck() -> None:
 
 
 def test_each_backup_step_gets_only_its_own_credentials() -> None:
-    """A hole in one opens neither what the other one has, nor the backups to both."""
+    """A compromised step must not expose the other step's credentials."""
     recording = declared()
     secrets = {
         secret.inputs["metadata"]["name"]: secret.inputs["data"].keys()
@@ -134,7 +134,7 @@ def test_backup_restores_every_row_and_is_encrypted_in_the_bucket(
     assert server.ask("SELECT count(*) FROM tasks", database="restored") == "3"
 
 
-def test_the_lines_of_the_book_restore_without_this_program(pods: Pods, server: Postgres) -> None:
+def test_the_documented_commands_restore_without_this_program(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes AS SELECT 1 AS n")
     pods.job("dump", "store")
     (block,) = re.findall(r"```sh\n(restic.*?)```", BOOK.read_text(), re.DOTALL)
@@ -174,7 +174,7 @@ def test_dump_yields_to_a_waiting_lock_and_names_table_and_statement(
         os.mkfifo(pods.folder / "database")
         dump = pool.submit(pods.step, "dump", LOCK_SECONDS="0")
         with (pods.folder / "database").open("rb") as half_read:
-            half_read.read(1)  # it has its locks, and cannot go on
+            half_read.read(1)  # the dump now holds its locks and is blocked
             migration = pool.submit(server.ask, statement)
             while "t" not in server.ask("SELECT true FROM pg_locks WHERE NOT granted"):
                 time.sleep(0.05)
@@ -209,7 +209,7 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
             while subprocess.run(ask, env=environment, check=False).returncode:
                 assert pooler.poll() is None, "pgbouncer has ended"
                 time.sleep(0.1)
-            with ThreadPoolExecutor(4) as users:  # one sample is no proof while others ask
+            with ThreadPoolExecutor(4) as users:  # one sample proves nothing under load
                 for _ in range(200):
                     users.submit(subprocess.run, ask, env=environment, stdout=subprocess.DEVNULL)
                 for _ in range(40):
@@ -222,7 +222,7 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
 
 @contextmanager
 def proxy_with_its_own_cancel_key(server: Postgres) -> Iterator[str]:
-    """As before Neon's direct host: each client has a session of its own. Yields its port."""
+    """Run a proxy with one session per client, like Neon's direct host, and yield its port."""
 
     class Connection(BaseRequestHandler):
         def handle(self) -> None:
@@ -253,7 +253,7 @@ def test_backup_accepts_a_proxied_direct_host_and_refuses_a_pooler_host(
         assert (done.returncode, done.stdout) == (1, "ep-a-pooler.vendor.invalid is a pooler\n")
 
 
-def test_every_backup_of_a_day_stays_with_its_purpose(pods: Pods, server: Postgres) -> None:
+def test_every_backup_of_a_day_is_kept_with_its_purpose(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes AS SELECT 1 AS n")
     purposes = ["nightly", "before deploy aaaaaaa", "by hand", "before deploy bbbbbbb"]
     pods.job("dump")
@@ -338,7 +338,7 @@ def test_the_comparison_finds_rows_and_sequences_that_did_not_arrive(
         "CREATE MATERIALIZED VIEW total AS SELECT count(*) FROM parts"
     )
     assert "missing" not in pods.job("dump", "test")
-    # A server that says yes, and drops the third row and the sequence's value.
+    # Simulate a server that reports success but drops the third row and the sequence value.
     lossy = pods.folder / "psql"
     real = shutil.which("psql", path=pods.clients)
     lossy.write_text(f"""#!/bin/sh
@@ -357,7 +357,7 @@ grep -v -e '^3\t3' -e setval -e ^REFRESH | {real} "$@"
         assert f"missing: {missing}" in done.stdout
 
 
-def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server: Postgres) -> None:
+def test_all_rows_are_restored_even_if_vendor_objects_are_not(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes AS SELECT 1 AS n; ALTER TABLE notes ADD PRIMARY KEY (n)")
     server.ask(
         "CREATE ROLE anon; CREATE POLICY theirs ON notes TO anon USING (true);"
@@ -376,7 +376,7 @@ def test_all_rows_come_back_although_a_vendors_objects_do_not(pods: Pods, server
     assert pods.step("test").returncode == 0
 
 
-def test_unusual_tables_and_grants_come_back_whole(pods: Pods, server: Postgres) -> None:
+def test_unusual_tables_and_grants_are_fully_restored(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE EXTENSION pg_stat_statements; CREATE ROLE reader", user="postgres")
     server.ask(
         "CREATE TYPE kind AS ENUM ('a', 'b'); CREATE TABLE hashed (k kind) PARTITION BY HASH (k);"
@@ -393,7 +393,7 @@ def test_unusual_tables_and_grants_come_back_whole(pods: Pods, server: Postgres)
     assert "restored" in pods.job("dump", "test")
 
 
-def test_a_table_that_cannot_be_loaded_stops_no_other_one(pods: Pods, server: Postgres) -> None:
+def test_a_table_that_fails_to_load_does_not_block_others(pods: Pods, server: Postgres) -> None:
     function = "CREATE OR REPLACE FUNCTION ok(int) RETURNS bool LANGUAGE sql AS 'SELECT {}';"
     server.ask(
         f"{function.format('true')} CREATE TABLE a (n int CHECK (ok(n))); INSERT INTO a VALUES (1);"
@@ -406,7 +406,7 @@ def test_a_table_that_cannot_be_loaded_stops_no_other_one(pods: Pods, server: Po
     assert server.ask("SELECT n FROM z", database="restored") == "1"
 
 
-def test_the_table_of_a_vendors_extension_stops_no_restore(
+def test_a_vendor_extensions_table_does_not_block_a_restore(
     pods: Pods, server: Postgres, tmp_path: Path
 ) -> None:
     (folder := tmp_path / "extension").mkdir()
@@ -423,7 +423,7 @@ def test_the_table_of_a_vendors_extension_stops_no_restore(
     assert server.ask("SELECT n FROM notes", database="restored") == "1"
 
 
-def test_a_table_that_hides_rows_is_named_with_the_role(pods: Pods, server: Postgres) -> None:
+def test_a_table_that_hides_rows_is_reported_with_the_role(pods: Pods, server: Postgres) -> None:
     server.ask("CREATE TABLE notes ()")
     server.ask("ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
     done = pods.step("dump")
@@ -431,7 +431,7 @@ def test_a_table_that_hides_rows_is_named_with_the_role(pods: Pods, server: Post
 
 
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
-def test_a_pod_that_is_evicted_or_lost_stops_no_later_backup(pods: Pods, end: int) -> None:
+def test_an_evicted_or_lost_pod_does_not_block_later_backups(pods: Pods, end: int) -> None:
     pods.job("dump", "store")
     (pods.folder / "database").unlink()
     os.mkfifo(pods.folder / "database")
@@ -480,7 +480,7 @@ def test_neither_a_newer_collation_nor_a_lost_database_stops_a_restore(
 
 
 @older
-def test_a_backup_comes_back_on_an_older_server_and_without_the_vendors_extensions(
+def test_a_backup_restores_on_an_older_server_without_vendor_extensions(
     tmp_path: Path,
 ) -> None:
     with Postgres(tmp_path / "old", programs=DEBIAN) as server:
@@ -504,7 +504,7 @@ def test_a_newer_server_than_the_client_is_an_error_and_no_backup(pods: Pods) ->
     assert "server version mismatch" in done.stdout
 
 
-def test_backup_names_a_wrong_password(pods: Pods, server: Postgres) -> None:
+def test_backup_reports_a_wrong_password(pods: Pods, server: Postgres) -> None:
     server.admin("ALTER ROLE honeydue PASSWORD 'right'")
     rules = Path(server.address["PGHOST"]) / "data" / "pg_hba.conf"
     rules.write_text("local all postgres trust\nlocal all all scram-sha-256\n")

@@ -36,7 +36,7 @@ Output = pytest.CaptureFixture[str]
 
 @dataclass
 class Backend:
-    """`ends`: how the runs of a commit end. `meanwhile`: happens during each run."""
+    """A fake backend. `ends` sets each commit's outcome; `meanwhile` runs during each update."""
 
     production: Production
     ends: dict[str, End] = field(default_factory=lambda: {"badbad0": "fails"})
@@ -218,7 +218,7 @@ def test_an_older_settings_file_as_in_a_second_clone(stack: FakeStack, capsys: O
     assert "--allow-danger" in refusal(stack, deploy, "bbbbbbb")
 
 
-def test_a_broken_settings_file_stops_no_rollback(stack: FakeStack, capsys: Output) -> None:
+def test_a_broken_settings_file_does_not_block_a_rollback(stack: FakeStack, capsys: Output) -> None:
     stack.release("bbbbbbb", {})
     stack.settings.file.write_text("half an edit: {")
     rollback(stack, yes=True)
@@ -237,7 +237,7 @@ def test_a_rollback_that_changes_hosts_is_refused_without_cloudflare(
     assert rollback(stack, yes=True, code_only=True) == 0
 
 
-def test_a_failed_deploy_goes_back_and_leaves_the_file_alone(stack: FakeStack) -> None:
+def test_a_failed_deploy_rolls_back_and_leaves_the_file_unchanged(stack: FakeStack) -> None:
     stack.edit({"environment.EMAIL_PORT": "2525"})
     text = stack.settings.file.read_text()
     assert deploy(stack, "badbad0", yes=True) == 3
@@ -265,7 +265,7 @@ def test_a_url_that_failed_before_causes_no_rollback_and_no_success(stack: FakeS
     assert stack.running() == "bbbbbbb"
 
 
-def test_an_edit_during_a_rollout_stays_and_is_not_deployed(stack: FakeStack) -> None:
+def test_an_edit_during_a_rollout_is_kept_and_not_deployed(stack: FakeStack) -> None:
     stack.fake.meanwhile = lambda: stack.edit({"environment.EMAIL_PORT": "2525"})
     stack.release("bbbbbbb", {})
     assert stack.running("environment.EMAIL_PORT") is None
@@ -281,7 +281,7 @@ def test_a_declined_deploy_changes_nothing(
     assert (stack.running(), stack.settings.written()) == ("aaaaaaa", FIRST)
 
 
-def test_a_release_that_came_during_the_question_is_not_overwritten(
+def test_a_release_deployed_during_the_prompt_is_not_overwritten(
     stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def yes_but_late(*_: object, **__: object) -> bool:
@@ -295,18 +295,18 @@ def test_a_release_that_came_during_the_question_is_not_overwritten(
     assert stack.running() == "ccccccc"
 
 
-def test_a_deploy_without_a_record_to_go_back_to_is_refused(stack: FakeStack) -> None:
+def test_a_deploy_without_a_revision_to_roll_back_to_is_refused(stack: FakeStack) -> None:
     stack.fake.production = Production()
     assert "pulumi up" in refusal(stack, deploy, "bbbbbbb")
 
 
-def test_service_says_whose_commit_is_meant(stack: FakeStack) -> None:
+def test_the_service_option_selects_the_repository_of_the_commit(stack: FakeStack) -> None:
     stack.edit({"services.web": {"build": {"path": "../web"}}})
     assert deploy(stack, "bbbbbbb", service="web", yes=True) == 0
     assert (stack.running(), stack.running("services.web.build.commit")) == ("aaaaaaa", "bbbbbbb")
 
 
-def test_access_and_the_hosts_come_back_after_a_failed_deploy_without_them(
+def test_rollback_restores_access_and_hosts_that_a_failed_deploy_removed(
     stack: FakeStack,
 ) -> None:
     access = {"dns.adminHosts": ["admin"], "dns.adminEmails": ["me@myhoneydue.com"]}
@@ -319,7 +319,7 @@ def test_access_and_the_hosts_come_back_after_a_failed_deploy_without_them(
     assert stack.is_as_its_file()
 
 
-def test_an_unfinished_rollback_of_the_code_does_not_go_on_as_a_whole_one(stack: FakeStack) -> None:
+def test_an_unfinished_code_rollback_does_not_resume_as_a_full_rollback(stack: FakeStack) -> None:
     stack.release("bbbbbbb", {"environment.EMAIL_PORT": "2525"})
     stack.fake.ends["aaaaaaa"] = "fails"
     with pytest.raises(OpsError):

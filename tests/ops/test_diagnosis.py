@@ -1,7 +1,7 @@
-"""What the operator reads of each way in which pods fail: diagnosis.txt, in their own words.
+"""Compare the diagnosis of each kind of pod failure with diagnosis.txt.
 
-The messages are Kubernetes 1.34's and containerd's own, as clusters show them. After better words:
-GOLDEN=write pytest tests/ops/test_diagnosis.py, and look at the diff.
+The inputs are real messages from Kubernetes 1.34 and containerd. After rewording, run `GOLDEN=write
+pytest tests/ops/test_diagnosis.py` and review the diff.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def thing(kind: str, name: str, status: Json, **metadata: Any) -> Json:
 
 
 def pod(name: str = POD, *, container: Json | None = None, **status: Any) -> Json:
-    """`container`: the status of its one container."""
+    """Build a pod. `container` is the status of its only container."""
     reported = {"name": "api", "ready": False, "restartCount": 0, **(container or {})}
     probe = {"periodSeconds": 5, "failureThreshold": 48}
     spec = {"nodeName": "honeydue-1", "containers": [{"name": "api", "startupProbe": probe}]}
@@ -41,7 +41,7 @@ def pod(name: str = POD, *, container: Json | None = None, **status: Any) -> Jso
 
 
 def ending(since: float) -> Json:
-    """Its containers should have ended so many seconds ago."""
+    """Build a terminating pod whose grace period expired the given seconds ago."""
     return thing("Pod", POD, pod()["status"], deletionTimestamp=ago(since))
 
 
@@ -146,7 +146,7 @@ CASES: dict[str, list[Json]] = {
 }
 
 
-def test_each_failure_reads_as_the_golden_file_says() -> None:
+def test_each_diagnosis_matches_the_golden_file() -> None:
     parts = []
     for name, objects in CASES.items():
         kinds: dict[str, list[Any]] = {}

@@ -1,4 +1,4 @@
-"""What runs and is missing in the registry, and what is deleted there."""
+"""Test registry pruning, and detection of running images that the registry is missing."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ CREDENTIALS: Final = Credentials("gitea.honeydue.test", "admin", "token")
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """What the registry has: image/tag."""
+    """Provide the registry's contents, stored as image/tag."""
     listener = Listener(FakeRegistry(tmp_path).wsgi_app).start()
     monkeypatch.setenv("HONEYDUE_REGISTRY", listener.url)
     yield tmp_path
@@ -43,7 +43,7 @@ def push(folder: Path, *commits: str) -> None:
 
 
 def cluster(*commits: str) -> Any:
-    """With a Deployment of each."""
+    """Build a cluster with one Deployment per image."""
     cluster = FakeCluster()
     for commit in commits:
         image = f"{CREDENTIALS.server}/admin/honeydue-api@{digest(commit)}"
@@ -63,7 +63,7 @@ def prune(commits: list[str], running: str) -> None:
     prune_images(cluster(running), settings_of(FIRST), history)
 
 
-def test_an_image_that_runs_and_is_gone_is_named(
+def test_a_running_image_missing_from_the_registry_is_reported(
     folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     push(folder, "0000001")
@@ -75,7 +75,7 @@ def test_an_image_that_runs_and_is_gone_is_named(
         images.missing(stack(), cluster("0000001"))
 
 
-def test_prune_keeps_running_recorded_and_hand_tagged_images(folder: Path) -> None:
+def test_prune_keeps_running_recorded_and_manually_tagged_images(folder: Path) -> None:
     commits = [f"{number:07}" for number in range(50, 0, -1)]
     push(folder, *commits, "before-migration")
     prune(commits, "0000007")

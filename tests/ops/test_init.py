@@ -1,5 +1,8 @@
-"""`ops init` against the vendors' stand-ins, with its answers in a file. A stack beside another one
-is made in tests/production/test_stacks.py, one from an old cluster in test_moving_in.py."""
+"""Test `ops init` against fake vendors, with prompt answers read from a file.
+
+tests/production covers adding a second stack (test_stacks.py) and importing an old cluster
+(test_moving_in.py).
+"""
 
 from __future__ import annotations
 
@@ -66,7 +69,7 @@ def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> FakeCloudflar
 
 @pytest.fixture(autouse=True)
 def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Knows these tokens. tests/registry asks the real one."""
+    """Fake a Gitea that accepts these tokens. tests/registry uses the real one."""
 
     def may(credentials: Credentials, _: str, right: str) -> bool:
         return right in TOKENS.get(credentials.token, ())
@@ -78,7 +81,7 @@ def gitea(monkeypatch: pytest.MonkeyPatch) -> None:
 def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A fresh clone, on a laptop with an ssh key and the application's checkout."""
     own = {"HOME": str(tmp_path), passphrase.FILE: str(tmp_path / "own/passphrase")}
-    own["HONEYDUE_K3S"] = "http://127.0.0.1:1"  # nobody answers
+    own["HONEYDUE_K3S"] = "http://127.0.0.1:1"  # unreachable
     for name, value in (environment(tmp_path, programs) | own).items():
         monkeypatch.setenv(name, value)
     monkeypatch.delenv(passphrase.VALUE)
@@ -93,7 +96,7 @@ def clone(programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
 
 
 @pytest.mark.usefixtures("hetzner")
-def test_a_new_stack_gets_the_newest_tried_k3s_although_stable_is_newer(
+def test_a_new_stack_gets_the_newest_tested_k3s_even_if_stable_is_newer(
     clone: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("HONEYDUE_K3S", os.environ["HCLOUD_ENDPOINT"].replace("/v1", "/_rehearsal"))
@@ -124,7 +127,7 @@ def test_init_writes_every_setting_and_a_strong_passphrase_and_previews(
         assert [ping.is_success for ping in healthchecks.pings(check)] == [True, False]
     written = [clone / "Pulumi.prod.yaml", clone / "own/passphrase"]
     before = [path.read_text() for path in written]
-    answer()  # a second run would end at its first question
+    answer()  # a second run would fail at its first prompt
     init.init(Stack("prod", clone))
     assert [path.read_text() for path in written] == before
     assert written[1].stat().st_mode & 0o777 == 0o600
@@ -144,7 +147,7 @@ def test_a_weak_passphrase_is_refused_for_a_new_stack(
         passphrase.for_a_new_stack()
 
 
-def test_hetzners_token_must_be_known_and_may_write(
+def test_the_hetzner_token_must_be_valid_and_have_write_access(
     hetzner: FakeHetzner, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = hetzner.app.store.snapshot()
@@ -157,7 +160,7 @@ def test_hetzners_token_must_be_known_and_may_write(
     assert hetzner.app.store.snapshot() == before
 
 
-def test_init_names_each_permission_that_the_cloudflare_token_lacks(
+def test_init_lists_each_missing_cloudflare_permission(
     cloudflare: FakeCloudflare, answer: Answer, capsys: pytest.CaptureFixture[str]
 ) -> None:
     before = cloudflare.app.store.snapshot()

@@ -1,4 +1,4 @@
-"""One operation at a time: an error says whose it is, and a killed one stops nobody."""
+"""Test locking: errors identify the holder, and a killed holder blocks nothing."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tests.ops.production import Production, skip_preflight
 
 
 def begun(production: Production, **by: Any) -> None:
-    """Another command has begun, and has not ended."""
+    """Simulate another command that is still running."""
     who = {"title": "deploy 237c6b8", "user": "anna", "machine": "laptop", "process": 1, **by}
     config_map = {
         "metadata": {"creationTimestamp": datetime.now(UTC).isoformat(), "uid": str(who)},
@@ -64,7 +64,7 @@ def test_only_one_of_two_commands_acquires_the_lock(production: Production) -> N
         assert holder.title == "one"
 
 
-def test_cluster_lock_acquired_during_the_question_is_not_broken(
+def test_cluster_lock_acquired_during_the_prompt_is_not_broken(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def yes_but_late(*_: object, **__: object) -> bool:
@@ -78,7 +78,7 @@ def test_cluster_lock_acquired_during_the_question_is_not_broken(
         pass
 
 
-def test_pulumi_lock_acquired_during_the_question_is_not_broken(
+def test_pulumi_lock_acquired_during_the_prompt_is_not_broken(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     stack, names = mock.Mock(), ("anna", "ben")

@@ -45,7 +45,7 @@ Pair = tuple[LocalRedis, LocalRedis]
 
 
 def server(redis: LocalRedis, password: str = PASSWORD) -> RedisServer:
-    """As if it ran in a pod."""
+    """Wrap a local Redis as if it ran in a pod."""
 
     def run(*words: str, typed: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         path = {"PATH": f"{redis.folder}:{os.environ['PATH']}"}
@@ -60,7 +60,7 @@ def pair(tmp_path: Path) -> Iterator[Pair]:
         yield old, new
 
 
-def test_asynqs_tasks_are_moved_once_whatever_is_killed(pair: Pair) -> None:
+def test_asynq_tasks_are_moved_exactly_once_despite_interruptions(pair: Pair) -> None:
     old, new = pair
     message = old.ask("EVAL", WRITE, "1", TASK)
     old.ask("LPUSH", "asynq:{default}:pending", "1", "2")
@@ -80,7 +80,7 @@ def test_asynqs_tasks_are_moved_once_whatever_is_killed(pair: Pair) -> None:
     assert (old.ask("KEYS", "*"), source.waiting_tasks()) == ("", 0)
 
 
-def test_every_key_is_copied_with_its_expiry_and_one_that_the_target_has_stays(pair: Pair) -> None:
+def test_keys_are_copied_with_their_expiry_and_existing_keys_are_kept(pair: Pair) -> None:
     old, new = pair
     message = old.ask("EVAL", WRITE, "1", "hash")
     old.ask("EVAL", "for n = 1, 12000 do redis.call('SET', 'session:' .. n, n, 'EX', 900) end", "0")
@@ -127,7 +127,7 @@ def test_the_applications_database_becomes_the_first_whichever_variable_it_reads
     assert new.ask("-n", "2", "KEYS", "*") == "of-another-service"
 
 
-def test_a_wrong_password_of_redis_is_named(pair: Pair) -> None:
+def test_a_wrong_redis_password_is_reported(pair: Pair) -> None:
     with pytest.raises(OpsError, match="NOAUTH"):
         server(pair[0], "wrong")
 
@@ -175,7 +175,7 @@ def test_a_rule_of_traefik_is_read_or_has_a_condition(match: str, expected: Any)
     assert [(rule.host, rule.path, rule.condition) for rule in rules] == expected
 
 
-def test_hosts_lead_to_the_old_cluster_also_by_a_cname_or_a_wildcard(
+def test_hosts_can_point_to_the_old_cluster_by_cname_or_wildcard(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     leads = {"api.z": "lb.z", "lb.z": OLD, "www.z": "api.z", "*.z": OLD, "shop.z": "shops.net"}
@@ -201,7 +201,7 @@ def test_hosts_lead_to_the_old_cluster_also_by_a_cname_or_a_wildcard(
         *("--token words", "-remoteWrite.bearerToken=words", "secrets:\n  - words"),
     ],
 )
-def test_a_text_that_may_be_a_secret_is_not_written_in_clear(text: str) -> None:
+def test_a_possible_secret_is_not_written_in_plaintext(text: str) -> None:
     assert not is_harmless(text)
 
 

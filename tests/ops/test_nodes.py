@@ -1,5 +1,7 @@
-"""The maintenance of nodes, by a cluster that is plain tables and the stand-in of Hetzner.
-tests/production/test_nodes.py does it with a real Kubernetes."""
+"""Test node maintenance with an in-memory cluster and a fake Hetzner API.
+
+tests/production/test_nodes.py uses a real cluster.
+"""
 
 from __future__ import annotations
 
@@ -123,7 +125,7 @@ def test_killed_restart_resumes_and_reboots_no_node_twice(
 
 @pytest.mark.parametrize("command", [restart, replace])
 @pytest.mark.parametrize("has_stale_pod", [True, False])
-def test_a_node_gets_users_only_when_a_traefik_has_become_ready_since_its_boot(
+def test_a_node_gets_traffic_only_once_traefik_is_ready_after_boot(
     lab: Lab, monkeypatch: pytest.MonkeyPatch, command: Callable[..., bool], has_stale_pod: bool
 ) -> None:
     """A node is Ready before its kubelet has corrected the status of a pod from the last boot, and
@@ -149,7 +151,7 @@ def test_a_node_gets_users_only_when_a_traefik_has_become_ready_since_its_boot(
     assert lab.events[-3:] == ["Traefik is ready", *BACK]
 
 
-def test_a_resumed_restart_terminates_no_traefik_that_has_users(
+def test_a_resumed_restart_does_not_terminate_a_serving_traefik(
     lab: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     patch = lab.fake_cluster.patch
@@ -169,7 +171,7 @@ def test_a_resumed_restart_terminates_no_traefik_that_has_users(
     assert lab.events == ["honeydue-1 loses its users", "honeydue-1", *BACK]
 
 
-def test_a_node_that_cannot_be_drained_gets_its_users_back(lab: Lab) -> None:
+def test_traffic_returns_to_a_node_that_cannot_be_drained(lab: Lab) -> None:
     lab.fake_cluster.pods = [pod("api", "honeydue-1")]
     lab.fake_cluster.evictable = lambda _: False
     with pytest.raises(OpsError, match="honeydue-1 cannot be drained: api"):

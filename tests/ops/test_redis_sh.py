@@ -1,4 +1,4 @@
-"""The script of Redis' pod, with real Redis servers. Two files are the cluster's DNS."""
+"""Test the Redis pod's script with real Redis servers. Two files simulate cluster DNS."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class RedisPod:
         scripts = {
             "redis-server": f'{shutil.which("redis-server")} "$1" {binding} -',
             "redis-cli": f'{shutil.which("redis-cli")} -h {self.address} "$@"',
-            "getent": f'cat {folder}/"$2"',  # Without such a file, DNS does not answer.
+            "getent": f'cat {folder}/"$2"',  # The lookup fails if the file is missing.
         }
         files = redis_files(RedisSettings()) | {
             n: f"#!/bin/sh\nexec {scripts[n]}\n" for n in scripts
@@ -57,7 +57,7 @@ class RedisPod:
 
     @contextmanager
     def sidecar(self) -> Iterator[None]:
-        """In place of `nc -l`, which would listen on each address of this machine."""
+        """Replace `nc -l`, which would listen on all of this machine's addresses."""
 
         def send(connection: Any, *_: object) -> Any:
             script = [*self._script, "send"]
@@ -116,7 +116,7 @@ def soon(condition: Callable[[], bool]) -> None:
 
 @pytest.fixture
 def pods(tmp_path: Path) -> Iterator[tuple[RedisPod, RedisPod]]:
-    """One that serves, with 20,000 keys, and one that has not started."""
+    """Provide a serving pod with 20,000 keys, and a pod that has not started."""
     cache.make(binaries.SERVERS)
     old, new = RedisPod(tmp_path, 1), RedisPod(tmp_path, 2)
     with ExitStack() as cleanup:
@@ -131,7 +131,7 @@ def pods(tmp_path: Path) -> Iterator[tuple[RedisPod, RedisPod]]:
 
 @contextmanager
 def writing(*pods: RedisPod) -> Iterator[list[int]]:
-    """At full speed, to whichever pod takes it. Yields the writes that were acknowledged."""
+    """Write continuously to whichever pod accepts writes. Yield the acknowledged writes."""
     acknowledged: list[int] = []
     over = threading.Event()
 
@@ -185,7 +185,7 @@ def test_a_handover_loses_no_acknowledged_write(
     assert (new.ask("DBSIZE"), new.ask("ROLE").split()[0]) == ("20001", "master")
 
 
-def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_silent(
+def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_unreachable(
     pods: tuple[RedisPod, RedisPod],
 ) -> None:
     old, new = pods
@@ -206,7 +206,7 @@ def test_a_new_pod_is_not_ready_while_dns_or_the_old_pod_is_silent(
 def test_after_a_lost_node_a_new_pod_starts_empty(pods: tuple[RedisPod, RedisPod]) -> None:
     old, new = pods
     assert old.process
-    old.process.send_signal(signal.SIGSTOP)  # A lost node refuses nothing: it is silent.
+    old.process.send_signal(signal.SIGSTOP)  # Connections to a lost node hang.
     new.start()
     new.dns.write_text("")
     soon(lambda: new.step("ready"))
@@ -231,7 +231,7 @@ def test_the_old_pod_stays_until_a_new_one_that_was_killed_has_taken_over(
     assert new.ask("SCARD", "written") == str(len(acknowledged))
 
 
-def test_a_new_pod_takes_the_files_of_one_that_crashes_which_never_is_a_master_again(
+def test_a_new_pod_copies_the_files_of_a_crashing_pod_and_demotes_it_permanently(
     pods: tuple[RedisPod, RedisPod],
 ) -> None:
     old, new = pods

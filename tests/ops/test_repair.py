@@ -1,4 +1,4 @@
-"""What tests/faults cannot have: something was just being replaced."""
+"""Test repair during a resource replacement, which tests/faults cannot reproduce."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_replaced_resource_is_marked_for_deletion_in_the_state() -> None:
     assert (old["id"], old["delete"]) == ("6", True)
 
 
-def test_users_are_not_sent_to_a_node_that_is_just_replaced(production: Production) -> None:
+def test_traffic_is_not_routed_to_a_node_being_replaced(production: Production) -> None:
     production.maintain("replace honeydue-2")
     with pytest.raises(OpsError, match="first: ops nodes replace honeydue-2"):
         repair(production.stack, yes=True)

@@ -1,4 +1,4 @@
-"""What a rehearsal cannot show at will: a connection that breaks off, or a lost pod."""
+"""Test dropped connections and lost pods, which a rehearsal cannot produce on demand."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def line(time: str, text: str) -> bytes:
     return f"2026-12-26T03:00:{time}Z {text}\n".encode()
 
 
-def test_a_log_that_breaks_off_goes_on_without_a_line_lost_or_repeated() -> None:
+def test_an_interrupted_log_resumes_without_lost_or_repeated_lines() -> None:
     lines = [line("01.1", "a"), line("02.1", "b"), line("02.2", "b"), line("02.3", "c")]
 
     def answer(where: str, **_: object) -> Iterator[bytes]:
@@ -50,7 +50,7 @@ def test_a_log_that_breaks_off_goes_on_without_a_line_lost_or_repeated() -> None
     assert b"".join(read) == b"a\nb\nb\nc\n"
 
 
-def test_logs_are_sorted_and_masked_and_a_missing_one_is_named(
+def test_logs_are_sorted_and_masked_and_a_missing_one_is_reported(
     production: Production, capsys: pytest.CaptureFixture[str]
 ) -> None:
     logs = {
@@ -75,7 +75,7 @@ def test_logs_are_sorted_and_masked_and_a_missing_one_is_named(
 
 
 @pytest.mark.parametrize("listed", [None, typed(Pod, {"status": {"phase": "Failed"}})])
-def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> None:
+def test_a_lost_pod_fails_the_command_and_is_not_recreated(listed: Any) -> None:
     cluster = mock.Mock(find=lambda *_: listed)
     with pytest.raises(OpsError, match="check its effects"):
         OneOff(cluster, "api-run-1", "api").copy_output(with_input=False)
@@ -83,7 +83,7 @@ def test_a_pod_that_is_lost_is_no_success_and_is_not_made_again(listed: Any) -> 
 
 
 def one_off(*states: str) -> OneOff:
-    """Its pod goes through these states, and no log of it can be read."""
+    """Simulate a one-off pod that passes through these states and has no readable log."""
     pods = [
         typed(Pod, {"status": {"containerStatuses": [{"state": {state: {"exitCode": 7}}}]}})
         for state in states
@@ -93,7 +93,7 @@ def one_off(*states: str) -> OneOff:
     return OneOff(cluster, "api-run-1", "api")
 
 
-def test_a_closed_pipe_ends_no_command(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_closed_pipe_does_not_stop_the_command(capsys: pytest.CaptureFixture[str]) -> None:
     reader, writer = os.pipe()
     os.close(reader)
     run = one_off("running", "terminated")
@@ -107,7 +107,7 @@ def test_a_closed_pipe_ends_no_command(capsys: pytest.CaptureFixture[str]) -> No
     assert capsys.readouterr().err.count("The command is still running") == 1
 
 
-def test_a_log_that_is_refused_ends_no_command_and_loses_no_exit_code(
+def test_an_unreadable_log_does_not_stop_the_command_or_lose_its_exit_code(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     run = one_off("running", "running", "terminated")
@@ -121,7 +121,7 @@ def test_a_log_that_is_refused_ends_no_command_and_loses_no_exit_code(
     ("output", "is_broken"),
     [(b"error: connection reset", True), (b"cannot attach a container in a completed pod", False)],
 )
-def test_input_that_breaks_off_is_no_success(output: bytes, is_broken: bool) -> None:
+def test_interrupted_input_is_a_failure(output: bytes, is_broken: bool) -> None:
     kubectl = mock.Mock(stderr=io.BytesIO(output), returncode=1, wait=lambda: 1)
     with (
         mock.patch("time.sleep"),
@@ -147,7 +147,7 @@ def test_a_terminal_gets_the_lines_from_before_kubectl_had_connected(
     assert capsys.readouterr().out == "3 rows could not be fixed\n"
 
 
-def test_run_pod_is_the_rows_pod_without_ports_probes_and_sidecars() -> None:
+def test_run_pod_is_the_services_pod_without_ports_probes_and_sidecars() -> None:
     declared = pod(next(workload for name, workload in workloads().items() if name.endswith("api")))
     spec = pod_for(declared, ["sh", "-c", "echo $(date) $$"]).to_dict()
     (container,), (own,) = spec["containers"], declared["containers"]

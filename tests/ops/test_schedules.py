@@ -1,4 +1,4 @@
-"""What `status` says of a row with a schedule, and what a staging gets of the table."""
+"""Test the status of scheduled services, and the services config copied to staging."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_a_job_that_fails_or_has_stopped_is_a_finding(
         assert cause in finding.cause
 
 
-def test_a_staging_gets_the_table_with_its_own_hosts() -> None:
+def test_staging_gets_the_services_with_its_own_hosts() -> None:
     production = yaml.safe_load(sample.PRODUCTION.read_text())["config"]
     build = {"path": "../web", "args": {"API": "https://api.myhoneydue.com/v1"}}
     production["honeydue:services"]["web"] = {

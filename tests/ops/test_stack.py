@@ -1,4 +1,4 @@
-"""A stack's state and its settings, by Pulumi's own CLI, and clear errors for what it says."""
+"""Test stack state, settings and error messages with the real Pulumi CLI."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ config:
         "# config:\nconfig: {honeydue:release: x, honeydue:dns: {api: a}}\n",
     ],
 )
-def test_a_file_in_another_form_is_right_afterwards(text: str, tmp_path: Path) -> None:
+def test_a_differently_formatted_file_is_edited_correctly(text: str, tmp_path: Path) -> None:
     stack = Stack("prod", tmp_path)
     stack.settings.file.write_text(text)
     before = stack.settings.written()
@@ -52,7 +52,7 @@ def test_a_file_in_another_form_is_right_afterwards(text: str, tmp_path: Path) -
     assert stack.settings.written() == before | changed
 
 
-def test_a_full_disk_leaves_the_settings_whole(tmp_path: Path) -> None:
+def test_a_full_disk_leaves_the_settings_intact(tmp_path: Path) -> None:
     stack, text = Stack("prod", tmp_path), "config:\n  honeydue:release: aaaaaaa\n"
     stack.settings.file.write_text(text)
     usual = resource.getrlimit(resource.RLIMIT_FSIZE)
@@ -72,7 +72,7 @@ def test_a_file_without_settings_is_refused(tmp_path: Path, content: bytes) -> N
         Stack("prod", tmp_path).settings.written()
 
 
-def test_pulumi_errors_name_their_fix(
+def test_pulumi_errors_include_a_fix(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with pytest.raises(OpsError, match="has no stack other"):

@@ -41,7 +41,7 @@ def api(ready: int) -> dict[str, Any]:
     }
 
 
-def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> None:
+def test_each_problem_is_reported_without_revealing_secrets(production: Production) -> None:
     value = base64.b64encode(b"hunter2hunter2").decode()
     secret = {"kind": "Secret", "metadata": {"name": "x"}, "data": {"POSTGRES_PASSWORD": value}}
     pod = crash(2, 1) | {"spec": {"nodeName": "honeydue-2"}}
@@ -74,7 +74,7 @@ def test_each_problem_is_named_and_a_secret_is_not(production: Production) -> No
 def test_kubelet_error_is_not_taken_for_the_log_of_a_crash(
     production: Production, monkeypatch: pytest.MonkeyPatch, error: str
 ) -> None:
-    """The kubelet answers so, with status 200, for a container that it has deleted."""
+    """The kubelet returns this, with status 200, for a container that it has deleted."""
     logs = {"true": error, "false": "2026-12-26T03:00:00.1Z the schema is old\n"}
     monkeypatch.setattr(production.cluster, "log", lambda _, previous, **__: logs[previous])
     production.objects(api(0), crash(2, 1) | {"spec": {"nodeName": "honeydue-2"}})
@@ -147,7 +147,7 @@ def test_traefiks_new_settings_wait_for_a_restart_of_the_nodes(production: Produ
         ("spec.template", 3, "unhealthy"),
     ],
 )
-def test_a_change_by_hand_is_named_with_the_way_back(
+def test_drift_is_reported_with_the_command_that_reverts_it(
     production: Production, monkeypatch: pytest.MonkeyPatch, field: str, pods: int, verdict: str
 ) -> None:
     """tests/kubernetes/test_drift.py has the comparison itself."""
@@ -162,7 +162,7 @@ def test_a_change_by_hand_is_named_with_the_way_back(
     assert "ops repair" in health.screen(status)
 
 
-def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
+def test_a_check_without_a_response_is_reported_with_the_other_findings(
     production: Production, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def silent(*_: object) -> list[checks.Line]:
@@ -178,7 +178,7 @@ def test_a_check_that_gets_no_answer_is_a_finding_beside_the_others(
     assert re.search("honeydue-1 +Ready", screen)
 
 
-def test_without_a_cluster_lost_servers_are_told_from_silent_ones_and_urls_are_shown(
+def test_without_a_cluster_status_shows_urls_and_lost_versus_unreachable_servers(
     production: Production, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(Losses, "of", ASK_HETZNER)

@@ -1,4 +1,4 @@
-"""What a wait shows, with a terminal and without."""
+"""Test progress output with and without a terminal."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def on_a_terminal(program: str) -> str:
     output = b""
     with subprocess.Popen([sys.executable, "-c", program], stdout=theirs, env=shell):
         os.close(theirs)
-        with suppress(OSError):  # Linux says so that it has ended.
+        with suppress(OSError):  # Linux signals EOF this way.
             while more := os.read(ours, 4096):
                 output += more
     os.close(ours)

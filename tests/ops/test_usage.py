@@ -1,4 +1,4 @@
-"""What `status` says before something is full."""
+"""Test the resource usage warnings of `ops status`."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def summary(free: int, used: float) -> dict[str, Any]:
 
 
 def warnings(node: Any = None, etcd: str = "") -> dict[str, str]:
-    """honeydue-4, a worker, does not answer."""
+    """Return the usage warnings. The worker honeydue-4 is unreachable."""
     size = (
         f'# …\napiserver_storage_size_bytes{{storage_cluster_id="etcd-0"}} {etcd}\n' if etcd else ""
     )
@@ -44,7 +44,7 @@ def test_status_warns_of_nearly_full_disks_memory_and_etcd() -> None:
     assert {*warnings(summary(40, 7.8))} == {"honeydue-1's memory"}
 
 
-def test_healthy_or_silent_cluster_gets_no_usage_warning() -> None:
+def test_healthy_or_unreachable_cluster_gets_no_usage_warning() -> None:
     assert warnings(summary(40, 4), "5e+07") == {}
     assert warnings() == {}
 
@@ -57,7 +57,7 @@ def test_usage_warning_matches_the_kubelets_eviction_thresholds() -> None:
     assert f"memory.available<{usage.FREE_MEMORY // MIB}Mi" in evictions
 
 
-def test_an_evicted_pod_is_reported_with_the_kubelets_words() -> None:
+def test_an_evicted_pod_is_reported_with_the_kubelets_message() -> None:
     status = {"reason": "Evicted", "message": 'Usage of EmptyDir volume "tmp" exceeds the limit'}
     about = {"name": "api-1", "namespace": "honeydue", "labels": labels("api")}
     pods = [typed(Pod, {"metadata": about, "status": one}) for one in (status, {})]

@@ -1,4 +1,4 @@
-"""Each client names whom it waits for, so no command has to."""
+"""Each API client reports what it is waiting for, so commands do not have to."""
 
 from __future__ import annotations
 
@@ -43,7 +43,9 @@ def shown_by(request: Callable[[], object]) -> list[str]:
 
 
 @pytest.mark.parametrize("subject", REQUESTS)
-def test_a_client_names_whom_it_waits_for(subject: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_client_reports_what_it_is_waiting_for(
+    subject: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for name in ("HCLOUD_ENDPOINT", "CLOUDFLARE_BASE_URL", "HONEYDUE_REGISTRY", "HONEYDUE_K3S"):
         monkeypatch.setenv(name, NOBODY)
     assert shown_by(REQUESTS[subject]) == [f"Waiting for {subject}"]
@@ -55,7 +57,7 @@ def test_only_the_outermost_wait_is_shown() -> None:
         assert shown_by(step("the commit is read")(REQUESTS["git"])) == []
 
 
-def test_a_quick_answer_prints_nothing(
+def test_a_fast_response_prints_nothing(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(terminal, "QUIET_SECONDS", 600)
@@ -65,7 +67,7 @@ def test_a_quick_answer_prints_nothing(
 
 
 @pytest.mark.usefixtures("production")
-def test_a_slow_answer_reaches_neither_a_pipe_nor_the_mail_of_cron(
+def test_a_slow_response_prints_nothing_to_a_pipe_or_cron_mail(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(terminal, "QUIET_SECONDS", 0)

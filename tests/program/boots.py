@@ -1,4 +1,4 @@
-"""Nodes as cloud-init's tests see them."""
+"""Sample nodes for the cloud-init tests."""
 
 from __future__ import annotations
 

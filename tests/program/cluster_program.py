@@ -1,4 +1,4 @@
-"""What the program declares in the cluster, for the tests beside."""
+"""Helpers for inspecting the Kubernetes objects that the program declares."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from .test_whole_program import EVERYTHING, run
 
 
 def declared(*changes: sample.Change) -> Recording:
-    """All of it, Redis included. Once for the same changes: each run takes two seconds."""
+    """Record all objects, including Redis. Cached, because each run takes two seconds."""
     with pytest.MonkeyPatch.context() as patch:
         return run(patch, EVERYTHING, *changes)
 
 
 def workloads(*changes: sample.Change) -> dict[str, Recorded]:
-    """Name in the cluster → whatever makes pods."""
+    """Return the workloads by Kubernetes name."""
     return {
         resource.inputs["metadata"]["name"]: resource
         for resource in declared(*changes)

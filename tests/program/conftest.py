@@ -33,7 +33,7 @@ async def nothing(*_: object, **__: object) -> dict[str, Any]:
 
 @pytest.fixture(autouse=True)
 def _vendors(hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The program asks the vendors' stand-ins, which have nothing yet. No cluster answers."""
+    """Point the program at empty fake vendors. The cluster is unreachable."""
     assert hetzner
     assert cloudflare
     monkeypatch.setattr(access, "Cluster", lambda *_: Silent())
@@ -52,7 +52,7 @@ def cloudflare(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Fake
 
 @pytest.fixture
 def hetzner(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Running]:
-    """The rehearsal's stand-in, as a preview asks it."""
+    """Provide the fake Hetzner API that previews query."""
     with running(tmp_path, token=sample.CONFIG["hcloudToken"]) as cloud:
         cloud.session.headers["Authorization"] = f"Bearer {sample.CONFIG['hcloudToken']}"
         monkeypatch.setenv("HCLOUD_ENDPOINT", cloud.endpoint)

@@ -1,4 +1,4 @@
-"""A cluster that is plain tables. Its API answers what the program asks; no time passes."""
+"""An in-memory Kubernetes API with a simulated clock."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ def pod(name: str, where: str, owner: str = "ReplicaSet", **labels: str) -> dict
 
 @dataclass
 class FakeCluster(Cluster):
-    """Managers honeydue-1 to -3, all healthy; each test spoils what it is about."""
+    """Three healthy managers, honeydue-1 to -3. Each test injects its own faults."""
 
     listed: dict[str, Any] = field(
         default_factory=lambda: {f"honeydue-{i}": node(f"honeydue-{i}") for i in (1, 2, 3)}

@@ -1,4 +1,4 @@
-"""What the vendors would make of what the program declares with the settings of `sample`."""
+"""Simulated provider outputs for the resources declared with the `sample` settings."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .recording import Recorded
 
 
 def images(resource: Recorded) -> dict[str, str]:
-    """What a build prints: a digest that follows from the row."""
+    """Return simulated build output, with a digest derived from each service."""
     request = BuildRequest.read(shlex.split(resource.inputs["create"])[-1])
     digits = {"api": "a", "worker": "b", "admin": "c"}
     return {

@@ -87,7 +87,7 @@ class Recording:
         return [r for r in self.resources if r.type == type_ or r.type.endswith(f":{type_}")]
 
     def one(self, type_: str, name: str | None = None) -> Recorded:
-        """The only resource of that type (and logical name); an AssertionError names the choice."""
+        """Return the only resource of that type (and name), or raise AssertionError."""
         matching = [r for r in self.all(type_) if name is None or r.name == name]
         assert len(matching) == 1, f"{type_} {name or ''}: found {[r.name for r in matching]}"
         return matching[0]
@@ -99,7 +99,7 @@ class Recording:
         return matching[0]
 
     def closure(self, recorded: Recorded) -> set[str]:
-        """URNs of everything that must exist before `recorded`, however far away."""
+        """Return the URNs of all transitive dependencies of `recorded`."""
         by_urn = {r.urn: r for r in self.resources}
         seen: set[str] = set()
         todo = list(recorded.depends_on)
@@ -185,7 +185,7 @@ class _Monitor(mocks.MockMonitor):
         return resource_pb2.RegisterResourceResponse(urn=urn, id=identity, object=answer)
 
     def _note(self, request: Any) -> None:
-        """Without the line of the program that it comes from."""
+        """Record the request without its source position."""
         message = json_format.MessageToDict(request)
         self._recording.requests.append({**message, "sourcePosition": None, "stackTrace": None})
 

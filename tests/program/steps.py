@@ -1,4 +1,4 @@
-"""Takes the place of all that a release does outside of Pulumi, and notes the order."""
+"""Fake the release steps that run outside Pulumi, and record their order."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""After a failed step, Pulumi ends the program at any moment. None may print a stack trace."""
+"""Pulumi may stop the program at any time after a failure. No traceback may be printed."""
 
 from __future__ import annotations
 

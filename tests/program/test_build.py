@@ -1,6 +1,7 @@
-"""The command that builds a release: git is real, docker, trivy and the registry are stand-ins.
+"""Test the build command with real git, and fakes of docker, trivy and the registry.
 
-Each program writes down how it was called, and fails when the test says so."""
+Each fake tool records its calls and can be made to fail.
+"""
 
 from __future__ import annotations
 
@@ -74,7 +75,7 @@ STANDIN: Final = """\
 def request(
     commit: str, prefix: str, checkout: str, known: Sequence[str], arguments: Mapping[str, str]
 ) -> str:
-    """For honeyDue's three rows. `known`: their digests, or none."""
+    """Create a build request for honeyDue's three services. `known` holds any known digests."""
     images = [
         Image(
             service=row,
@@ -94,7 +95,7 @@ def request(
 
 
 class Workspace:
-    """One application, one registry, and the two programs."""
+    """An application, a registry, and fakes of docker and trivy."""
 
     def __init__(self, folder: Path, registry: str) -> None:
         self.folder = folder
@@ -222,7 +223,7 @@ def test_what_somebody_pushed_under_the_next_commits_tag_never_runs(workspace: W
     assert [call for call in workspace.calls if call.startswith("trivy")]
 
 
-def test_each_program_sees_its_own_secrets_and_no_other_one(workspace: Workspace) -> None:
+def test_each_tool_receives_only_its_own_secrets(workspace: Workspace) -> None:
     own = {"the login that may write": {"docker"}, READ: {"trivy"}}
     others = ("PULUMI_CONFIG_PASSPHRASE", "AWS_SECRET_ACCESS_KEY", "HCLOUD_TOKEN")
     for name in others:
@@ -347,7 +348,7 @@ def test_a_service_without_a_change_keeps_its_image_whatever_the_commits_date(
         ("trivy", 3, "CVE-2026-12345", "honeydue/trivyignore.yaml"),
     ],
 )
-def test_failed_build_names_its_fix_and_the_next_run_completes_it(
+def test_failed_build_suggests_a_fix_and_the_next_run_completes_it(
     workspace: Workspace, program: str, code: int, says: str, named: str
 ) -> None:
     workspace.fails = {program: (code, says)}
@@ -361,7 +362,7 @@ def test_failed_build_names_its_fix_and_the_next_run_completes_it(
 
 
 def failed_step(says: str) -> str:
-    """As buildx prints it."""
+    """Return buildx's output for a failed step."""
     return (
         f"#7 [api 2/3] RUN make\n#7 0.1 {says}\n#8 [other 2/2] RUN sleep 9\n#8 CANCELED\n"
         f"------\n > [api 2/3] RUN make:\n0.1 {says}\n------\n"
@@ -374,7 +375,7 @@ def failed_step(says: str) -> str:
     "says",
     ["fatal: not a git repository", "failed to push: denied", "docker.io: unauthorized", "oops"],
 )
-def test_a_step_that_fails_is_named_whatever_it_prints(workspace: Workspace, says: str) -> None:
+def test_a_failed_step_is_identified_whatever_it_prints(workspace: Workspace, says: str) -> None:
     workspace.fails = {"buildx build": (1, failed_step(says))}
     *_, printed, _, error, _ = workspace.run().stderr.splitlines()
     assert printed == f"0.1 {says}"
@@ -388,21 +389,21 @@ def test_a_step_that_fails_is_named_whatever_it_prints(workspace: Workspace, say
         ("trivy", "not a git repository"),
     ],
 )
-def test_no_setting_is_blamed_for_the_words_of_another_program(
+def test_another_tools_output_is_not_blamed_on_a_setting(
     workspace: Workspace, program: str, says: str
 ) -> None:
     workspace.fails = {program: (1, says)}
     assert workspace.run().stderr.endswith("failed\n  fix: see the output above\n")
 
 
-def test_a_wrong_commit_and_a_wrong_checkout_are_named(workspace: Workspace) -> None:
+def test_an_invalid_commit_or_checkout_is_reported(workspace: Workspace) -> None:
     for commit in ("1234567", "1" * 40):
         assert f"does not have the commit {commit}" in workspace.run(commit).stderr
     shutil.rmtree(workspace.app)
     assert "error: honeydue:app.path points to" in workspace.run().stderr
 
 
-def test_a_registry_that_does_not_answer_is_no_reason_to_build(workspace: Workspace) -> None:
+def test_an_unreachable_registry_does_not_trigger_a_build(workspace: Workspace) -> None:
     workspace.environment["HONEYDUE_REGISTRY"] = "http://127.0.0.1:9"
     done = workspace.run("", *["sha256:" + "0" * 64] * 3)
     assert "gitea.treytartt.com is unreachable" in done.stderr, "the nodes may have the images"
@@ -426,7 +427,7 @@ def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(workspace: Wor
     assert "--build-arg=NEXT_PUBLIC_API_URL=https://api-staging.test" in workspace.calls[-4]
 
 
-def test_an_argument_that_nothing_uses_is_refused_only_when_the_row_names_it(
+def test_an_unused_argument_is_rejected_only_if_the_service_specifies_it(
     workspace: Workspace,
 ) -> None:
     workspace.arguments = {"NEXT_PUBLIC_API_URL": "https://api.test"}

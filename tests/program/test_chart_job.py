@@ -1,4 +1,4 @@
-"""K3s's chart job, against a cluster that is a plain table; no time passes."""
+"""Test K3s's Helm chart job with an in-memory cluster and a simulated clock."""
 
 from __future__ import annotations
 

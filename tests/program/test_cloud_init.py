@@ -1,4 +1,4 @@
-"""What a node is told. tests/rehearsal/test_boot.py reads it as K3s and the kubelet do."""
+"""Test a node's user_data. tests/rehearsal/test_boot.py parses it as K3s and the kubelet do."""
 
 from __future__ import annotations
 
@@ -30,21 +30,21 @@ def k3s(node: NodeBoot) -> dict[str, Any]:
     return parsed
 
 
-def test_founders_user_data_matches_the_golden_file(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bootstrap_node_user_data_matches_the_golden_file(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cloud_init, "_script", lambda: "node.sh\n")
     agrees(GOLDEN, render(boot(1)))
 
 
 @pytest.mark.parametrize("node", [boot(1), boot(2), AGENT])
-def test_no_secret_lies_in_a_file_that_others_may_read(node: NodeBoot) -> None:
+def test_no_secret_is_in_a_world_readable_file(node: NodeBoot) -> None:
     for path, entry in files(node).items():
         secret = any(s in entry["content"] for s in SECRETS) or entry.get("encoding") == "b64"
         assert not secret or entry["permissions"] == "0600", path
 
 
 def test_k3s_never_starts_while_pods_could_read_the_metadata() -> None:
-    # As a step of K3s's own start it is tried again like the others, and no pod comes before it. A
-    # unit that K3s requires would fail once at a boot, and systemd would not start K3s any more.
+    # As part of K3s's own startup, the step is retried and precedes every pod. If a separate
+    # required unit failed once at boot, systemd would never start K3s.
     unit = files(boot(1))["/etc/systemd/system/k3s.service"]["content"]
     lines = [line for line in unit.splitlines() if line.startswith("ExecStart")]
     assert [line for line in lines if "=-" not in line] == [

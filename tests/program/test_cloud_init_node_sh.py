@@ -33,7 +33,7 @@ cat "$file"
 
 @dataclass
 class Machine:
-    """A node's disk, and a `bin` whose commands answer from small files and write down their calls.
+    """A node's disk, with stub commands that read responses from files and record their calls.
 
     curl: answers/<host><path with _>: the body; missing file: connection refused (exit code 7).
     """
@@ -53,7 +53,7 @@ class Machine:
 
     @property
     def data(self) -> Path:
-        """Of etcd."""
+        """Return etcd's data directory."""
         return self.root / "var/lib/rancher/k3s/server/db/etcd/member/wal"
 
     def stub(self, name: str, body: str, folder: str = "bin") -> None:
@@ -65,7 +65,7 @@ class Machine:
         path.chmod(0o755)
 
     def answer(self, address: str, body: str | bytes, *, after: int = 0) -> None:
-        """`after`: how many times it is refused first."""
+        """Set a URL's response. The first `after` connections are refused."""
         file = self.root / "answers" / address.replace("/", "_")
         file.write_bytes(body if isinstance(body, bytes) else body.encode())
         file.with_name(f"{file.name}.refuse").write_text(str(after))
@@ -93,7 +93,7 @@ class Machine:
         )
 
     def must(self, step: str, number: int = 2, **settings: str) -> str:
-        """What it said."""
+        """Run the script, assert that it succeeds, and return its output."""
         done = self.run(step, number, **settings)
         assert done.returncode == 0, done.stderr
         return done.stdout
@@ -109,7 +109,7 @@ class Machine:
 
     @property
     def joined(self) -> str:
-        """The peer; "" when it founded a cluster."""
+        """Return the peer that the node joined, or "" if it bootstrapped a cluster."""
         return (self.drop_in("20-join.yaml") or "").partition(":6443")[0].partition("//")[2]
 
 
@@ -168,7 +168,7 @@ def test_the_private_nic_is_waited_for_and_then_root_needs_no_metadata(machine: 
     ]
 
 
-def test_a_private_address_that_never_comes_is_an_error_that_says_so(machine: Machine) -> None:
+def test_a_missing_private_address_is_reported(machine: Machine) -> None:
     nic(machine, after=1000)
     result = machine.run("network", NETWORK_SECONDS="20")
     assert result.returncode == 1
@@ -196,13 +196,13 @@ def test_k3s_is_installed_once_and_only_with_the_right_checksum(machine: Machine
 
 
 def founder(machine: Machine) -> None:
-    """As systemd leaves it when K3s was ready once."""
+    """Set up a bootstrap node on which K3s has been ready once."""
     node_env = machine.root / "etc/honeydue/node.env"
     command = cloud_init.BOOTSTRAPPED.removeprefix("ExecStartPost=-")
     subprocess.run([*command.split()[:-1], node_env], check=True)
 
 
-def test_the_first_node_of_a_new_cluster_founds_it_unless_somebody_answers(
+def test_the_first_node_bootstraps_a_cluster_unless_a_peer_responds(
     machine: Machine,
 ) -> None:
     assert "bootstrapping it" in machine.must("join", number=1)
@@ -222,9 +222,11 @@ def test_joining_node_trusts_only_peers_with_the_clusters_ca(machine: Machine) -
         assert "--insecure" not in call
 
 
-def test_a_founder_that_was_ready_once_never_founds_again(machine: Machine) -> None:
-    """Its data was deleted by hand, or its member was removed from the cluster. K3s alone would
-    move the data away in that case, and found a second cluster."""
+def test_a_node_that_was_ready_once_never_bootstraps_again(machine: Machine) -> None:
+    """Its data was deleted manually, or its etcd member was removed.
+
+    K3s by itself would then move the data aside and bootstrap a second cluster.
+    """
     machine.must("join", number=1)
     founder(machine)
     machine.answer("10.10.1.12/ping", "pong", after=40)  # more than three minutes
@@ -242,7 +244,7 @@ def test_a_founder_that_was_ready_once_never_founds_again(machine: Machine) -> N
     assert not etcd.exists()
 
 
-def test_an_agent_joins_through_a_manager_that_lives_at_each_start(machine: Machine) -> None:
+def test_an_agent_joins_through_a_live_manager_at_each_start(machine: Machine) -> None:
     machine.answer("10.10.1.13/ping", "pong", after=2)
     machine.must("join", AGENT="true")
     # Nothing else: `k3s agent` does not start with a key that only a server has.

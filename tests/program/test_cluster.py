@@ -1,4 +1,4 @@
-"""When etcd can do without a node, and how one leaves the cluster."""
+"""Test etcd quorum checks and node removal."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def condition(fake_cluster: FakeCluster, name: str, kind: str, status: str) -> N
             condition["status"] = status
 
 
-# --- who is healthy ---
+# --- node health ---
 
 
 def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: FakeCluster) -> None:
@@ -57,13 +57,13 @@ def test_manager_is_healthy_only_when_ready_voting_and_serving(fake_cluster: Fak
     }
 
 
-def test_a_cluster_that_does_not_answer_is_never_taken_for_empty(fake_cluster: FakeCluster) -> None:
+def test_an_unreachable_cluster_is_never_treated_as_empty(fake_cluster: FakeCluster) -> None:
     fake_cluster.health = dict.fromkeys(fake_cluster.listed, SILENT)
     with pytest.raises(UnreachableError, match=r"honeydue-1: no response"):
         fake_cluster.nodes()
 
 
-# --- what etcd can do without ---
+# --- etcd quorum ---
 
 
 @pytest.mark.parametrize(
@@ -178,7 +178,7 @@ def api_server(folder: Path, application: Any, *, is_trusted: bool = True) -> It
         listener.stop()
 
 
-def test_an_api_server_of_another_ca_is_not_believed(tmp_path: Path) -> None:
+def test_an_api_server_with_another_ca_is_not_trusted(tmp_path: Path) -> None:
     with api_server(tmp_path, lambda _: Response("{}"), is_trusted=False) as client:
         answer = client.try_request("GET", "/api/v1/nodes")
     assert answer == ApiResponse(

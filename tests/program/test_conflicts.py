@@ -1,4 +1,4 @@
-"""What a preview says of hosts that others have, or that a broken run has left."""
+"""Test how a preview reports unmanaged DNS records and leftovers of a failed run."""
 
 from __future__ import annotations
 
@@ -46,11 +46,11 @@ def test_conflicting_records_are_reported_with_their_effect() -> None:
         HostClaim(DNS, HOSTS, "try", "honeydue-try").warnings(records)
 
 
-# --- what a zone has once ---
+# --- zone-wide settings ---
 
 
 def zone_has(monkeypatch: pytest.MonkeyPatch, answer: Any) -> None:
-    """Cloudflare's answer; an exception: it refuses."""
+    """Set Cloudflare's response. An exception simulates a rejected request."""
 
     def get(*_: object) -> Any:
         if isinstance(answer, Exception):
@@ -61,7 +61,7 @@ def zone_has(monkeypatch: pytest.MonkeyPatch, answer: Any) -> None:
     monkeypatch.setattr(Cloudflare, "access_application_id", get)
 
 
-def test_zone_check_names_missing_permissions_and_spares_foreign_rules(
+def test_zone_check_lists_missing_permissions_and_keeps_unmanaged_rules(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     zone_has(monkeypatch, None)

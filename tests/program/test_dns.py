@@ -1,4 +1,4 @@
-"""The way of users to the nodes: Cloudflare's records, and the addresses that it asks from."""
+"""Test Cloudflare's DNS records and source IP ranges."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ STANDBY = sample.config(
 )
 
 
-def test_every_name_leads_to_every_node_by_both_families_and_through_cloudflare(
+def test_every_host_has_proxied_ipv4_and_ipv6_records_for_every_node(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     records = [resource.inputs for resource in run(monkeypatch).all("DnsRecord")]
@@ -30,7 +30,7 @@ def test_every_name_leads_to_every_node_by_both_families_and_through_cloudflare(
     }
 
 
-def test_on_standby_nothing_is_changed_that_users_of_another_production_notice(
+def test_standby_does_not_affect_users_of_the_old_cluster(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Its worker sends reminders, too: a second one would send each twice."""
@@ -50,7 +50,7 @@ def test_on_standby_nothing_is_changed_that_users_of_another_production_notice(
     assert {resource.urn for resource in recording} <= urns, "the move replaces nothing"
 
 
-def test_a_record_goes_before_its_own_server_and_a_new_server_is_no_new_record(
+def test_a_record_is_deleted_before_its_server_and_survives_its_replacement(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Pulumi deletes in the order of direct dependencies, and replaces along inputs."""

@@ -46,7 +46,7 @@ def test_server_ignores_changes_of_image_type_location_and_user_data(production:
         assert {*server.ignore_changes} == {
             *("image", "location", "serverType", "sshKeys", "userData")
         }
-        # What an input needs takes the server along when it is replaced, ignored or not.
+        # Replacing an input's dependency replaces the server, even if the input is ignored.
         others = {ip.urn for ip in production.all("PrimaryIp") if server.name not in ip.name}
         for name, needs in server.property_dependencies.items():
             assert not needs & {key.urn, *others}, name
@@ -89,7 +89,9 @@ def test_a_server_starts_behind_its_firewall_and_hetzner_mails_no_password(
         assert server.inputs["networks"][0]["aliasIps"] == [], "or each `up` changes it"
 
 
-def test_only_the_first_node_of_a_new_cluster_founds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_the_first_node_of_a_new_cluster_bootstraps_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def founders(recording: Recording) -> list[str]:
         servers = recording.all("Server")
         return [server.name for server in servers if "FOUNDER=true\n" in server.inputs["userData"]]
@@ -125,7 +127,7 @@ def test_an_agent_gets_no_key_of_the_cluster(monkeypatch: pytest.MonkeyPatch) ->
         assert [name for name, text in texts.items() if not shows(text, secret)] == ["honeydue-4"]
 
 
-def test_users_wait_for_every_server_and_servers_for_none(production: Recording) -> None:
+def test_traffic_waits_for_all_servers_and_servers_are_independent(production: Recording) -> None:
     servers = {server.urn for server in production.all("Server")}
     assert servers <= production.named("kubernetes").depends_on
     for server in production.all("Server"):
@@ -136,7 +138,7 @@ def test_users_wait_for_every_server_and_servers_for_none(production: Recording)
 
 
 def test_nothing_becomes_unknown_because_a_server_is_new(production: Recording) -> None:
-    """The kubeconfig for one. Pulumi would show each object of the cluster as perhaps changed."""
+    """An unknown kubeconfig, for example, would show every object as possibly changed."""
     servers = {server.urn for server in production.all("Server")}
     for resource in production:
         assert not servers & frozenset().union(*resource.property_dependencies.values()), (

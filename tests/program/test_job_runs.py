@@ -24,7 +24,9 @@ BESIDE_A_SIDECAR = {
     ("status", "said", "seconds"),
     [(BESIDE_A_SIDECAR, "the image is not in the registry", 26), (None, "fix: ops status", 121)],
 )
-def test_a_job_that_cannot_start_is_named_and_deleted(status: Any, said: str, seconds: int) -> None:
+def test_a_job_that_cannot_start_is_reported_and_deleted(
+    status: Any, said: str, seconds: int
+) -> None:
     cluster = FakeCluster()
     cluster.others["jobs/migrate"] = {"metadata": {"name": "migrate", "uid": "1"}}
     if status:

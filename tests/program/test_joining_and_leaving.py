@@ -1,5 +1,7 @@
-"""Nodes join by a line in the settings, and leave without it. Hetzner is the rehearsal's stand-in.
-tests/production/test_nodes.py does it with Pulumi and a real Kubernetes."""
+"""Test adding and removing nodes through the settings, with a fake Hetzner API.
+
+tests/production/test_nodes.py uses Pulumi and a real cluster.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +62,7 @@ def project() -> check_plan.Project:
 
 
 def known(value: object) -> Any:
-    """As an Output."""
+    """Wrap the value in an Output."""
     return SimpleNamespace(future=lambda: asyncio.sleep(0, value))
 
 
@@ -68,7 +70,7 @@ def nodes(*numbers: int, **more: Any) -> sample.Change:
     return sample.config("cluster.nodes", [{"name": f"honeydue-{n}", **more} for n in numbers])
 
 
-# --- what a preview says ---
+# --- preview messages ---
 
 
 def test_preview_refuses_another_type_role_or_location_of_a_server(
@@ -93,7 +95,7 @@ def test_each_server_that_cannot_change_is_given_a_number_of_its_own(
         check_plan.refuse_changed(larger, project())
 
 
-def test_sold_out_server_type_is_named_with_alternatives(hetzner: Running) -> None:
+def test_sold_out_server_type_is_reported_with_alternatives(hetzner: Running) -> None:
     hetzner.operate("PUT", "/sold-out/cx33/nbg1")
     types = client().server_types()
     wanted = {"honeydue-4": ("cx33", "nbg1"), "honeydue-5": ("cx33", "fsn1")}
@@ -173,7 +175,7 @@ def test_lost_node_is_removed_before_its_successor_joins(
     fake_cluster.health["honeydue-2"] = SILENT
 
     def notice() -> None:
-        """As the cluster does, 40 seconds after the server is lost."""
+        """Mark the node as down, as Kubernetes does 40 seconds after losing its server."""
         for condition in fake_cluster.listed["honeydue-2"]["status"]["conditions"]:
             condition["status"] = "Unknown"
 
@@ -234,7 +236,7 @@ def test_up_waits_for_the_traefik_of_a_new_node_unless_the_cluster_has_none_yet(
 
 
 def leaving(fake_cluster: FakeCluster, *changes: sample.Change) -> Any:
-    """What Pulumi calls before it deletes a server."""
+    """Return the hook that Pulumi calls before deleting a server."""
     cluster = sample.settings(*changes).cluster
     hooks = NodeRemoval(cluster, client(), known(fake_cluster), known(fake_cluster.nodes())).hooks()
     (hook,) = cast(Any, hooks.before_delete)

@@ -1,4 +1,4 @@
-"""Which node a kubeconfig opens, who has one, and what lets them in."""
+"""Test the endpoint, users and role bindings of kubeconfigs."""
 
 from __future__ import annotations
 

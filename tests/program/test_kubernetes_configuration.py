@@ -1,4 +1,4 @@
-"""What pods read, and that new content restarts those who read it."""
+"""Test pod configuration, and that a change restarts the pods that use it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .recording import Recorded
 
 
 def data(recorded: Recorded) -> dict[str, str]:
-    """A Secret's, decoded."""
+    """Return a Secret's decoded data."""
     return {key: base64.b64decode(text).decode() for key, text in recorded.inputs["data"].items()}
 
 
@@ -73,11 +73,11 @@ def test_immutable_configuration_is_named_by_hash_and_retained() -> None:
                 assert resource.retain_on_delete, name
 
 
-def test_the_name_of_a_secret_says_nothing_about_a_weak_password() -> None:
+def test_a_secrets_name_does_not_leak_a_weak_password() -> None:
     assert keyed_hash({"PASSWORD": "1"}, "key") != keyed_hash({"PASSWORD": "1"}, "another key")
 
 
-def test_the_databases_own_ca_is_a_file_for_those_who_know_its_password() -> None:
+def test_the_database_ca_is_mounted_for_services_with_its_password() -> None:
     pem = sample.certificate()
     change = sample.config("database.ca", pem)
     config_map = declared(change).named("configuration-config-database").inputs
@@ -93,7 +93,7 @@ def test_the_databases_own_ca_is_a_file_for_those_who_know_its_password() -> Non
 
 
 def test_a_preview_shows_what_changes_in_an_object() -> None:
-    """A name that is secret, as that of the Secret could be, would hide whatever has it."""
+    """A name marked as secret would hide the diff of every object that references it."""
     for resource in declared():
         if resource.type.startswith("kubernetes:"):
             assert not [path for path in resource.secrets if path.startswith(("metadata", "spec"))]

@@ -1,4 +1,4 @@
-"""Who reaches whom. production/test_pod_network.py asks a real policy controller."""
+"""Test the NetworkPolicies. production/test_pod_network.py uses a real policy controller."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def admits(peer: dict[str, Any], other: str) -> bool:
 
 
 def is_open(specs: Collection[Any], client: str, server: str, port: int) -> bool:
-    """Each side that is a pod of ours has to allow it."""
+    """Return whether the policies on both sides allow the connection."""
     sides = (("egress", client, server), ("ingress", server, client))
     ours = [side for side in sides if not side[1][0].isdigit() and side[1] != "kube-dns"]
     return all(allowed(specs, *side, port) for side in ours)
@@ -51,7 +51,7 @@ def reaches(client: str, server: str, port: int, *changes: sample.Change) -> boo
 
 
 def allowed(specs: Collection[Any], direction: str, name: str, other: str, port: int) -> bool:
-    """As Kubernetes judges it: by any rule of any policy that selects the pods of `name`."""
+    """Return whether any policy that selects the pods of `name` allows the connection."""
     who = "from" if direction == "ingress" else "to"
     return any(
         ("ports" not in rule or port in [entry["port"] for entry in rule["ports"]])
@@ -105,7 +105,7 @@ def test_egress_policies_allow_configured_services_and_nothing_internal(
     assert reaches(name, "kube-dns", 53)
 
 
-def test_exactly_the_calls_of_the_table_are_open() -> None:
+def test_only_declared_calls_are_allowed() -> None:
     ports = {"api": 8000, "admin": 3000, "web": 3000, "pdf": 3000, "redis": 6379}
     pods = (*ports, "worker", "agent", "cleanup", "api-pre-deploy")
     open_pairs = {
@@ -126,7 +126,7 @@ def test_exactly_the_calls_of_the_table_are_open() -> None:
 
 
 @pytest.mark.parametrize("row", ["api", "web", "agent", "cleanup", "database"])
-def test_the_pod_of_ops_run_reaches_what_its_row_does_and_nobody_reaches_it(row: str) -> None:
+def test_an_ops_run_pod_has_its_services_egress_and_no_ingress(row: str) -> None:
     others = (APPLE, NODE, METADATA, "kube-dns", "api", "pdf", "redis")
     for other, port in product(others, (53, 443, 3000, 5432, 6379, 6443, 8000)):
         assert reaches(f"{row}.run", other, port, GROWN) == reaches(row, other, port, GROWN)

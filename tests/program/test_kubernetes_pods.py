@@ -1,4 +1,4 @@
-"""Every pod: what it may do, and that nobody notices a release, a drain or a lost node."""
+"""Test pod security, and availability during a rollout, drain or node failure."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ def test_these_tests_know_every_workload() -> None:
 
 @pytest.mark.parametrize("name", ["api", "redis"])
 def test_a_new_version_of_this_program_restarts_no_pod(name: str) -> None:
-    """Unless the difference is meant: then every production restarts these pods once."""
+    """If the change is intended, every installation will restart these pods once."""
     file = Path(__file__).parent / "golden" / f"deployment-{name}.yaml"
     agrees(file, yaml.safe_dump(workloads()[name].inputs))
 
 
 @every_workload
-def test_a_pod_is_not_root_and_can_neither_change_its_image_nor_ask_the_api_server(
+def test_a_pod_is_non_root_and_read_only_without_api_access(
     name: str,
 ) -> None:
     spec = pod(workloads()[name])
@@ -50,13 +50,13 @@ def test_a_pod_is_not_root_and_can_neither_change_its_image_nor_ask_the_api_serv
 
 
 def test_the_api_server_refuses_all_that_is_not_restricted() -> None:
-    """The host's network and folders, for example. A rehearsal shows that it takes our pods."""
+    """This covers host networking and host paths. A rehearsal shows that our pods pass."""
     labels = declared().one("kubernetes:core/v1:Namespace").inputs["metadata"]["labels"]
     assert labels["pod-security.kubernetes.io/enforce"] == "restricted"
 
 
 @every_workload
-def test_each_service_runs_its_own_image_by_digest_and_after_all_that_it_names(name: str) -> None:
+def test_each_service_runs_its_image_by_digest_after_its_dependencies(name: str) -> None:
     workload = workloads()[name]
     (container,) = pod(workload)["containers"]
     place = "public.ecr.aws/docker/library" if name == "redis" else "gitea.treytartt.com/admin"
@@ -113,7 +113,7 @@ def test_a_lost_node_takes_one_replica_away_and_only_for_seconds(name: str) -> N
         assert spread["nodeTaintsPolicy"] == "Honor", "nor does a dead node, which has none"
 
 
-def test_one_node_gets_the_replicas_of_the_table_and_one_coredns() -> None:
+def test_a_single_node_gets_the_declared_replicas_and_one_coredns() -> None:
     """A second CoreDNS would wait for a node for ever."""
     one_node = sample.config("cluster.nodes", [{"name": "honeydue-1"}])
     assert workloads(one_node)["api"].inputs["spec"]["replicas"] == 3
@@ -128,7 +128,7 @@ def test_one_node_gets_the_replicas_of_the_table_and_one_coredns() -> None:
 def test_probes_spare_a_busy_pod_and_a_terminating_one_finishes_its_requests(name: str) -> None:
     workload = workloads()[name]
     (container,) = pod(workload)["containers"]
-    if name == "worker":  # nobody can ask it
+    if name == "worker":  # it receives no requests
         assert workload.inputs["spec"]["minReadySeconds"] >= 10
         return
     assert "tcpSocket" in container["livenessProbe"]

@@ -1,4 +1,4 @@
-"""The way into the cluster, and what becomes of what is there."""
+"""Test the Kubernetes provider, object lifecycles and cluster-wide resources."""
 
 from __future__ import annotations
 
@@ -84,8 +84,10 @@ def test_origin_pull_ca_is_renewed_half_a_year_before_it_expires() -> None:
 
 
 def test_workloads_depend_on_the_admission_policy() -> None:
-    """Another registry must be allowed before it is asked for. tests/kubernetes asks a real API
-    server about the rule."""
+    """A new registry must be allowed before a workload uses it.
+
+    tests/kubernetes tests the policy on a real API server.
+    """
     rule = declared().one("kubernetes:admissionregistration.k8s.io/v1:ValidatingAdmissionPolicy")
     (refused,) = (
         variable for variable in rule.inputs["spec"]["variables"] if variable["name"] == "refused"

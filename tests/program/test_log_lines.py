@@ -1,4 +1,4 @@
-"""What a pod has written, before the operator sees it."""
+"""Test how pod logs are sanitized before they are printed."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ def test_the_token_on_every_node_has_the_hash_of_the_cas_file_there(
         assert token.startswith(f"K10{hashlib.sha256(ca).hexdigest()}::server:")
 
 
-def test_no_plan_deletes_a_key_of_the_cluster_or_makes_it_anew(
+def test_no_plan_deletes_or_regenerates_a_cluster_key(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     keys = [resource for resource in run(monkeypatch) if "honeydue:k3s:Pki$" in resource.urn]

@@ -1,4 +1,4 @@
-"""What the program declares for a table that has grown."""
+"""Test the resources declared for additional services."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_a_build_secret_must_exist() -> None:
         assert f"secrets.{name}" in str(problem)
 
 
-def test_a_row_with_a_list_is_not_restarted_by_another_secret() -> None:
+def test_a_service_is_not_restarted_by_a_secret_it_does_not_list() -> None:
     more = config("secrets.STRIPE_KEY", "sample-stripe-key")
     assert container("agent", GROWN) == container("agent", GROWN, more)
     assert declared(GROWN).named("configuration-secrets-agent").inputs["data"].keys() == {
@@ -96,7 +96,7 @@ def test_a_secret_that_is_a_file_is_no_variable() -> None:
     assert worker["volumeMounts"][-1]["subPath"] == "APNS_AUTH_KEY"
 
 
-def test_variables_follow_those_that_they_name_and_a_patch_is_merged() -> None:
+def test_variables_follow_those_they_reference_and_a_patch_is_merged() -> None:
     patch = {"name": "admin", "livenessProbe": None, "readinessProbe": {"periodSeconds": 1}}
     change = row("admin", environment={"A": "$(B)", "B": "b"}, patch={"containers": [patch]})
     admin = container("admin", change)
@@ -125,7 +125,7 @@ def test_a_patched_probe_or_command_does_not_reach_the_migration() -> None:
     assert (own["args"], own["stdin"], "startupProbe" in own) == (["migrate"], True, False)
 
 
-def test_a_row_has_an_entrypoint_a_context_and_a_second_port_for_its_callers() -> None:
+def test_a_service_has_an_entrypoint_a_context_and_a_second_port() -> None:
     job = {"entrypoint": ["/tool"], "command": ["up"]}
     change = sample.both(
         row("api", entrypoint=["/server"], preDeploy=job, expose=[4434]),

@@ -127,7 +127,7 @@ def test_a_targeted_run_does_not_count_as_deployed(monkeypatch: pytest.MonkeyPat
         row("api", hosts=["www", "api"]),
     ],
 )
-def test_the_summary_names_those_whose_pod_templates_change(
+def test_the_summary_lists_services_whose_pod_templates_change(
     monkeypatch: pytest.MonkeyPatch, change: sample.Change
 ) -> None:
     before = run(monkeypatch, EVERYTHING)

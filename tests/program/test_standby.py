@@ -32,7 +32,7 @@ def names(recording: Recording) -> set[str]:
 
 
 @pytest.mark.parametrize(("message", "ours"), [("old", API), ("new", f"standby-{API}")])
-def test_settings_that_have_users_elsewhere_are_refused(
+def test_settings_that_disagree_with_live_traffic_are_rejected(
     monkeypatch: pytest.MonkeyPatch, message: str, ours: str
 ) -> None:
     dns(monkeypatch, ours=[ours], theirs=[])
@@ -53,7 +53,9 @@ def test_settings_from_the_middle_of_a_move_do_not_stop_the_worker(
     assert standby.read(sample.settings(move("new", "none"))).stopped == []
 
 
-def test_to_remove_the_setting_too_early_moves_nobody(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_removing_the_setting_early_does_not_switch_traffic(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     dns(monkeypatch, ours=[f"standby-{API}"], theirs=[API])
     before = run_again(monkeypatch, move("old", "old"))
     with pytest.raises(OpsError, match="the old cluster still serves the traffic"):

@@ -1,4 +1,8 @@
-"""Two rules, for generated tables: open first and close last, and what deploys also rebuilds."""
+"""Property tests for generated services configs.
+
+Connections are allowed before use and closed afterwards, and any config that deploys can also be
+rebuilt from scratch.
+"""
 
 from __future__ import annotations
 
@@ -56,7 +60,7 @@ VALID: Final = tables().filter(lambda rows: not service_parsing.read(rows, "zone
 
 
 def reached(rows: Rows, name: str) -> set[str]:
-    """Return the rows that this one calls, directly or through others."""
+    """Return the services that this one calls, directly or transitively."""
     names: set[str] = rows.keys() & rows[name].get("calls", ())
     for _ in rows:
         names |= {callee for n in names for callee in rows.keys() & rows[n].get("calls", ())}
@@ -65,7 +69,7 @@ def reached(rows: Rows, name: str) -> set[str]:
 
 @settings(max_examples=300, deadline=None, derandomize=True, suppress_health_check=[*HealthCheck])
 @given(tables())
-def test_a_table_has_an_order_in_which_callees_come_first_or_is_refused(rows: Rows) -> None:
+def test_services_are_ordered_callees_first_or_rejected(rows: Rows) -> None:
     read, errors = service_parsing.read(rows, "zone.test", "")
     circles = {name for name in rows if "preDeploy" in rows[name] and name in reached(rows, name)}
     assert {place for place, _, _ in errors} == {(name, "preDeploy") for name in circles}
@@ -102,7 +106,7 @@ def deploy(rows: Rows, state: Recording) -> tuple[Recording, list[str]]:
 
 
 def needs(callers: Rows, callees: Rows) -> Iterator[tuple[str, str, int]]:
-    """Yield the connections from the pods of one table to those of another."""
+    """Yield the connections from the pods of one services config to those of another."""
     ports = {name: row["port"] for name, row in callees.items()} | {"redis": 6379}
     for name, row in callers.items():
         yield name, APPLE, row["egress"][0]
@@ -131,9 +135,7 @@ def policies(recording: Recording) -> dict[str, Any]:
     {"a": a_row(), "b": a_row(calls=["a"], hosts=["b"], middlewares=pages_of("a"))},
     {"a": a_row(8080, 6432), "c": a_row(calls=["a"], preDeploy=["migrate"], primary=True)},
 )
-def test_from_nothing_and_from_another_table_each_pod_has_what_it_needs(
-    old: Rows, new: Rows
-) -> None:
+def test_each_pod_has_its_dependencies_on_first_deploy_and_on_update(old: Rows, new: Rows) -> None:
     first, built = deploy(old, Recording())
     second, changed = deploy(new, first)
 

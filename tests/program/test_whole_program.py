@@ -1,4 +1,4 @@
-"""`__main__.py` itself, run against the recording monitor: what the whole declares."""
+"""Test the resources that `__main__.py` declares, using the recording monitor."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ RECORDED: dict[tuple[sample.Change, ...], Recording] = {}
 
 
 def run(monkeypatch: pytest.MonkeyPatch, *changes: sample.Change) -> Recording:
-    """Once for the same changes: it takes two seconds."""
+    """Run the program. Cached, because each run takes two seconds."""
     if changes not in RECORDED:
         RECORDED[changes] = run_again(monkeypatch, *changes)
     return RECORDED[changes]
@@ -90,8 +90,10 @@ def test_a_newer_version_replaces_nothing_by_itself(monkeypatch: pytest.MonkeyPa
 def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Pulumi shows what is new, and each resource with another or an unknown input, but for those
-    that it ignores. test_nodes.py asks Pulumi itself."""
+    """Pulumi shows new resources, and those with a changed or unknown input that is not ignored.
+
+    test_nodes.py checks this with the real engine.
+    """
     new = ("honeydue-4", "honeydue-5")
     monkeypatch.setattr(
         "honeydue.cloudflare.check_conflicts.HostClaim.check", lambda *_: None
@@ -128,11 +130,13 @@ def test_a_preview_with_two_more_nodes_shows_nothing_that_is_not_about_them(
     ("changes", "pre_deploy_job"),
     [([], "ingress-answers"), ([EVERYTHING], "ingress-https-answers")],
 )
-def test_users_come_when_the_nodes_answer_for_their_hosts(
+def test_traffic_is_routed_only_after_the_nodes_serve_its_hosts(
     monkeypatch: pytest.MonkeyPatch, changes: list[sample.Change], pre_deploy_job: str
 ) -> None:
-    """Pulumi deletes in the opposite order, and looks at direct dependencies only. So an old host,
-    or the old mode, is answered until nobody is sent there any more."""
+    """Pulumi deletes in reverse order and considers only direct dependencies.
+
+    An old host or mode is therefore served until no traffic is routed to it.
+    """
     recording = run(monkeypatch, *changes)
     answers = recording.named(pre_deploy_job)
     routes = {route.urn for route in recording.all("networking.k8s.io/v1:Ingress")}
@@ -147,8 +151,10 @@ def test_users_come_when_the_nodes_answer_for_their_hosts(
 def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Another name is a replacement. When that breaks off and is taken back, Pulumi takes the old
-    object over, and then deletes it by its name."""
+    """Renaming causes a replacement.
+
+    If that is interrupted and reverted, Pulumi adopts the old object and then deletes it by name.
+    """
     renamed = sample.both(
         sample.row("admin", hosts=["panel"]),
         sample.config("dns.adminHosts", ["panel"]),
@@ -164,7 +170,7 @@ def test_an_object_in_the_cluster_keeps_its_name_as_long_as_its_resource(
     } == {}
 
 
-def test_images_and_nodes_are_made_at_once_and_deployments_wait_for_both(
+def test_images_and_nodes_are_created_in_parallel_before_deployments(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     recording = run(monkeypatch, EVERYTHING)
@@ -181,7 +187,7 @@ def test_images_and_nodes_are_made_at_once_and_deployments_wait_for_both(
 def test_only_a_new_commit_registry_or_argument_builds_images(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """And no new token, for which neither Docker nor the application's checkout may be needed."""
+    """Rotating a token must not require Docker or the application's checkout."""
     release = run(monkeypatch).named("release")
     arguments = {"NEXT_PUBLIC_API_URL": "https://api.myhoneydue.com"}
     wanted = ["237c6b8", "gitea.treytartt.com/admin/honeydue", content_hash(arguments)]
@@ -189,7 +195,7 @@ def test_only_a_new_commit_registry_or_argument_builds_images(
     assert release.ignore_changes == ("create", "environment")
 
 
-def test_pulumis_state_has_no_secret_in_clear(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pulumi_state_has_no_plaintext_secrets(monkeypatch: pytest.MonkeyPatch) -> None:
     recording = run(monkeypatch, EVERYTHING)
     assert len(recording.requests) > 100
     for request in recording.requests:
@@ -220,14 +226,14 @@ def test_only_builds_get_the_token_that_may_write(monkeypatch: pytest.MonkeyPatc
 
 
 def shows(text: str, secret: str) -> bool:
-    """Also inside of base64 inside of base64."""
+    """Search for the value, including inside nested base64."""
     inside = re.findall("(?:XXXX){5,}(?:XXX=|XX==)?".replace("X", "[A-Za-z0-9+/]"), text)
     return secret in text or any(
         shows(base64.b64decode(resource).decode("latin-1"), secret) for resource in inside
     )
 
 
-def test_a_preview_ends_when_cloudflare_would_not_take_the_limit_for_clients(
+def test_a_preview_fails_if_cloudflare_would_reject_the_rate_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     def planned(resource: Recorded) -> Mapping[str, Any]:

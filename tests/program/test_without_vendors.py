@@ -55,7 +55,7 @@ def test_without_its_vendors_a_run_declares_the_same_and_warns_once_of_each(
     assert sorted("Hetzner" in warning for warning in warnings) == [False, True]
 
 
-def test_during_a_move_a_run_that_moves_nobody_needs_no_cloudflare(
+def test_during_a_move_a_run_that_switches_no_traffic_needs_no_cloudflare(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     before = run_again(monkeypatch, STANDBY)
@@ -75,7 +75,7 @@ def test_no_server_is_created_while_hetzner_cannot_list_servers(
 
 
 @pytest.mark.parametrize("preview", [True, False])
-def test_a_rollback_asks_no_vendor(
+def test_a_rollback_calls_no_vendor_api(
     hetzner: Running, cloudflare: FakeCloudflare, monkeypatch: pytest.MonkeyPatch, preview: bool
 ) -> None:
     asked: list[object] = []

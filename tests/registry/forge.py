@@ -20,7 +20,7 @@ def forge_home(tmp_path_factory: pytest.TempPathFactory) -> Home:
 
 @pytest.fixture(scope="session")
 def forge(forge_home: Home) -> Iterator[Forge]:
-    """Ready: Gitea, BuildKit, the base image. Leave it as you found it, but for new images."""
+    """Provide Gitea, BuildKit and the base image. Tests may only add images."""
     if reason := why_not():
         pytest.skip(reason)
     cache.make(binaries.SERVERS, *binaries.IMAGES)
@@ -35,8 +35,10 @@ def forge(forge_home: Home) -> Iterator[Forge]:
 
 
 def free_port() -> int:
-    """One that nobody else is given while this process lives: it stays bound, without listening.
-    Who listens on it says SO_REUSEADDR too, as Go's, Python's and everybody's servers do."""
+    """Reserve a port for the life of this process by binding it without listening.
+
+    A server must set SO_REUSEADDR to listen on it, as Go's and Python's servers do.
+    """
     held = socket.socket()
     held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     held.bind(("127.0.0.1", 0))

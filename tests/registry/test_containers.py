@@ -29,12 +29,12 @@ pytestmark = [pytest.mark.images, pytest.mark.long]
 
 GOLDEN: Final = Path(__file__).parents[1] / "program/golden/deployment-api.yaml"
 ADDRESS: Final = "127.35.0.1"
-TIMEOUT_SECONDS: Final = 300.0  # seconds; only a machine that stands still needs more than some
+TIMEOUT_SECONDS: Final = 300.0  # generous, for overloaded machines
 
 
 @pytest.fixture(scope="module")
 def home(forge: Forge, forge_home: Home) -> Iterator[Home]:
-    """With a cluster of one node, whose containers are real."""
+    """Start a single-node cluster with real containers."""
 
     class Real(LocalDatacenter):
         def images_server(self) -> str:
@@ -58,7 +58,7 @@ def soon(met: Callable[[], Any]) -> None:
 
 
 def start(forge: Forge, api: Api, namespace: str, token: str) -> None:
-    """The program's api in a namespace of its own, with everything that it names."""
+    """Start the api and the objects that it references in a separate namespace."""
     image = f"{forge.server}/{USER}/honeydue-api"
     arguments = [f"--build-arg={name}={value}" for name, value in forge.build_args.items()]
     arguments.append(f"--label=for={namespace}")  # what the node has already is not pulled again
@@ -99,7 +99,7 @@ def test_hardened_pod_becomes_ready(forge: Forge, home: Home) -> None:
         return done.stdout + done.stderr
 
     assert "api" in kubectl("logs", "deployment/api")
-    # The image has one program, and its port is taken.
+    # The image has one binary, and its port is in use.
     assert "address already in use" in kubectl("exec", "deployment/api", "--", "/api")
     named = kubectl(
         "get", "pods", "-o=jsonpath={.items[0].status.containerStatuses[0].containerID}"
@@ -114,7 +114,7 @@ def test_hardened_pod_becomes_ready(forge: Forge, home: Home) -> None:
     assert re.search(r" / / ro[, ]", (process / "mountinfo").read_text())
 
 
-def test_a_wrong_pull_token_is_recognized_by_what_a_real_kubelet_says(
+def test_an_invalid_pull_token_is_diagnosed_from_a_real_kubelets_message(
     forge: Forge, home: Home
 ) -> None:
     api = Api.of(home.kubeconfig.read_text())

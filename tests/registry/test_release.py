@@ -30,7 +30,7 @@ ROOT: Final = Path(__file__).resolve().parents[2]
 def stack(
     workspace: Workspace, programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[automation.Stack]:
-    """Of a program that has a release alone."""
+    """Create a stack whose program only builds a release."""
 
     def program() -> None:
         settings = sample.settings(
@@ -65,7 +65,7 @@ def stack(
 
 
 def daemon(workspace: Workspace) -> str:
-    """The registry's stand-in is one, too."""
+    """Return the address of the fake registry, which also acts as a Docker daemon."""
     return workspace.environment["HONEYDUE_REGISTRY"].replace("http", "tcp")
 
 

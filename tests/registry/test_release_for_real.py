@@ -58,7 +58,7 @@ class Operator:
         return self.run(*git, "rev-parse", "--short", "HEAD").stdout.strip()
 
     def edit(self, file: str) -> str:
-        """The new commit."""
+        """Commit an edit and return the new commit."""
         page = self.app / file
         page.write_text(page.read_text().replace("honeyDue", "honeyDue again"))
         return self.commit("--allow-empty")
@@ -66,7 +66,7 @@ class Operator:
 
 @pytest.fixture(scope="module")
 def operator(forge: Forge, forge_home: Home) -> Operator:
-    """Images are not scanned: trivy is the rehearsal's stand-in."""
+    """Set up the build environment. trivy is fake, so images are not scanned."""
     images.prepare(forge_home)
     images.write_docker(forge_home, forge.build_args)
     environment = os.environ | {
@@ -87,7 +87,7 @@ def digests(released: dict[str, str]) -> list[str]:
     return [image.partition("@")[2] for image in released.values()]
 
 
-def test_a_release_is_found_again_and_only_what_changed_is_another_image(
+def test_a_release_is_reused_and_only_changed_services_get_new_images(
     operator: Operator,
 ) -> None:
     first = operator.commit()
@@ -114,9 +114,7 @@ def test_a_changed_file_of_the_admin_panel_has_another_date(
     assert operator.release(operator.commit("--allow-empty")) == after
 
 
-def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
-    operator: Operator, forge: Forge
-) -> None:
+def test_a_deleted_image_is_rebuilt_with_the_same_digest(operator: Operator, forge: Forge) -> None:
     release = operator.edit("api/main.go")
     before = operator.release(release)
     credentials = Credentials(forge.server, USER, PASSWORD)
@@ -127,7 +125,7 @@ def test_an_image_that_is_gone_is_built_again_with_the_same_digest(
     assert credentials.has(before["api"])
 
 
-def test_gitea_says_what_a_token_may_do(forge: Forge) -> None:
+def test_gitea_reports_token_permissions(forge: Forge) -> None:
     def rights(token: str) -> list[Any]:
         credentials = Credentials(forge.server, USER, token)
         image = f"{USER}/honeydue-api"
@@ -138,7 +136,7 @@ def test_gitea_says_what_a_token_may_do(forge: Forge) -> None:
     assert rights("another-token") == [False, False]
 
 
-def test_a_wrong_token_is_named(operator: Operator) -> None:
+def test_an_invalid_token_is_reported(operator: Operator) -> None:
     server = operator.prefix.partition("/")[0]
     wrong = Credentials(server, USER, "wrong-token").docker_config
     stranger = Operator(
@@ -147,7 +145,7 @@ def test_a_wrong_token_is_named(operator: Operator) -> None:
     assert "honeydue:registry.token" in stranger.try_release(operator.commit()).stderr
 
 
-def test_a_step_reads_a_build_secret_and_its_failure_is_named_without_it(
+def test_a_failed_step_is_reported_without_its_build_secret(
     operator: Operator,
 ) -> None:
     (operator.app / "Dockerfile.private").write_text(
@@ -189,7 +187,7 @@ def test_a_step_reads_a_build_secret_and_its_failure_is_named_without_it(
         ("FROM scratch AS b\nONBUILD ARG X\nFROM b AS app", True),
     ],
 )
-def test_the_builder_says_which_arguments_reach_a_stage(
+def test_the_builder_reports_which_arguments_reach_a_stage(
     operator: Operator, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, reaches: bool
 ) -> None:
     monkeypatch.setenv("PATH", operator.environment["PATH"])

@@ -61,7 +61,7 @@ def tokens(request: Request) -> Response:
 
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """It is only unpacked. Installed, it would listen on every address of this machine."""
+    """Unpack docker-registry. Installing it would start a server on all interfaces."""
     folder = tmp_path_factory.mktemp("docker-registry")
     download = "apt-get download docker-registry"
     script = f"{download} || {{ apt-get update && {download}; }}; dpkg -x ./*.deb ."
@@ -119,7 +119,7 @@ def test_tokens_are_checked_and_images_are_found_and_pruned(url: str) -> None:
 
 
 @pytest.mark.parametrize("deletes", [False])
-def test_a_registry_that_deletes_nothing_says_so(url: str) -> None:
+def test_a_registry_with_deletion_disabled_is_reported(url: str) -> None:
     push(url, "aaaaaaa")
     with pytest.raises(UnsupportedError):
         prune_repository(WRITER, IMAGE, set(), needed="")

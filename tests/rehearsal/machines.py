@@ -1,4 +1,4 @@
-"""The program's own first node, as Hetzner's stand-in hands it over."""
+"""The program's first node, as created by the fake Hetzner API."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def user_data(address: str = ADDRESS, keys: dict[str, str] | None = None) -> str
 
 
 def real_keys() -> dict[str, str]:
-    """With which Kubernetes starts."""
+    """Generate real keys that Kubernetes can start with."""
     service = rsa.generate_private_key(65537, 2048)
     pem = service.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
     files = {"service.key": pem.decode()}
@@ -44,7 +44,7 @@ def real_keys() -> dict[str, str]:
 
 
 def machine(text: str = "", address: str = ADDRESS) -> Machine:
-    """`text`: other user_data."""
+    """Build the node. `text` overrides its user_data."""
     return Machine(
         id=101,
         name="honeydue-1",

@@ -1,4 +1,4 @@
-"""The program's own user_data, read as a node reads it, and what a node refuses."""
+"""Test how a simulated node parses and validates user_data."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.rehearsal.machines import machine, user_data
 
 
 def read(tmp_path: Path, text: str) -> ServerConfig:
-    """As a node does before it starts anything."""
+    """Parse user_data as a node does before booting."""
     disk = Disk(tmp_path)
     boot.write_disk(disk, text)
     return boot.k3s_config(ServerConfig, disk, machine())
@@ -27,7 +27,7 @@ def test_the_programs_user_data_boots(tmp_path: Path) -> None:
     assert (tmp_path / "etc/rancher/k3s/config.yaml").stat().st_mode & 0o777 == 0o600
 
 
-def test_an_agent_boots_and_not_with_a_key_that_only_a_server_has(tmp_path: Path) -> None:
+def test_an_agent_boots_but_rejects_server_only_options(tmp_path: Path) -> None:
     digest = hashlib.sha256(AGENT.tls_files["server-ca.crt"].encode()).hexdigest()
     text = render(replace(AGENT, token=f"K10{digest}::abcdef.0123456789abcdef"))
     disk, itself = Disk(tmp_path), replace(machine(), private_ipv4=str(AGENT.private_ip))

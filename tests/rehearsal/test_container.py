@@ -1,7 +1,7 @@
-"""`make rehearse` on a Mac: what runs in the container, and how the Mac's own shell gets there.
+"""Test how `make rehearse` on a Mac forwards commands to a container.
 
-The checkout is a small one, whose rehearsal only says that it ran. Docker is pretended.
-test_other_machines.py has the real rehearsal in a real container.
+Docker is fake, and the checkout has a stub rehearsal. test_other_machines.py runs the real
+rehearsal in a real container.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class Mac:
     """A machine on which the checkout's commands go to a container."""
 
     checkout: Path
-    docker: Path  # the folder of the pretended one
+    docker: Path  # the fake Docker's directory
     environment: dict[str, str]
 
     def run(self, command: str, message: str = "") -> tuple[int, str, str]:
@@ -87,7 +87,7 @@ class Mac:
         return done.returncode, done.stdout, done.stderr
 
     def calls(self) -> list[list[str]]:
-        """What Docker was asked for but its state."""
+        """Return the Docker calls, except for state queries."""
         calls = map(json.loads, (self.docker / "calls").read_text().splitlines())
         return [words for words in calls if words[0] != "ps"]
 

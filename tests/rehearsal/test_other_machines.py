@@ -1,6 +1,6 @@
-"""The real `make rehearse` in a minimal Debian, which runc confines as Docker does by default.
+"""Run `make rehearse` in a minimal Debian, confined by runc with Docker's defaults.
 
-The container shares this machine's network, its trusted authorities and the rehearsal's cache.
+The container shares this machine's network, trusted CAs and rehearsal cache.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def run(root: Path, *command: str, user: int = 0) -> str:
         "capabilities": dict.fromkeys(("bounding", "effective", "permitted"), capabilities),
     }
     spec["root"]["readonly"] = False
-    # Without the plugins, so that this is also the test of a first run on our imitations.
+    # Omit the official providers, to also test a first run with our fakes.
     for made in cache_folder().glob("*/.made"):
         if not made.parent.name.startswith(binaries.KUBERNETES_PLUGIN.name):
             folder = str(made.parent)

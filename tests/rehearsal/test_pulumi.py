@@ -39,7 +39,7 @@ def test_the_host_takes_the_virtualenv_or_the_variable_or_else_the_path(
     assert "it runs" in preview(tmp_path, programs, PROJECT, program)
 
 
-def test_only_a_newer_cli_gets_a_sentence_with_the_fix(tmp_path: Path, programs: Path) -> None:
+def test_only_a_newer_cli_gets_a_message_with_a_fix(tmp_path: Path, programs: Path) -> None:
     assert f"v{versions.PULUMI_CLI}" == binaries.PULUMI_VERSION
     program = """
 from honeydue.clients import pulumi_cli

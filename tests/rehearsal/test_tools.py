@@ -1,4 +1,4 @@
-"""Where the rehearsal's programs come from. No test machine reaches their makers' sites."""
+"""Test how the rehearsal installs tools. Test machines cannot reach upstream sites."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def _own_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def release(tmp_path: Path) -> Download:
-    """Its maker's site is a folder, with an archive and a list of checksums."""
+    """Fake an upstream site with a directory that holds an archive and checksums."""
     archive, checksums = tmp_path / "x.tar.gz", tmp_path / "sums"
     with tarfile.open(archive, "w:gz") as tar:
         tar.add(__file__, "pulumi/pulumi")
@@ -33,7 +33,7 @@ def release(tmp_path: Path) -> Download:
     return Download(archive.as_uri(), checksums.as_uri(), ("pulumi",))
 
 
-def test_a_makers_release_comes_before_conda_forge(release: Download) -> None:
+def test_an_upstream_release_is_preferred_to_conda_forge(release: Download) -> None:
     cache.make(part := conda.Packages("made-up", (), (), (release,)))
     assert [file.name for file in part.bin.iterdir()] == ["pulumi"]
 
@@ -55,7 +55,7 @@ def test_a_failed_download_is_an_error_and_starts_no_build(
 
 
 @pytest.mark.parametrize("page", [b"", b"\n", b"<!DOCTYPE html><p>Blocked</p>", b"\xff\xfe"])
-def test_a_page_in_place_of_the_checksums_means_that_the_maker_cannot_be_reached(
+def test_a_web_page_instead_of_checksums_means_upstream_is_unreachable(
     release: Download, tmp_path: Path, page: bytes
 ) -> None:
     (tmp_path / "sums").write_bytes(page)
@@ -72,7 +72,7 @@ def test_an_interrupted_download_starts_no_build(
         cache.make(replace(binaries.PULUMI, release=release))
 
 
-def test_a_pinned_checksum_counts_whatever_the_site_says(
+def test_a_pinned_checksum_overrides_the_published_one(
     release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "pinned").write_text(f"# A comment.\n\n{WRONG}  {release.archive}\n")
@@ -91,7 +91,7 @@ def test_a_damaged_pin_is_an_error_and_not_a_missing_pin(
         release.fetch(tmp_path / "bin")
 
 
-def test_on_arm_kubernetes_comes_only_from_its_makers(
+def test_on_arm_kubernetes_comes_only_from_upstream(
     release: Download, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     absent = Download("etcd-{arch}.tar.gz", (tmp_path / "absent").as_uri(), ("etcd",))
@@ -103,7 +103,7 @@ def test_on_arm_kubernetes_comes_only_from_its_makers(
         cache.make(binaries.KUBERNETES)
 
 
-def test_a_program_that_is_gone_from_the_cache_is_installed_again(release: Download) -> None:
+def test_a_tool_missing_from_the_cache_is_reinstalled(release: Download) -> None:
     cache.make(part := conda.Packages("made-up", (), ("pulumi",), (release,)))
     (part.bin / "pulumi").unlink()
     cache.make(part)
@@ -127,7 +127,7 @@ def test_an_installation_that_was_killed_begins_again() -> None:
     assert [file.name for file in Killed("killed").bin.iterdir()] == ["try-1"]
 
 
-def test_a_go_that_is_too_old_is_named_with_where_to_get_one(
+def test_an_outdated_go_is_reported_with_a_download_link(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "go.mod").write_text("go 1.99.0\n")
@@ -137,7 +137,7 @@ def test_a_go_that_is_too_old_is_named_with_where_to_get_one(
         go.find_go(tmp_path)
 
 
-def test_the_lock_has_every_package_that_is_asked_for() -> None:
+def test_the_lock_file_has_every_required_package() -> None:
     for part in binaries.OF_CONDA:
         files = " ".join(part._locked())
         assert [s for s in part.specs if f"/{s.split('=')[0].rstrip('>')}-" not in files] == []

@@ -1,6 +1,6 @@
-"""A production without a cluster: the program's own decisions, in the order of release/run.py.
+"""Simulate releases without a cluster, in the order of release/run.py.
 
-tests/program/test_run.py holds the program to that order.
+tests/program/test_run.py checks that the program follows that order.
 """
 
 from __future__ import annotations
@@ -73,7 +73,7 @@ class Production:
         return replace(plan, drifts=self.drifts)
 
     def run(self, plan: Plan, end: End = "passes") -> Production:
-        """Of the unsuccessful ends, only "fails halfway" has rolled a service out."""
+        """Simulate a run. Among the failures, only "fails halfway" rolls out a service."""
         if not plan.has_revision:
             return self
         failing = ("https://api.myhoneydue.com/",) if end == "was broken" else ()

@@ -43,7 +43,7 @@ def texts(plan: Plan) -> list[str]:
 
 
 def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
-    """Add a new setting to OF_A_RELEASE if a rollback is to bring it back, and else above."""
+    """Add a new setting to OF_A_RELEASE if a rollback should restore it, otherwise above."""
     places = messages.fields(Settings)
     paths = [
         place for place in places if len(place) == (2 if place[0] in ("dns", "database") else 1)
@@ -53,7 +53,7 @@ def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
     assert sorted(".".join(map(str, path)) for path in paths) == chosen
 
 
-def test_rollbacks_go_further_back_and_never_to_a_release_that_was_left() -> None:
+def test_repeated_rollbacks_skip_releases_that_were_rolled_back() -> None:
     production = after({}, {"release": "bbbbbbb"}, {"release": "badbad0"})
     production = production.run(production.plan_rollback())
     production = production.run(production.plan(edited(FIRST, {"release": "ddddddd"})))
@@ -75,7 +75,7 @@ def test_after_a_failed_run_a_rollback_applies_the_deployed_release(edit: dict[s
             failed.plan_rollback("3")
 
 
-def test_what_a_failed_release_has_broken_is_no_excuse_for_its_second_try() -> None:
+def test_urls_broken_by_a_failed_deploy_still_fail_its_retry() -> None:
     production = after({})
     bad = edited(FIRST, {"release": "badbad0"})
     assert production.plan(bad).failing_before(["url"]) == ("url",)
@@ -90,7 +90,7 @@ def test_all_revisions_are_kept_but_only_the_newest_settings() -> None:
     assert [*history.releases] == [one.number for one in history.targets] == [*range(3, KEPT + 3)]
 
 
-def test_failures_their_rollbacks_and_infrastructure_push_no_target_out() -> None:
+def test_failures_rollbacks_and_infrastructure_changes_evict_no_rollback_target() -> None:
     production = after({"release": "bbbbbbb"}, {})
     for n in range(1, KEPT + 2):
         production = production.run(production.plan(edited(FIRST, {"dns.clientLimit": n})))
@@ -102,7 +102,7 @@ def test_failures_their_rollbacks_and_infrastructure_push_no_target_out() -> Non
     assert not production.history.is_full
 
 
-def test_the_statuses_of_an_eventful_night() -> None:
+def test_revision_statuses_after_a_series_of_failures_and_rollbacks() -> None:
     production = after({}, {"release": "bbbbbbb"}, {"release": "bbbbbbb", "dns.clientLimit": 5})
     production = production.run(production.plan_rollback())
     production = production.run(production.plan(edited(FIRST, {"release": "ccccccc"})), "is killed")
@@ -140,7 +140,7 @@ def test_what_migrates_and_what_gets_a_backup(
     assert not replace(plan, no_migration=True).migrations
 
 
-def test_old_code_with_a_newer_build_argument_and_a_newer_row_needs_no_build() -> None:
+def test_old_code_with_a_newer_build_argument_and_service_needs_no_build() -> None:
     newer = {"environment.NEXT_PUBLIC_NAME": "new", "services.web": {"build": {"target": "web"}}}
     production = after({}, {"release": "bbbbbbb", **newer})
     first, second = (revision.images for revision in production.history.revisions)

@@ -1,4 +1,4 @@
-"""The smoke test's verdict on what a real HTTP server answers."""
+"""Test the smoke test against a real HTTP server."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def test_an_error_fails_a_release_unless_it_was_there_before(
     assert "as it did before" in smoke_test.judge(answers, [url])[0]
 
 
-def test_only_a_failure_to_connect_is_the_networks() -> None:
+def test_only_connection_failures_are_blamed_on_the_network() -> None:
     assert "was not checked" in smoke_test.judge(urls.check([UrlCheck("api", NOBODY)]), [])[0]
 
 

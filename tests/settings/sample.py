@@ -1,4 +1,4 @@
-"""A stack that is right in every respect, for tests that make one thing wrong.
+"""A valid sample config that tests can modify.
 
 Also for other tests that need settings: `settings()`.
 """
@@ -20,7 +20,7 @@ from honeydue.config.messages import Problem, SettingsError
 from honeydue.config.parsing import parse
 from honeydue.config.settings import Settings
 
-# The private number is 32 bytes of 0x11: a key that opens nothing.
+# A dummy key, whose private number is 32 bytes of 0x11.
 APNS_KEY: Final = """\
 -----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgERERERERERERERER
@@ -96,7 +96,7 @@ GONE: Final = object()
 
 
 def certificate(*, begins: int = -1, expires: int = 30, ca: bool = True) -> str:
-    """PEM of a self-signed one, valid between these days from now."""
+    """Return a self-signed PEM certificate, valid between these days from now."""
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "sample")])
     key, now = ed25519.Ed25519PrivateKey.generate(), datetime.now(UTC)
     made = (
@@ -133,7 +133,7 @@ def env(key: str, value: object) -> Change:
 
 
 def row(name: str, **fields: object) -> Change:
-    """Adds a row to the table, or changes fields of one."""
+    """Add a service, or change its fields."""
 
     def change(stack: dict[str, Any]) -> None:
         stack["services"][name] = stack["services"].get(name, {}) | fields
@@ -165,14 +165,14 @@ GROWN: Final = both(
 
 
 def settings(*changes: Change, stack: str = "prod") -> Settings:
-    """The sample, changed; raises SettingsError like the real thing."""
+    """Parse the modified sample. Raise SettingsError if it is invalid."""
     config = copy.deepcopy(CONFIG)
     both(*changes)(config)
     return parse(stack, config)
 
 
 def problems(*changes: Change) -> list[Problem]:
-    """The errors of the sample with something made wrong."""
+    """Return the validation errors of the modified sample."""
     try:
         settings(*changes)
     except SettingsError as error:

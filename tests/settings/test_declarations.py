@@ -1,4 +1,4 @@
-"""The operator says what the database is, which ports are open, and whose defaults apply."""
+"""Test explicit configuration of the database, open ports and preset."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_without_the_preset_a_stage_named_api_gets_and_needs_nothing() -> None:
     assert settings.egress_of(settings.services["api"]) == [443]
 
 
-def test_a_row_gets_the_database_under_its_own_names_and_its_port_is_open() -> None:
+def test_a_service_gets_its_own_database_variables_and_the_port_is_open() -> None:
     forms = {
         "URL": "postgres://?pool=5",
         "ECTO": "ecto://?ssl=true",
@@ -72,14 +72,14 @@ def test_an_error_says_what_to_declare(change: sample.Change, words: str) -> Non
         ("https://api.vendor.net", [], []),
     ],
 )
-def test_an_address_of_a_row_that_leads_nowhere_is_doubted(
+def test_an_unreachable_service_address_gets_a_warning(
     url: str, calls: list[str], words: list[str]
 ) -> None:
     doubts = checks.warnings(sample.settings(row("admin", environment={"API": url}, calls=calls)))
     assert all(end in cause for end, (_, cause, _) in zip(words, doubts, strict=True))
 
 
-def test_the_upgrade_closes_no_port_without_the_operators_word() -> None:
+def test_the_upgrade_closes_no_port_without_confirmation() -> None:
     def of_version_2(*ports: int) -> list[Any]:
         selector = {"matchExpressions": [{"values": ["api", "api.run", "gone"]}]}
         spec = {"podSelector": selector, "egress": [{"ports": [{"port": port} for port in ports]}]}

@@ -43,7 +43,7 @@ def test_a_path_with_a_password_does_not_fall_back_to_a_route_without_middleware
     )
 
 
-def test_a_middleware_takes_no_path_from_another_row() -> None:
+def test_a_middleware_takes_no_path_from_another_service() -> None:
     panel = row("admin", hosts=["admin", "@/panel"])
     table = settings(panel, row("api", middlewares=[{"path": "/panel/x", **LIMIT}])).services
     assert [route.host for route in middlewares.chains(table) if route.path == "/panel/x"] == [
@@ -61,7 +61,7 @@ def test_a_middleware_takes_no_path_from_another_row() -> None:
         ({"path": "login", **LIMIT}, "a path such as /login"),
     ],
 )
-def test_a_wrong_entry_is_named(entry: Any, words: str) -> None:
+def test_an_invalid_entry_is_reported(entry: Any, words: str) -> None:
     (problem,) = problems(row("api", middlewares=[HEADERS, entry]))
     assert problem.setting.startswith("honeydue:services.api.middlewares[1]")
     assert words in str(problem)

@@ -1,4 +1,4 @@
-"""What is refused: the setting that the error names, a word of the cause, and the line to paste."""
+"""Test that validation errors include the setting, the cause and a pasteable fix."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def nodes(*numbers: int, **more: str) -> list[dict[str, Any]]:
     return [{"name": f"honeydue-{number}", **more} for number in numbers]
 
 
-# Names in capitals are in `environment`. Behind the cause: values that are wrong for it.
+# Uppercase names are in `environment`. The invalid values follow the expected cause.
 REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("protekt", "unknown", "true"),
     ("cluster.nodes[0].servertype", "unknown", "cx33"),
@@ -29,7 +29,7 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("dns.zoneId", "required", GONE, None),
     ("secrets.SECRET_KEY", "missing", GONE, None),
     ("DB_HOST", "missing", GONE),
-    # What would open production
+    # Insecure values
     ("operator.apiCidrs[0]", "internet", "0.0.0.0/0", "203.0.0.0/8", "2a01::/16"),
     ("operator.sshCidrs[0]", "internet", "::/0"),
     ("operator.sshPublicKey", "public key", "-----BEGIN OPENSSH PRIVATE KEY-----"),
@@ -39,7 +39,7 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("POSTGRES_PASSWORD", "belongs in honeydue:secrets", "abcdefghijkl"),
     ("secrets.DB_HOST", "belongs in honeydue:environment", "db.vendor.net"),
     ("database.ca", "not a CA certificate", certificate(ca=False)),
-    # What works nowhere
+    # Values that are never valid
     ("hcloudToken", "64", "tooShort123"),
     ("registry.token", "placeholder", "CHANGE_ME"),
     ("EMAIL_HOST", "placeholder", "smtp.example.com", "your-server.net"),
@@ -59,7 +59,7 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
     ("secrets.REDIS_PASSWORD", "set automatically", "abcdefgh"),
     ("DB_HOST", "public", "10.10.1.20"),
     ("DB_PORT", "65535", "70000"),
-    # What does not fit to another setting
+    # Values that conflict with another setting
     ("cluster.nodes", "majority", [], nodes(1, 2)),
     ("cluster.nodes[0].role", "'manager' or 'agent'", "master"),
     ("cluster.nodes[2].name", "unique number", "honeydue-2", "casera-3"),
@@ -69,7 +69,9 @@ REFUSED: Final[tuple[tuple[Any, ...], ...]] = (
 
 
 @pytest.mark.parametrize(("setting", "cause", "values"), [(a, b, c) for a, b, *c in REFUSED])
-def test_a_wrong_setting_is_named_with_its_cause(setting: str, cause: str, values: Any) -> None:
+def test_an_invalid_setting_is_reported_with_its_cause(
+    setting: str, cause: str, values: Any
+) -> None:
     if setting.isupper():
         setting = f"environment.{setting}"
     for value in values:
@@ -90,7 +92,7 @@ def test_a_wrong_setting_is_named_with_its_cause(setting: str, cause: str, value
         ),
     ],
 )
-def test_invalid_node_lists_are_named(setting: str, cause: str, change: Change) -> None:
+def test_invalid_node_lists_are_reported(setting: str, cause: str, change: Change) -> None:
     (problem,) = problems(change)
     assert problem.setting == f"honeydue:{setting}"
     assert cause in problem.cause

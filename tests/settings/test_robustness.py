@@ -1,4 +1,4 @@
-"""Whatever stands where, the operator reads problems: no stack trace, and no secret."""
+"""Invalid config must produce validation errors, without tracebacks or secrets."""
 
 from __future__ import annotations
 
@@ -28,10 +28,10 @@ ODD: Final[tuple[Any, ...]] = (
 
 
 def told(change: Change) -> str:
-    """All that an error could show anywhere: its text, its representation, its traceback."""
+    """Return everything that an error could print: its message, repr and traceback."""
     stack = copy.deepcopy(CONFIG)
     change(stack)
-    stack["one"] = "problem"  # for certain, so that there is always something told
+    stack["one"] = "problem"  # guarantees at least one error
     with pytest.raises(SettingsError) as caught:
         parse("prod", stack, written=stack)
     error = caught.value
@@ -60,7 +60,7 @@ def test_error_for_an_odd_variable_hides_its_value() -> None:
             assert SECRET not in told(env(name, odd))
 
 
-def test_right_settings_hide_their_secrets_when_printed() -> None:
+def test_valid_settings_hide_their_secrets_when_printed() -> None:
     shown = f"{settings()!r}{settings()}{settings().model_dump_json()}"
     assert "sample-" not in shown.replace("sample-access-key", "")
     assert "SampleHcloudToken" not in shown

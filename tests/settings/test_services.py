@@ -1,4 +1,4 @@
-"""The table of services: what it refuses, and what it leaves to the operator."""
+"""Test validation of the services config."""
 
 from __future__ import annotations
 
@@ -42,13 +42,13 @@ REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
 
 
 @pytest.mark.parametrize(("field", "words", "fields"), REFUSED)
-def test_a_wrong_field_is_named_with_its_row(field: str, words: str, fields: Any) -> None:
+def test_an_invalid_field_is_reported_with_its_service(field: str, words: str, fields: Any) -> None:
     (problem,) = problems(row("new", **{"image": FOREIGN, **fields}))
     assert problem.setting == f"honeydue:services.new.{field}".rstrip(".")
     assert words in str(problem)
 
 
-def test_all_problems_of_a_row_are_reported_at_once() -> None:
+def test_all_problems_of_a_service_are_reported_together() -> None:
     wrong = row("new", image="nginx", user=0, calls=["nobody"], secrets=["TOKEN"])
     assert [problem.setting.removeprefix("honeydue:") for problem in problems(wrong)] == [
         *("secrets.TOKEN", "services.new.calls[0]", "services.new.image", "services.new.user")
@@ -61,7 +61,7 @@ def test_a_number_that_yaml_would_change_is_refused() -> None:
         parse("prod", given, spelled={"honeydue:environment": {"UMASK": "010"}})
 
 
-def test_unknown_variables_and_a_bucket_with_capitals_are_taken() -> None:
+def test_unknown_variables_and_an_uppercase_bucket_are_accepted() -> None:
     given = {"FEATURE_SMS_ENABLED": "true", "B2_BUCKET_NAME": "honeyDueProd", "MODE": "todo"}
     parsed = settings(*(env(name, value) for name, value in given.items()))
     assert given.items() <= parsed.environment.items()
@@ -84,7 +84,7 @@ def test_jobs_and_replicas_share_the_connections_and_more_get_a_warning() -> Non
     assert (place, right) == (("environment", "DB_MAX_OPEN_CONNS"), "10")
 
 
-def test_only_routes_that_lead_to_a_health_check_are_asked() -> None:
+def test_only_routes_to_a_health_check_are_checked() -> None:
     assert public_urls(settings(GROWN, config("cluster", {}), stack="staging").services)["web"] == [
         "https://app-staging.myhoneydue.com/"
     ]

@@ -1,4 +1,4 @@
-"""What a careful operator may write, several problems at once, and how `load` reads a stack."""
+"""Test valid settings, reporting of multiple errors, and loading a stack."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ def test_a_missing_release_is_read_from_the_operators_own_checkout() -> None:
     assert "git -C '../my notes' rev-parse" in problem.fix
 
 
-def test_what_follows_from_the_domain_is_no_setting_of_its_own() -> None:
+def test_values_derived_from_the_domain_need_no_setting() -> None:
     environment = settings().environment
     assert environment["ALLOWED_HOSTS"] == "api.myhoneydue.com,myhoneydue.com"
     assert environment["NEXT_PUBLIC_API_URL"] == "https://api.myhoneydue.com"
@@ -78,7 +78,7 @@ def test_what_follows_from_the_domain_is_no_setting_of_its_own() -> None:
 
 
 def test_a_copy_of_productions_settings_has_names_of_its_own() -> None:
-    """Nothing in it can take production's users or change its data."""
+    """The copy must not be able to take production's traffic or change its data."""
     follows = [config("cluster", {})]
     production, staging = settings(*follows), settings(*follows, stack="staging")
     assert staging.hosts == [
@@ -145,7 +145,7 @@ def test_a_colleagues_kubeconfig_does_not_take_the_operators_away() -> None:
 
 @contextmanager
 def running(stack: str, values: dict[str, Any]) -> Iterator[None]:
-    """Pulumi's runtime as a program finds it."""
+    """Set up Pulumi's runtime as it is when a program starts."""
     before = pulumi_config.CONFIG.get(), pulumi_settings.SETTINGS
     as_text = {
         k if ":" in k else f"honeydue:{k}": v if isinstance(v, str) else json.dumps(v)
@@ -176,7 +176,7 @@ def test_load_warns_with_the_line_that_fixes_it(monkeypatch: pytest.MonkeyPatch)
     assert warning.endswith("honeydue:environment.EMAIL_PORT 587")
 
 
-def test_load_ends_the_program_with_every_problem_and_no_trace_of_the_values() -> None:
+def test_load_exits_with_every_problem_and_no_values() -> None:
     with pytest.raises(pulumi.RunError, match="write protect instead of protekt") as caught:
         loaded(hcloudToken="canary-token", protekt="true")
     assert "honeydue:hcloudToken" in str(caught.value)
@@ -184,7 +184,7 @@ def test_load_ends_the_program_with_every_problem_and_no_trace_of_the_values() -
     assert caught.value.__cause__ is caught.value.__context__ is None
 
 
-def test_production_as_committed_lacks_only_what_the_operator_knows() -> None:
+def test_the_committed_config_is_missing_only_operator_specific_values() -> None:
     written = yaml.safe_load((ROOT / "Pulumi.prod.yaml").read_text())["config"]
     with pytest.raises(SettingsError) as caught:
         parse("prod", written, written=written)

@@ -1,4 +1,4 @@
-"""The real Traefik with the arguments that come of the program's values, before one pod."""
+"""Test the real Traefik, configured from the program's chart values, in front of one pod."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ pytestmark = pytest.mark.gate
 
 POD: Final = ("10.42.0.5", 8000)
 HOST: Final = "api.honeydue.test"
-TIMEOUT_SECONDS: Final = 60.0  # seconds; only a machine that stands still needs more than a few
+TIMEOUT_SECONDS: Final = 60.0  # generous, for overloaded machines
 
 
 class Pod(ThreadingHTTPServer):
@@ -88,7 +88,7 @@ class _Answer(BaseHTTPRequestHandler):
         try:
             self.close_connection = not self.connection.recv(1, socket.MSG_PEEK)
         except TimeoutError:
-            # A request that comes from now on meets a connection that is just going.
+            # Any later request arrives on a connection that is closing.
             self.close_connection = True
             self.server.parted.set()
             self.connection.settimeout(TIMEOUT_SECONDS)
@@ -118,7 +118,7 @@ class Traefik:
             )
 
     def ask_by_tls(self, shown: Pair | None = None, *, sni: str = HOST) -> int:
-        """The status, always of a request for HOST; 0 when the connection was closed."""
+        """Request HOST over TLS and return the status, or 0 if the connection was closed."""
         with _client(shown) as client:
             try:
                 return client.get(
@@ -138,7 +138,7 @@ class Traefik:
 
 
 def _client(shown: Pair | None) -> httpx.Client:
-    """`shown`: its own certificate."""
+    """Create a TLS client that presents the certificate `shown`."""
     context = ssl.create_default_context()
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if shown:
@@ -154,7 +154,7 @@ def soon(met: Callable[[], bool]) -> None:
 
 
 def write_routes(folder: Path) -> None:
-    """HOST on both ports."""
+    """Write routes for HOST on both ports."""
     service = {"loadBalancer": {"servers": [{"url": "http://{}:{}".format(*POD)}]}}
     web = {"rule": f"Host(`{HOST}`)", "service": "api", "entryPoints": ["web"]}
     routers = {"web": web, "secure": {**web, "entryPoints": ["websecure"], "tls": {}}}
@@ -166,7 +166,7 @@ def write_routes(folder: Path) -> None:
 def running(
     folder: Path, pod: Pod, old: str = "", new: str = "", k3s: str = CARRIED.version
 ) -> Iterator[Traefik]:
-    """`old` and `new`: part of an argument, and what stands there instead."""
+    """Run Traefik, replacing `old` with `new` in its arguments."""
     address, edge = (f"127.36.{os.getpid() % 250}.{last}" for last in (1, 254))
     at = {POD[1]: ("127.0.0.1", pod.server_port)}
     kubelets = Kubelets(Home(folder), pods={POD[0]: Known("api", "", ports=at)})
@@ -228,14 +228,14 @@ def test_terminating_traefik_finishes_uploads_and_refuses_new_connections(
 def test_traefik_closes_an_idle_connection_before_the_pod_does(
     tmp_path: Path, idle: float, kept: str, status: int
 ) -> None:
-    """Else, as with Traefik's own 90 s, a POST meets a connection that is just being closed."""
+    """Otherwise, as with Traefik's default of 90 s, a POST can hit a closing connection."""
     pod = Pod(idle)
     with running(tmp_path, pod, "idleConnTimeout=4s", kept) as traefik:
         assert pod.parted.wait(TIMEOUT_SECONDS)
         assert traefik.ask("POST", content=b"12").status_code == status
 
 
-def test_only_errors_of_the_application_count_and_no_upload_that_its_sender_breaks_off(
+def test_application_errors_count_but_aborted_uploads_do_not(
     tmp_path: Path,
 ) -> None:
     def logged() -> list[health.Request]:
@@ -261,9 +261,7 @@ def test_only_errors_of_the_application_count_and_no_upload_that_its_sender_brea
 
 
 @pytest.mark.parametrize(("k3s", "has_paths"), [(CARRIED.version, True), ("v1.34.6+k3s1", False)])
-def test_no_token_of_a_query_stands_in_the_access_log(
-    tmp_path: Path, k3s: str, has_paths: bool
-) -> None:
+def test_query_tokens_are_not_in_the_access_log(tmp_path: Path, k3s: str, has_paths: bool) -> None:
     cache.make(SERVERS)
     if has_paths and not traefik_drops_queries():
         pytest.skip("the rehearsal's Traefik is older than 3.7.3, and logs every query")
