@@ -1,7 +1,7 @@
-"""`make bench`: how long an operator waits. Writes docs/benchmarks.md.
+"""`make bench`: measures how long commands take, and writes docs/benchmarks.md.
 
-Everything runs in a rehearsal of its own, in a temporary folder. Each figure is a ratio of two
-times from the same session, because seconds say more about the machine.
+It runs a separate rehearsal in a temporary directory. Each figure is a ratio of two times from
+the same session, because absolute times mostly depend on the machine.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ def seconds(operator: Operator, *command: str) -> float:
 
 
 def preview_against_empty(operator: Operator, folder: Path) -> float:
-    """The two take turns, so other work on the machine slows both."""
+    """Compare a preview with an empty program's. Runs alternate, so system load affects both."""
     settings = f"name: empty\nruntime: {{name: python, options: {{virtualenv: {sys.prefix}}}}}\n"
     folder.mkdir()
     (folder / "Pulumi.yaml").write_text(settings)
@@ -88,7 +88,7 @@ def preview_against_empty(operator: Operator, folder: Path) -> float:
 
 
 def preview_against_version_2(operator: Operator, folder: Path) -> float:
-    """Each version has a production of its own, and they take turns."""
+    """Compare a preview with version 2.0's, alternating between two rehearsals."""
     old = Operator.in_folder(folder)
     take_version_2(old.checkout)
     try:
@@ -101,7 +101,7 @@ def preview_against_version_2(operator: Operator, folder: Path) -> float:
 
 
 def long_history_against_short(operator: Operator) -> float:
-    """The two states take turns. The added revisions are copies of the newest one."""
+    """Compare previews with a long and a short history. The long one repeats the last revision."""
     short = operator.run("pulumi", "stack", "export").out
     state = json.loads(short)
     (archive,) = (one for one in state["deployment"]["resources"] if one["type"] == ARCHIVE)
@@ -141,14 +141,14 @@ def thirty_services_against_three(operator: Operator) -> float:
 
 
 def rollback_against_by_hand(operator: Operator) -> float:
-    """Each goes one release back, until the last new pod is available. They take turns."""
+    """Compare `ops rollback` with `kubectl rollout undo`, each until all pods are available."""
     kubectl, ratios = "kubectl -n honeydue rollout", []
     by_hand = f"{kubectl} undo deployment/api; {kubectl} status deployment/api"
     for _ in range(ROUNDS):
         change_the_api(operator)
         operator.must(*OPS, "deploy", "--yes", "--no-verify")
         undo = seconds(operator, "sh", "-ec", by_hand)
-        operator.must("sh", "-ec", by_hand)  # A second undo brings the new release again.
+        operator.must("sh", "-ec", by_hand)  # A second undo restores the new release.
         ratios.append(seconds(operator, *OPS, "rollback", "--yes", "--no-verify") / undo)
     return median(ratios)
 
@@ -190,7 +190,7 @@ def verified_against_unverified(operator: Operator) -> float:
 
 
 def measure(operator: Operator, folder: Path) -> str:
-    """The text of the page."""
+    """Run all benchmarks, and return the text of docs/benchmarks.md."""
     print("Starting a new rehearsal", flush=True)
     rehearsed = operator.rehearsal("--images")
     assert rehearsed.code == 0, rehearsed.text

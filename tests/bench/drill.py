@@ -1,5 +1,8 @@
-"""`make drill`: loses every server, Pulumi's state, the laptop and the database, and brings them
-back by the operator's own commands. Writes docs/drill.md."""
+"""`make drill`: runs a disaster recovery drill, and writes docs/drill.md.
+
+It simulates losing every server, the Pulumi state, the laptop and the database, then recovers
+with the commands that an operator would use.
+"""
 
 from __future__ import annotations
 
@@ -49,13 +52,13 @@ Hetzner, Cloudflare, node startup and the containers were
 On real servers, allow about three more minutes for installing K3s.
 """
 ROWS: Final = "SELECT n, repeat(md5(n::text), 30) AS text FROM generate_series(1, 100000) AS n"
-"""A hundred megabytes."""
+"""Generates about 100 MB of data."""
 PHASE: Final = re.compile(r" *\d+:\d\d  (.+)")
 """What `rebuild` prints as each phase begins."""
 
 
 def drill(home: Home) -> int:
-    """In a rehearsal that runs. The exit code."""
+    """Run the drill in a running rehearsal, and return the exit code."""
     os.environ.update(variables(home))
     before, server = objects(), Postgres(home.root / "database")
     server.ask(f"DROP TABLE IF EXISTS drill; CREATE TABLE drill AS {ROWS}")
@@ -64,7 +67,7 @@ def drill(home: Home) -> int:
         subprocess.run(["git", "clone", "--quiet", REPOSITORY, clone], check=True)
         subprocess.run(["make", "setup"], cwd=clone, check=True)
         shutil.copy(REPOSITORY / f"Pulumi.{STACK}.yaml", clone)
-        # It writes the images' digests into the settings, which an operator then commits.
+        # A deploy writes the image digests to the stack config, which an operator would commit.
         ops(clone, "deploy", release(home), "--yes")
         ops(clone, "database", "backup")
         lose_everything(home, server)
@@ -95,7 +98,7 @@ def drill(home: Home) -> int:
 
 
 def sold_out_day(home: Home) -> str:
-    """Return the table rows. Afterwards, the rehearsal has its original server type again."""
+    """Time a rebuild with a sold-out server type, restore that type, and return the table rows."""
     file = REPOSITORY / f"Pulumi.{STACK}.yaml"
     original, hetzner = file.read_text(), place(home).hcloud
     control(hetzner, "PUT", "/sold-out/cx33/all")
@@ -116,14 +119,14 @@ def sold_out_day(home: Home) -> str:
 
 
 def lose_everything(home: Home, server: Postgres) -> None:
-    """The database's vendor has given the operator a new server, which is empty."""
+    """Delete the servers and the state, and replace the database with an empty one."""
     print(lose(home, "everything"), flush=True)
     server.admin(f"DROP DATABASE {NAME} WITH (FORCE)")
     server.admin(f"CREATE DATABASE {NAME} OWNER {NAME}")
 
 
 def put_back(server: Postgres) -> None:
-    """The database has the name again that the settings of this repository have."""
+    """Verify the restored database, and rename it to match this repository's stack config."""
     assert server.ask("SELECT count(*) FROM drill", database="restored") == "100000"
     server.admin(f"DROP DATABASE {NAME} WITH (FORCE)")
     server.admin(f"ALTER DATABASE restored RENAME TO {NAME}")
@@ -136,7 +139,7 @@ def clock(seconds: float) -> str:
 
 
 def ops(checkout: Path, *words: str, code: int = 0) -> list[tuple[float, str]]:
-    """Runs a command, and returns the lines that it prints, each with its time."""
+    """Run an `ops` command, and return its output lines with timestamps."""
     command = [str(checkout / ".venv" / "bin" / "ops"), *words]
     lines = []
     with subprocess.Popen(command, cwd=checkout, stdout=subprocess.PIPE, text=True) as process:
@@ -150,9 +153,11 @@ def ops(checkout: Path, *words: str, code: int = 0) -> list[tuple[float, str]]:
 
 
 def objects() -> set[str]:
-    """Everything in the cluster that somebody has declared: what a controller makes of it has an
-    owner, a Service gets another address, and events and leases pass. Without what new keys change
-    in a name."""
+    """Return the names of the declared cluster objects, for comparison after a rebuild.
+
+    Omit objects that a controller owns, Service addresses, and transient objects such as events
+    and leases. Strip name suffixes that depend on the cluster's keys.
+    """
     listed = _kubectl("api-resources", "--verbs=list", "--output=name").split()
     passing = ("events", "componentstatuses", "endpoints", "ipaddresses", "leases")
     kinds = ",".join(kind for kind in listed if not kind.startswith(passing))

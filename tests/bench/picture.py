@@ -1,4 +1,4 @@
-"""`make picture`: deploys a commit that crashes, and draws what `ops deploy` has printed."""
+"""`make picture`: deploys a crashing commit, and renders the output of `ops deploy` as an SVG."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ ROLLED_BACK: Final = 3
 
 
 def in_a_terminal(*command: str, **shell: str) -> tuple[int, str]:
-    """Return the exit code and the output. A dumb terminal gets colors, and no moving line."""
+    """Return the exit code and the output. TERM=dumb keeps colors but disables the spinner."""
     ours, theirs = os.openpty()
     output = b""
     environment = os.environ | shell | {"TERM": "dumb"}
     with subprocess.Popen(command, stdout=theirs, stderr=theirs, env=environment) as process:
         os.close(theirs)
-        with suppress(OSError):  # Linux says so that it has ended.
+        with suppress(OSError):  # Linux raises this when the process exits.
             while more := os.read(ours, 4096):
                 output += more
     return process.returncode, output.decode().replace("\r\n", "\n")
@@ -39,7 +39,7 @@ def behave(kind: str) -> None:
 
 
 def main() -> int:
-    """Draw it in a rehearsal that runs."""
+    """Generate the picture. Requires a running rehearsal."""
     os.environ.update(variables(Home.current()))
     behave("crashes")
     try:
@@ -54,7 +54,7 @@ def main() -> int:
     console = Console(file=io.StringIO(), record=True, width=110)
     console.print(Text.from_ansi(f"$ ops deploy --yes\n{output.rstrip()}"))
     picture = console.export_svg(title="", unique_id="deploy")
-    PICTURE.write_text(re.sub(r"(?s)@font-face \{.*?\}", "", picture))  # It loads no font.
+    PICTURE.write_text(re.sub(r"(?s)@font-face \{.*?\}", "", picture))  # Remove web fonts.
     print("Wrote docs/failed-deploy.svg")
     return 0
 

@@ -1,6 +1,6 @@
-"""`make faults`: every failure at every kind of step.
+"""`make faults`: injects every failure at every kind of step.
 
-python -m tests.faults [NUMBER…]       only these failures, as FAILURES has them
+python -m tests.faults [NUMBER…]       run only the failures at these indexes of FAILURES
 """
 
 from __future__ import annotations

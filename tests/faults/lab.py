@@ -1,7 +1,7 @@
-"""Production up to its servers on Pulumi's real engine, against vendors that fail on purpose.
+"""Deploys the infrastructure with the real Pulumi engine, and injects faults into fake vendors.
 
-The program is production's own `__main__.py`, cut after the line that makes the servers. Its nodes
-are records at Hetzner on which nothing runs, so that one trial takes seconds and not minutes.
+The program is `__main__.py`, truncated after it creates the servers. The servers are only records
+in the fake Hetzner API and run nothing, so each run takes seconds instead of minutes.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from tests.clouds.faults import RATE_LIMIT, Fault, inject
 
 ROOT: Final = Path(__file__).resolve().parents[2]
 BLOCK: Final = 33
-"""127.33.0.0/16: below the blocks that rehearsals choose, so that nobody answers there."""
+"""127.33.0.0/16 is below the ranges that rehearsals use, so nothing listens there."""
 
 
 WAIT_FOR_NO_NODE: Final = """
@@ -45,9 +45,12 @@ join_cluster.BOOT_SECONDS = 0
 
 @dataclass(frozen=True)
 class Failure:
-    """What goes wrong, once for each kind of step. A vendor has the `fault` when it is asked for a
-    change; or Pulumi is killed, while that vendor is silent, or when it says that a step goes on
-    (`word` "ing": creating, deleting…) or is done ("ed")."""
+    """A failure to inject once for each kind of step.
+
+    `fault` is injected into a write request to a vendor. With `kill`, Pulumi is killed while that
+    request is pending. With `word`, Pulumi is killed when it prints a status with that suffix:
+    "ing" (creating, deleting) or "ed" (created, deleted).
+    """
 
     name: str
     fault: Fault | None = None
@@ -75,7 +78,7 @@ class Lab:
     def __init__(self, folder: Path) -> None:
         self.home, self.program = Home(folder), folder / "program"
         self.hit: list[str] = []
-        """The kinds of steps that have met this failure, as `POST /servers`."""
+        """The kinds of steps where the failure was already injected, such as `POST /servers`."""
         self._failure: Failure | None = None
         self._met = False
         self._pulumi: subprocess.Popen[str] | None = None
@@ -100,7 +103,7 @@ class Lab:
         return answer
 
     def _is_new(self, step: str) -> bool:
-        """Whether this kind of step meets the failure now; after a kill nothing else can."""
+        """Return whether to inject the failure at this step. A run can be killed only once."""
         if (
             (self._met and self._failure and self._failure.kills)
             or step in self.hit
@@ -112,14 +115,14 @@ class Lab:
         return True
 
     def _silence(self) -> None:
-        """What happens before a vendor closes the connection."""
+        """Kill Pulumi, if the failure requires it, before the vendor closes the connection."""
         if self._failure and self._failure.kill and self._pulumi:
             _kill(self._pulumi)
             self._pulumi.wait()
 
     @contextmanager
     def serving(self) -> Iterator[None]:
-        """Stand-ins and plugins, and the environment that leads Pulumi to them."""
+        """Start the fake APIs and the providers, and point Pulumi's environment at them."""
         home, at = self.home, self._at
         pulumi.install(home)
         pulumi.install_plugins(home, variables(home))
@@ -136,12 +139,12 @@ class Lab:
     # The operator
 
     def lose_a_node(self) -> None:
-        """The next `up` makes it again. Replaced it cannot be, since no cluster answers here."""
+        """Delete a server for the next `up` to recreate. Replacing one would need a cluster."""
         control(self._at.hcloud, "DELETE", "/servers/honeydue-2")
         complete_state(self.stack)
 
     def pulumi(self, *arguments: str) -> tuple[int, str]:
-        """Its exit code, and what it printed."""
+        """Run Pulumi, and return its exit code and output."""
         command = ["pulumi", *arguments, "--non-interactive"]
         pipes: dict[str, Any] = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
         with subprocess.Popen(
@@ -165,8 +168,10 @@ class Lab:
             self._failure = None
 
     def up_through(self, failure: Failure, *, only: tuple[str, ...] = ()) -> None:
-        """`up` again and again, each time with the failure at another kind of step, and a repair
-        after each, until there is none left (`only`: of these)."""
+        """Repeat `up` and a repair until the failure has been injected at every kind of step.
+
+        `only` restricts the kinds of steps.
+        """
         self.hit, self._only = [], only
         while True:
             code, output = self.up(failure)
@@ -183,16 +188,16 @@ class Lab:
     def stack(self) -> Stack:
         return Stack.open(STACK, self.program)
 
-    # What is judged
+    # Checks
 
     def planned(self) -> list[str]:
-        """What `up` would still change."""
+        """Return the changes that `up` would still make."""
         return [
             f"{step.op} {step.urn}" for step in self.stack.engine.preview() if step.op != "same"
         ]
 
     def differences(self) -> set[str]:
-        """Ids that only a vendor has (orphans, duplicates), or only the state."""
+        """Return the IDs that exist only at a vendor (orphans, duplicates) or only in the state."""
         hetzner = self.hetzner.app.store.snapshot()
         cloudflare = self.cloudflare.app.store.snapshot()
         existing = {id_ for kind in KINDS for id_ in hetzner[kind]}
@@ -214,7 +219,7 @@ class Lab:
 
 
 def _kill(pulumi: subprocess.Popen[str]) -> None:
-    """With its program, as when the operator's machine loses its power."""
+    """Kill Pulumi and its program, as if the operator's machine had lost power."""
     with suppress(ProcessLookupError):
         os.killpg(pulumi.pid, signal.SIGKILL)
 

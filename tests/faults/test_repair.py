@@ -21,7 +21,7 @@ KILLED, LOST_ANSWER = FAILURES[1], FAILURES[4]
 
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lab]:
-    """One production for all: first nothing of it is there, then each test leaves it complete."""
+    """Yield a shared stack. It starts empty, and tests that deploy it leave it complete."""
     new_lab = Lab(tmp_path_factory.mktemp("lab"))
     with new_lab.serving():
         yield new_lab
@@ -45,7 +45,7 @@ def test_repair_does_not_adopt_a_foreign_resource_with_the_same_name(lab: Lab) -
     httpx.delete(f"{url}/{record['placement_group']['id']}", headers=credentials).raise_for_status()
 
 
-def test_repair_completes_what_a_kill_and_a_lost_answer_have_left(lab: Lab) -> None:
+def test_repair_recovers_from_a_kill_and_a_lost_response(lab: Lab) -> None:
     zone = "POST /zones//"
     lab.up_through(LOST_ANSWER, only=("POST /networks", f"{zone}rulesets", "POST /certificates"))
     assert len(lab.hit) == 3
@@ -53,7 +53,7 @@ def test_repair_completes_what_a_kill_and_a_lost_answer_have_left(lab: Lab) -> N
     lab.up_through(KILLED, only=("POST /servers",))
 
 
-def test_repair_goes_on_wherever_it_was_killed(
+def test_repair_resumes_after_a_kill_at_any_step(
     deployed: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     state = deployed.stack.backend.export()
@@ -71,7 +71,7 @@ def test_repair_goes_on_wherever_it_was_killed(
     assert not deployed.planned()
 
 
-def test_repair_asks_with_the_settings_tokens_when_the_old_ones_are_revoked(deployed: Lab) -> None:
+def test_repair_uses_the_configured_tokens_when_the_old_ones_are_revoked(deployed: Lab) -> None:
     for vendor, setting in (
         (deployed.hetzner, "hcloudToken"),
         (deployed.cloudflare, "cloudflareToken"),

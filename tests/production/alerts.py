@@ -1,4 +1,4 @@
-"""What the heartbeat of a rehearsal has reported."""
+"""Reads the pings that a rehearsal's heartbeat has sent."""
 
 import time
 
@@ -9,7 +9,7 @@ from tests.production.operator import Operator
 
 def alerts_since(operator: Operator, since: float) -> list[str]:
     pings = FakeHealthchecks(Home(operator.home).clouds).pings("urgent", since)
-    assert pings, "the heartbeat is silent"
+    assert pings, "the heartbeat sent no ping"
     return [ping.text for ping in pings if not ping.is_success]
 
 
@@ -22,5 +22,5 @@ def wait_for_ping(operator: Operator, *words: str, check: str = "urgent") -> str
             print(f"after {time.time() - began:.0f} s: {text}")
             return text
         assert len(healthchecks.pings(check, began)) < 6, text
-        assert time.time() - began < 600, "the heartbeat is silent"
+        assert time.time() - began < 600, "the heartbeat sent no ping"
         time.sleep(1)

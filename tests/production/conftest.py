@@ -1,5 +1,8 @@
-"""One whole production for all tests of this folder. They run one after the other, and each leaves
-every node Ready, and an empty preview. test_life.py and test_destroy.py are the last."""
+"""A simulated production that the tests in this directory share.
+
+The tests run in sequence. Each must leave every node Ready and the preview empty.
+test_life.py and test_destroy.py run last.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +16,7 @@ from tests.production.user import User
 
 @pytest.fixture(scope="package")
 def begun(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Operator, str]]:
-    """A newcomer, and what his first command printed: `make rehearse`."""
+    """Run `make rehearse` in a new checkout. Yield the operator and the output."""
     newcomer = Operator.in_folder(tmp_path_factory.mktemp("production"))
     answer = newcomer.rehearsal()
     try:
@@ -25,7 +28,7 @@ def begun(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Operator, 
 
 @pytest.fixture(scope="package")
 def operator(begun: tuple[Operator, str]) -> Operator:
-    """Production runs."""
+    """Return the operator of the shared, running production."""
     return begun[0]
 
 
@@ -36,7 +39,7 @@ def user(operator: Operator) -> User:
 
 @pytest.fixture(autouse=True)
 def _put_back(operator: Operator, request: pytest.FixtureRequest) -> Iterator[None]:
-    """A test that fails leaves production half changed, and must not make the next ones fail."""
+    """Restore production after a failed test, so that later tests are unaffected."""
     file, failed = operator.checkout / STACK_FILE, request.session.testsfailed
     before = file.read_text()
     yield

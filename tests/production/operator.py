@@ -1,4 +1,4 @@
-"""An operator at a terminal: a checkout and a rehearsal of their own, and Pulumi's CLI."""
+"""Runs commands as an operator would, in an isolated checkout and rehearsal."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def audit_commands() -> list[str]:
 
 @dataclass(frozen=True)
 class Answer:
-    """What a command printed and how it ended."""
+    """A command's exit code and output."""
 
     code: int
     out: str
@@ -56,21 +56,21 @@ class Terminal:
     descriptor: int
 
     def wait_for(self, words: str, *, typed: str = "") -> str:
-        """Returns what it has printed until then."""
+        """Send `typed`, wait for `words` to appear, and return the output so far."""
         os.write(self.descriptor, typed.encode())
         output = b""
         while words.encode() not in output:
             assert select.select([self.descriptor], [], [], 600)[0], output.decode()
             try:
                 output += os.read(self.descriptor, 4096)
-            except OSError:  # It has ended.
+            except OSError:  # The process has exited.
                 raise AssertionError(output.decode()) from None
         return output.decode()
 
 
 @dataclass(frozen=True)
 class Operator:
-    """`checkout`: a copy of the program; `home`: the rehearsal's folder."""
+    """Runs commands in `checkout`, a copy of the program, against the rehearsal in `home`."""
 
     checkout: Path
     home: Path
@@ -92,7 +92,7 @@ class Operator:
 
     @property
     def environment(self) -> dict[str, str]:
-        """Of a new shell: nothing leads to the rehearsal yet."""
+        """The environment of a new shell, which does not target the rehearsal yet."""
         kept = {
             key: value
             for key, value in os.environ.items()
@@ -102,16 +102,18 @@ class Operator:
         return kept | own
 
     def rehearsal(self, *words: str, **shell: str) -> Answer:
-        """`python -m rehearsal …`"""
+        """Run `python -m rehearsal` with these arguments."""
         return self._run((sys.executable, "-m", "rehearsal", *words), self.environment | shell)
 
     def run(self, *command: str, typed: str = "", **environment: str) -> Answer:
-        """Any command, with what `python -m rehearsal env` says, but without running that: it takes
-        a second, and there are a hundred commands. `typed`: what it reads."""
+        """Run a command against the rehearsal, with `typed` as its standard input.
+
+        The environment is computed here, because `python -m rehearsal env` takes a second.
+        """
         return self._run(command, self.led() | environment, typed)
 
     def kill_at(self, line: str, *command: str, after: float = 0, **shell: str) -> None:
-        """Kills the command and its children, `after` seconds after it has printed `line`."""
+        """Run the command, and kill it and its children `after` seconds after it prints `line`."""
         process = subprocess.Popen(
             command, cwd=self.checkout, env=self.led() | shell,
             stdout=subprocess.PIPE, stdin=subprocess.DEVNULL, text=True, start_new_session=True,
@@ -146,7 +148,7 @@ class Operator:
                 os.close(ours)
 
     def led(self) -> dict[str, str]:
-        """The environment of a shell that works on the rehearsal."""
+        """Return an environment that targets the rehearsal, starting the rehearsal if needed."""
         home = Home(self.home)
         if not serve.serving(home):
             assert self.rehearsal("env").code == 0
@@ -159,12 +161,12 @@ class Operator:
             command, cwd=self.checkout, env=environment, capture_output=True, text=True,
             timeout=1800, input=typed, check=False,
         )  # fmt: skip
-        # Which answers are slow depends on the machine's load. tests/ops/test_waits.py has these.
+        # These lines depend on the machine's load. tests/ops/test_waits.py covers them.
         errors = re.sub(r"(?m)^Waiting for .* …\n", "", done.stderr)
         return Answer(done.returncode, done.stdout, errors)
 
     def must(self, *command: str, typed: str = "", **environment: str) -> str:
-        """Runs a command that has to work; what it printed."""
+        """Run a command, assert that it succeeds, and return its output."""
         answer = self.run(*command, typed=typed, **environment)
         assert answer.code == 0, f"{' '.join(command)} ended with {answer.code}:\n{answer.text}"
         return answer.text
@@ -173,7 +175,7 @@ class Operator:
         return self.must("pulumi", "up", "--yes", "--skip-preview", **environment)
 
     def changes(self) -> dict[str, list[str]]:
-        """What `pulumi preview` would do: operation → names of the resources."""
+        """Return the names of the resources that a preview would change, by operation."""
         steps: dict[str, list[str]] = {}
         for step in json.loads(self.run("pulumi", "preview", "--json").out)["steps"]:
             if step["op"] != "same":
@@ -190,30 +192,30 @@ class Operator:
         return list(json.loads(self.must("sh", "-ec", f"{export}{extract}cat revisions.json")))
 
     def settings(self) -> dict[str, Any]:
-        """The configuration in the stack's file."""
+        """Return the config from the stack file."""
         text = (self.checkout / STACK_FILE).read_text()
         return dict(yaml.safe_load(text)["config"])
 
     def edit(self, key: str, change: Any) -> None:
-        """Replaces one value of the stack file; `change` gets the old value."""
+        """Replace a value in the stack file with `change(old_value)`."""
         path = self.checkout / STACK_FILE
         stack = yaml.safe_load(path.read_text())
         stack["config"][key] = change(stack["config"].get(key))
         path.write_text(go_yaml.dump(stack))
 
     def fake_state(self, vendor: str) -> dict[str, Any]:
-        """All that a vendor's stand-in knows; `hcloud` or `cloudflare`."""
+        """Return the full state of a fake vendor API: `hcloud` or `cloudflare`."""
         port = getattr(serve.place(Home(self.home)), vendor)
         state: dict[str, Any] = serve.control(port, "GET", "/state")
         return state
 
     def servers(self) -> dict[str, dict[str, Any]]:
-        """Hetzner's, by name."""
+        """Return the Hetzner servers by name."""
         servers = self.fake_state("hcloud")["servers"]
         return {server["name"]: server for server in servers.values()}
 
     def new_since(self, before: dict[str, dict[str, Any]]) -> set[str]:
-        """The servers that were made anew. All have the addresses of `before`."""
+        """Return the names of the recreated servers, and assert that no IP address changed."""
         after = self.servers()
         assert after.keys() == before.keys()
         for name, server in after.items():
@@ -221,18 +223,18 @@ class Operator:
         return {name for name, server in after.items() if server["id"] != before[name]["id"]}
 
     def kubectl(self, kubeconfig: str, *words: str) -> Answer:
-        """As somebody with this kubeconfig."""
+        """Run kubectl with this kubeconfig."""
         file = self.home / "somebodys-kubeconfig"
         file.write_text(kubeconfig)
         return self.run("kubectl", f"--kubeconfig={file}", *words)
 
     def refusal(self, kubeconfig: str) -> str:
-        """What the API server says to its owner; "" when he may read secrets."""
+        """Return the error from listing secrets with this kubeconfig, or "" if it succeeds."""
         answer = self.kubectl(kubeconfig, "get", "secrets", "--all-namespaces")
         return answer.err if answer.code else ""
 
     def ready_nodes(self, context: str = "honeydue-1") -> list[str]:
-        """As the API server says it that `context` of the stack's own kubeconfig opens."""
+        """Return the Ready nodes, as reported by the API server of this kubeconfig context."""
         words = ("get", "nodes", "--output=json", f"--context={context}")
         nodes = json.loads(self.kubectl(self.output("kubeconfig-operator"), *words).out)["items"]
         return sorted(

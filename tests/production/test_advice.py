@@ -1,5 +1,4 @@
-"""Something becomes unhealthy. The operator pastes the first fix of `status`, and production is
-well."""
+"""Breaks production, and checks that the first fix printed by `ops status` restores it."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ def advice(operator: Operator) -> list[str]:
 
 
 def follow(operator: Operator, user: User, *, for_seconds: int = 0) -> None:
-    """The fix must be the same for so many seconds."""
+    """Check that the first fix stays the same for `for_seconds`, then run it and await recovery."""
     until, (fix, *_) = time.monotonic() + for_seconds, advice(operator)
     while time.monotonic() < until:
         time.sleep(15)
@@ -59,9 +58,9 @@ def test_advice_for_a_switched_off_server_works(operator: Operator, user: User) 
 @pytest.mark.parametrize(
     "by_hand", ["delete ingress --all", "rollout pause deploy/api", "cordon honeydue-2"]
 )
-def test_advice_for_a_change_by_hand_works(operator: Operator, user: User, by_hand: str) -> None:
+def test_advice_for_a_manual_change_works(operator: Operator, user: User, by_hand: str) -> None:
     operator.must("kubectl", "-n", "honeydue", *by_hand.split())
-    time.sleep(3)  # until Traefik knows it
+    time.sleep(3)  # Wait for Traefik to see the change.
     follow(operator, user)
 
 
@@ -119,7 +118,7 @@ def test_a_rollback_after_kubectl_has_undone_the_release_does_not_bring_it_back(
     operator.must(*OPS, "status")
 
 
-def test_pulumi_up_takes_back_the_settings_of_a_killed_deploy(operator: Operator) -> None:
+def test_pulumi_up_reverts_the_settings_of_a_killed_deploy(operator: Operator) -> None:
     file = operator.checkout / STACK_FILE
     before = file.read_text()
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "578")
@@ -133,7 +132,7 @@ def test_pulumi_up_takes_back_the_settings_of_a_killed_deploy(operator: Operator
 
 
 @pytest.mark.parametrize("then", ["deploy", "killed rollback"])
-def test_a_killed_deploy_is_named_and_goes_on_or_back(operator: Operator, then: str) -> None:
+def test_a_killed_deploy_can_be_resumed_or_rolled_back(operator: Operator, then: str) -> None:
     old = operator.settings()["honeydue:release"]
     output = operator.rehearsal("behave", "api", "ok", str(100 + len(then))).out
     (new,) = re.findall("commit (\\w+)", output)

@@ -34,7 +34,7 @@ def test_the_loss_of_its_own_node_is_reported(operator: Operator) -> None:
     wait_for_ping(operator, "No problems")
 
 
-def test_unreachable_healthchecks_fails_no_deploy_and_off_is_a_decision(operator: Operator) -> None:
+def test_undelivered_alerts_do_not_fail_a_deploy_and_can_be_disabled(operator: Operator) -> None:
     file = operator.checkout / STACK_FILE
     original = file.read_text()
     operator.must(*SET, "--secret", "honeydue:alerts.urgentUrl", typed="https://127.0.0.1:1/s3cret")

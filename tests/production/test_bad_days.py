@@ -82,7 +82,7 @@ def day(operator: Operator) -> Iterator[Day]:
     day.call_from("203.0.113.7")
 
 
-# What is lost
+# Losses
 
 
 def one_server(day: Day) -> None:
@@ -113,7 +113,7 @@ def the_keys(day: Day) -> None:
     day.command += " --new-keys"
 
 
-# What else is wrong
+# Additional faults
 
 
 def sold_out(day: Day) -> None:
@@ -240,7 +240,7 @@ def test_a_new_address_is_allowed_without_applying_other_edits(day: Day) -> None
 
 
 @pytest.mark.long
-def test_the_book_moves_production_from_a_lost_registry_to_another(day: Day, user: User) -> None:
+def test_the_documented_steps_replace_a_lost_registry(day: Day, user: User) -> None:
     operator = day.operator
     original = (operator.checkout / STACK_FILE).read_text()
     book = (Path(__file__).parents[2] / "docs/book/08-registry-and-images.md").read_text()

@@ -1,4 +1,4 @@
-"""Backups on a whole production. test_life.py restores one."""
+"""Database backups in a full rehearsal. test_life.py covers restoring one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Releases and settings on a whole production, with the real `pulumi up` waiting for real pods."""
+"""Config changes in a full rehearsal, applied with `pulumi up`."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.cluster, pytest.mark.long]
 SET = ("pulumi", "config", "set", "--path")
 
 
-def test_a_secret_that_was_set_by_hand_takes_a_new_token(operator: Operator) -> None:
+def test_a_new_token_overwrites_a_manually_edited_secret(operator: Operator) -> None:
     create = (
         "create secret docker-registry gitea-credentials --docker-username=a --docker-password=b"
     )

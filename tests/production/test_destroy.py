@@ -1,4 +1,4 @@
-"""The end of a production. conftest.py runs this file as the last one."""
+"""Destroys the shared production. conftest.py runs this file last."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ from tests.production.operator import Operator
 pytestmark = pytest.mark.cluster
 
 
-def test_destroy_after_a_loss_leaves_both_stand_ins_empty_and_down_leaves_no_process(
+def test_destroy_after_a_node_loss_leaves_no_resources_and_down_leaves_no_processes(
     operator: Operator,
 ) -> None:
     operator.edit("honeydue:protect", lambda _: False)
     operator.up()
-    # The pods of a lost node never end.
+    # The pods of a lost node never finish terminating.
     operator.rehearsal("lose", "server", "honeydue-3")
     operator.must("pulumi", "refresh", "--yes", "--skip-preview", "--target", "**::honeydue-3")
     operator.must("pulumi", "destroy", "--yes", "--skip-preview")

@@ -1,4 +1,4 @@
-"""The page "Everyday tasks", line by line, and the commands that it has brought."""
+"""Runs every example in docs/book/11-everyday-tasks.md, and tests the commands that it uses."""
 
 from __future__ import annotations
 
@@ -51,9 +51,7 @@ def runs(operator: Operator) -> list[str]:
     ]
 
 
-def test_psql_reads_its_input_and_ends_with_its_own_exit_code(
-    operator: Operator, user: User
-) -> None:
+def test_psql_reads_stdin_and_passes_on_its_exit_code(operator: Operator, user: User) -> None:
     answer = operator.run(*PSQL, "--", "-At", typed="SELECT 6 * 7;\nSELECT $$a$$;\n")
     assert (answer.code, answer.out) == (0, "42\na\n"), answer.text
     answer = operator.run(*PSQL, "--", "--set=ON_ERROR_STOP=1", typed="SELECT $(HOME);\n")
@@ -74,7 +72,7 @@ def test_logs_and_status_show_the_requests_without_their_queries(
     if query and not traefik_drops_queries():
         pytest.skip("the rehearsal's Traefik is older than 3.7.3, and logs every query")
     step = f"step{len(query)}"
-    for number in range(6):  # The edge takes another node each time.
+    for number in range(6):  # The edge sends each request to a different node.
         user.ask(API, path=f"/{step}-{number}{query}")
     answer = operator.run(*OPS, "logs", "traefik", "--since=5m", f"--grep={step.upper()}-")
     assert answer.code == 0, answer.text
@@ -103,7 +101,7 @@ def test_logs_follow_through_a_rollout(operator: Operator) -> None:
 
 
 @pytest.mark.long
-def test_a_run_outlives_a_release_and_a_drain_and_ctrl_c_ends_it(
+def test_a_one_off_pod_survives_a_deploy_and_a_drain_and_stops_on_ctrl_c(
     operator: Operator, user: User
 ) -> None:
     command = (*PSQL, "--", "-c", "SELECT 'begun'", "-c", "SELECT pg_sleep(3000)")
@@ -141,7 +139,7 @@ def test_a_run_outlives_a_release_and_a_drain_and_ctrl_c_ends_it(
         ({"chain": {"middlewares": [{"name": "nowhere"}]}}, "does not exist"),
     ],
 )
-def test_a_wrong_middleware_changes_no_service_and_no_route(
+def test_an_invalid_middleware_changes_no_service_or_route(
     operator: Operator, user: User, middleware: dict[str, Any], cause: str
 ) -> None:
     def production() -> object:
@@ -164,10 +162,10 @@ def test_a_wrong_middleware_changes_no_service_and_no_route(
 
 @pytest.mark.long
 def test_every_command_of_everyday_tasks_works(operator: Operator, tmp_path: Path) -> None:
-    """In another folder than the repository, where the page allows that."""
+    """Run the commands outside the repository wherever the page allows it."""
     (tmp_path / "fix.sql").write_text("SELECT 'fixed';")
     ops = f'ops() {{ PYTHONPATH={operator.checkout} {shlex.join(OPS)} "$@"; }}'
-    operator.rehearsal("behave", "admin", "ok", "11")  # something to release, and to go back from
+    operator.rehearsal("behave", "admin", "ok", "11")  # a commit to deploy and roll back
     kubeconfig = tmp_path / ".kube/honeydue-rehearsal.yaml"
     for line in (line for line in LINES if line not in ROWS):
         folder = tmp_path if line.startswith("ops") else operator.checkout
@@ -195,7 +193,7 @@ def merged(old: Any, new: Any) -> Any:
 
 
 @pytest.mark.long
-def test_every_table_example_of_everyday_tasks_works(operator: Operator, user: User) -> None:
+def test_every_config_example_of_everyday_tasks_works(operator: Operator, user: User) -> None:
     file = operator.checkout / STACK_FILE
     settings = file.read_text()
     operator.must("git", "init", "--quiet", "../web")
@@ -216,7 +214,7 @@ def test_every_table_example_of_everyday_tasks_works(operator: Operator, user: U
     assert user.statuses(6, ADMIN) == {401}
     assert user.ask(ADMIN, **ANNA).status_code == 200
     assert user.ask("www.honeydue.test", path="/a").headers["Location"] == "https://honeydue.test/a"
-    # An address that the user writes there gives no new limit.
+    # A forged X-Forwarded-For header must not bypass the rate limit.
     statuses = [
         user.ask(API, "POST", "/api/auth/login", **{"X-Forwarded-For": f"192.0.2.{number}"})
         for number in range(30)

@@ -1,4 +1,4 @@
-"""One production's life, as its operator leads it: two releases, and two accidents."""
+"""The basic lifecycle: a deploy, a rollback, a failed deploy and a database restore."""
 
 from __future__ import annotations
 
@@ -20,14 +20,17 @@ DATABASE = (*OPS, "database")
 
 
 def seconds_between_the_new_pods(operator: Operator) -> float:
-    """Of the api. In a rolling update, each pod is ready for five seconds before the next comes."""
+    """Return the seconds between the creation of the first and the last new api pod.
+
+    In a rolling update, each pod must be ready for five seconds before the next one is created.
+    """
     words = ("get", "pods", "-l", "app.kubernetes.io/name=api", "--output=json")
     pods = json.loads(operator.must("kubectl", "-n", "honeydue", *words))["items"]
     times = sorted(datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) for pod in pods)
     return (times[-1] - times[-3]).total_seconds()
 
 
-def test_a_release_comes_with_its_settings_and_a_rollback_brings_both_back(
+def test_a_deploy_applies_code_and_settings_and_a_rollback_reverts_both(
     operator: Operator, user: User
 ) -> None:
     git = ("git", "-C", str(operator.home / "app"), "-c", "user.name=a", "-c", "user.email=a@b.c")
@@ -76,7 +79,7 @@ def test_restore_brings_deleted_data_back_as_a_new_database(operator: Operator) 
     restore = (*DATABASE, "restore", "latest", "honeydue_2", "--yes")
     change, deploy = map(shlex.split, re.findall("pulumi .*", operator.must(*restore)))
     assert server.ask("SELECT count(*) FROM people", database="honeydue_2") == "1000"
-    assert server.ask("SELECT count(*) FROM people") == "0", "the living one is as it was"
+    assert server.ask("SELECT count(*) FROM people") == "0", "the live database is unchanged"
     refused = operator.run(*restore)
     assert "already exists" in refused.err
     assert "fix: choose another name" in refused.err

@@ -1,4 +1,4 @@
-"""A stranger's application runs by the table of the book alone, in real containers."""
+"""Runs Miniflux, a third-party application, in real containers with only the documented config."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.production.user import User
 pytestmark = [pytest.mark.images, pytest.mark.long]
 
 MINIFLUX: Final = GoProgram("miniflux", WRAPPERS / "miniflux", "miniflux.app/v2")
-# As its makers' image: the program is the CMD, and there is no ENTRYPOINT.
+# As in the official image, the binary is the CMD, and there is no ENTRYPOINT.
 DOCKERFILE: Final = 'FROM scratch\nCOPY miniflux /usr/bin/miniflux\nCMD ["/usr/bin/miniflux"]\n'
 REGISTRY: Final = f"127.0.0.1:{serve.REGISTRY_PORT}"
 
@@ -59,12 +59,12 @@ def set_database(operator: Operator, name: str) -> None:
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """This test has a production of its own."""
+    """This test has its own production."""
 
 
 @pytest.fixture
 def operator(tmp_path: Path) -> Iterator[Operator]:
-    """A production without a pod, and without anything of honeyDue's."""
+    """Yield a rehearsal with no application pods and none of honeyDue's settings."""
     if reason := why_not():
         pytest.skip(reason)
     operator = Operator.in_folder(tmp_path)
@@ -79,7 +79,7 @@ def operator(tmp_path: Path) -> Iterator[Operator]:
         operator.rehearsal("reset")
 
 
-def test_miniflux_starts_only_behind_its_migration(
+def test_miniflux_starts_only_after_its_migration(
     operator: Operator, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     table = table_of_the_book(push(operator, tmp_path_factory.mktemp("miniflux")))
@@ -112,7 +112,7 @@ def test_miniflux_starts_only_behind_its_migration(
 
 
 def use_it(operator: Operator) -> None:
-    """An ordinary day: its first user, its log, a password before its API, and a limit."""
+    """Create a user, read the logs, and add basic auth and a rate limit."""
     user, host, run = User(operator), "news.honeydue.test", (*OPS, "run", "miniflux", "--")
     with operator.terminal(*run, "/usr/bin/miniflux", "-create-admin") as terminal:
         terminal.wait_for("waiting for input")

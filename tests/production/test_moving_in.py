@@ -1,4 +1,4 @@
-"""The first day: users of a production that was set up by hand move here (docs/moving-in.md)."""
+"""Moves traffic from a manually built cluster to this stack, following docs/moving-in.md."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ STEPS = {  # what `move` prints → the seconds that this step takes
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """These tests have a production of their own."""
+    """These tests have their own production."""
 
 
 @pytest.fixture(scope="module")
 def mover(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
-    """An operator after steps 1 and 2 of the page. One question is asked: the tokens are set."""
+    """Yield an operator after steps 1 and 2. The tokens are already set, so `init` prompts once."""
     operator = Operator.in_folder(tmp_path_factory.mktemp("moving"))
-    # The stand-in knows a changed record at once, and the sample sends nothing at the full hour.
+    # Skip two waits: fake DNS updates instantly, and the sample has no tasks on the hour.
     for name, wait, none in (
         ("honeydue/config/timeouts.py", "EDGE_SECONDS: Final = 30", "EDGE_SECONDS: Final = 2"),
         ("ops/moving/command.py", "range(1, 55)", "range(60)"),
@@ -75,7 +75,7 @@ def in_the_old_cluster(operator: Operator, *words: str) -> str:
     return operator.must("kubectl", kubeconfig, "--namespace=honeydue", *words)
 
 
-def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
+def test_the_new_pods_get_the_configuration_of_the_old_ones(mover: Operator) -> None:
     def read(row: str, path: str) -> str:
         return mover.must("kubectl", "-n", "honeydue", "exec", f"deploy/{row}", "--", "cat", path)
 
@@ -102,13 +102,13 @@ def test_the_new_pods_have_what_the_old_ones_run_with(mover: Operator) -> None:
     assert users_are_at(mover) == {"old"}
 
 
-def test_production_is_not_moved_from_itself(mover: Operator) -> None:
+def test_move_rejects_the_new_cluster_as_the_old_one(mover: Operator) -> None:
     for way in ((), ("--back",)):
         answer = mover.run(*MOVE, *way, str(mover.home / "kubeconfig"))
         assert "cannot access the old cluster" in answer.err
 
 
-def test_another_answer_stops_the_move_until_that_one_is_accepted(mover: Operator) -> None:
+def test_each_response_difference_blocks_the_move_until_accepted(mover: Operator) -> None:
     file = mover.checkout / STACK_FILE
     before = file.read_text()
     api = mover.settings()["honeydue:services"]["api"]
@@ -138,7 +138,7 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
     back = (*MOVE, "--back")
 
     def kill(move: tuple[str, ...], step: str) -> None:
-        """Kill the move in this step, and then type another command."""
+        """Kill the move during this step, then run a different command."""
         mover.kill_at(step, *move, after=dice.uniform(0, STEPS[step]))
         before = users_are_at(mover)
         typed = dice.choice([(*OPS, "status"), (*OPS, "repair", "--yes"), UP, (*UP, "-r")])
@@ -152,10 +152,10 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
 
     with user.requesting_continuously(**CREDENTIALS) as answers:
         for move in (MOVE, back):
-            for step in STEPS:  # Each run goes on from the one that was killed before it.
+            for step in STEPS:  # Each run resumes the previous, killed one.
                 kill(move, step)
             mover.must(*move)
-        # Each of these turns round where the one before it was killed.
+        # Each run reverses direction from where the previous one was killed.
         for step in ("for DNS to propagate", "tasks and changed keys"):
             kill(MOVE, step)
             kill(back, step)
@@ -167,7 +167,7 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
     assert sorted(sent(mover)) == sorted(user.reminders), "some were sent twice"
 
 
-def test_the_whole_application_moves_and_answers_as_before_without_the_old_servers(
+def test_the_moved_application_responds_as_before_without_the_old_servers(
     mover: Operator,
 ) -> None:
     user, file = User(mover), mover.checkout / STACK_FILE
@@ -193,7 +193,7 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
         assert (answer.code != 0, "git pull" in answer.text) == (True, True), answer.text
     file.write_text(current)
 
-    # `status` knows the old cluster, too.
+    # `status` also checks the old cluster.
     in_the_old_cluster(mover, "scale", "deployment/worker", "--replicas=1")
     late = "redis-cli -a rehearsal@redis -n 2 HSET asynq:{late}:t:1 state pending"
     in_the_old_cluster(mover, "exec", "deployment/redis", "--", *late.split())
@@ -219,7 +219,7 @@ def test_the_whole_application_moves_and_answers_as_before_without_the_old_serve
     file.write_text(current)
 
 
-def test_the_way_back_is_open_when_the_new_cluster_is_lost(mover: Operator) -> None:
+def test_moving_back_works_when_the_new_cluster_is_lost(mover: Operator) -> None:
     assert "--old-is-lost" in mover.run(*MOVE).err
     assert "Traffic and workers are now on the new cluster" in mover.run(*MOVE, "--old-is-lost").out
     assert mover.rehearsal("old").code == 0

@@ -1,4 +1,4 @@
-"""Nodes come, go and are maintained, while users ask for the site."""
+"""Adds, removes and maintains nodes under continuous traffic."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ OLD = "v1.34.10+k3s1"
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """These tests have a production of their own, which begins with an old K3s."""
+    """These tests have their own production, which starts on an old K3s version."""
 
 
 @pytest.fixture(scope="module")
@@ -42,14 +42,14 @@ def user(operator: Operator) -> User:
 
 
 def lines(operator: Operator, *names: str, agent: str = "") -> None:
-    """Writes the nodes into the settings."""
+    """Set the node list in the stack config."""
     nodes: list[dict[str, Any]] = [{"name": name} for name in names]
     if agent:
         nodes.append({"name": agent, "role": "agent"})
     operator.edit("honeydue:cluster", lambda cluster: {**(cluster or {}), "nodes": nodes})
 
 
-def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill(
+def test_a_k3s_upgrade_of_managers_and_an_agent_resumes_after_a_failure_and_a_kill(
     operator: Operator, user: User
 ) -> None:
     assert "nodes upgrade v1.35" in operator.must(*OPS, "status")
@@ -76,9 +76,7 @@ def test_k3s_is_upgraded_node_by_node_and_on_an_agent_after_a_failure_and_a_kill
     assert alerts_since(operator, 0) == []
 
 
-def test_nodes_join_and_leave_by_the_settings_although_up_is_killed(
-    operator: Operator, user: User
-) -> None:
+def test_nodes_are_added_and_removed_even_if_up_is_killed(operator: Operator, user: User) -> None:
     before = operator.servers()
     up = ("pulumi", "up", "--yes", "--skip-preview")
     with user.requesting_continuously() as answers:
@@ -97,7 +95,7 @@ def test_nodes_join_and_leave_by_the_settings_although_up_is_killed(
     assert operator.changes() == {}
 
 
-def test_all_managers_get_new_numbers_in_one_up(operator: Operator, user: User) -> None:
+def test_all_managers_can_be_replaced_in_one_up(operator: Operator, user: User) -> None:
     def identity() -> str:
         words = ("get", "namespace", "kube-system", "--output=jsonpath={.metadata.uid}")
         return operator.kubectl(operator.output("adminKubeconfig"), *words).out
@@ -134,7 +132,7 @@ def boots(operator: Operator) -> set[str]:
 
 
 def names_in_dns(operator: Operator) -> list[str]:
-    """The nodes that Cloudflare sends users to."""
+    """Return the nodes that Cloudflare routes traffic to."""
     records = operator.fake_state("cloudflare")["records"].values()
     hosts = [record for record in records if record["name"] == "honeydue.test"]
     return sorted({host["comment"].partition(",")[0] for host in hosts})

@@ -1,4 +1,4 @@
-"""The outside parties are away. A command works, or refuses before it changes anything."""
+"""When external services are down, each command either succeeds or fails without any change."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ NEW_KEYS: Final = ("rebuild", "--new-keys", "--yes", "--stack=rehearsal")
 
 @contextmanager
 def away(operator: Operator, *parties: str) -> Iterator[dict[str, str]]:
-    """Yields the variables of a shell that does not reach them."""
+    """Make these external services unreachable. Yield the environment variables to use."""
     vendors = [STAND_INS[party] for party in parties if party in STAND_INS]
     shell = {name: url for party in parties for name, url in ADDRESSES.get(party, {}).items()}
     if "Docker" in parties:
@@ -48,7 +48,7 @@ def away(operator: Operator, *parties: str) -> Iterator[dict[str, str]]:
 
 
 def everything(operator: Operator) -> object:
-    """What a refusal leaves as it is."""
+    """Return a snapshot of the state that a rejected command must not change."""
     pods = operator.must("kubectl", "-n", "honeydue", "get", "pods", "--output=name")
     state = operator.must("pulumi", "stack", "export").partition('"resources"')[2]
     return operator.servers(), operator.fake_state("cloudflare"), pods, len(state)
@@ -87,7 +87,7 @@ def test_status_a_variable_change_and_a_rollback_need_no_vendor(
     assert operator.changes() == {}
 
 
-def test_a_setting_that_needs_a_vendor_is_refused_and_stops_no_rollback(operator: Operator) -> None:
+def test_a_change_that_needs_a_vendor_is_rejected_but_allows_a_rollback(operator: Operator) -> None:
     file = operator.checkout / "Pulumi.rehearsal.yaml"
     before = file.read_text()
     operator.rehearsal("behave", "admin", "ok", "61")
@@ -118,7 +118,7 @@ def test_failed_deploy_rolls_back_without_vendors(operator: Operator) -> None:
     assert operator.changes() == {}
 
 
-def test_a_host_comes_back_with_its_records_or_the_rollback_is_refused(
+def test_a_rollback_that_restores_a_host_requires_cloudflare(
     operator: Operator, user: User
 ) -> None:
     operator.must("pulumi", "config", "rm", "--path", "honeydue:services.api.hosts[1]")
@@ -148,13 +148,15 @@ def test_new_keys_need_neither_the_bucket_nor_docker(operator: Operator) -> None
     assert operator.new_since(before) == set()
 
 
-def test_a_lost_server_needs_only_the_two_vendors_and_stops_no_rollback(operator: Operator) -> None:
+def test_a_lost_server_allows_a_rollback_and_its_rebuild_needs_only_the_two_vendors(
+    operator: Operator,
+) -> None:
     before = operator.servers()
     operator.must(*SET, "honeydue:services.admin.environment.TRIAL", "on")
     operator.up()
     operator.rehearsal("lose", "server", NODES[2])
     operator.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=5000")
-    assert operator.run(*OPS, "rebuild", "--yes").code  # It is sold out, and has left the state.
+    assert operator.run(*OPS, "rebuild", "--yes").code  # Sold out; now removed from the state.
     with away(operator, *PARTIES) as shell:
         operator.must(*OPS, "rollback", "--yes", **shell)
         assert variable(operator) == ""

@@ -1,4 +1,7 @@
-"""Releases by `pulumi` alone, on the official Kubernetes plugin. Each goes on from the last."""
+"""Deploys with plain `pulumi up` and the official Kubernetes provider.
+
+Each test continues from the previous one.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,7 @@ KUBECTL: Final = ("kubectl", "-n", "honeydue")
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """These tests have a production of their own."""
+    """These tests have their own production."""
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +74,7 @@ def fails(operator: Operator) -> str:
     return text
 
 
-def test_a_preview_says_how_to_release_a_commit_and_up_backs_up_before_it_migrates(
+def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migrating(
     operator: Operator,
 ) -> None:
     operator.rehearsal("behave", "api", "ok")
@@ -116,7 +119,7 @@ def test_a_rollback_after_two_ups_needs_no_docker_no_vendor_and_no_settings_file
     assert operator.changes() == {}
 
 
-def test_a_crashing_worker_is_named_and_fails_each_time(operator: Operator) -> None:
+def test_a_crashing_worker_is_reported_and_fails_every_deploy(operator: Operator) -> None:
     pods = templates(operator)
     set_commit(operator, "worker", "crashes")
     for _ in range(2):
@@ -128,7 +131,7 @@ def test_a_crashing_worker_is_named_and_fails_each_time(operator: Operator) -> N
     set_commit(operator, "worker", "ok")
 
 
-def test_a_migration_that_never_ends_shows_its_last_line_until_its_job_is_deleted(
+def test_a_hung_migration_shows_its_last_log_line_until_its_job_is_deleted(
     operator: Operator,
 ) -> None:
     pods = templates(operator)
@@ -211,7 +214,7 @@ def test_a_targeted_run_never_counts_as_a_successful_deploy(operator: Operator) 
         assert [revision["status"] for revision in operator.revisions()[count:]] == statuses
 
 
-def test_the_page_of_the_audit_answers_each_question_without_the_passphrase(
+def test_the_documented_audit_commands_work_without_the_passphrase(
     operator: Operator,
 ) -> None:
     def ask(block: str) -> str:

@@ -1,6 +1,6 @@
-"""Changes while users ask, with real containers on two nodes whose policies are enforced.
+"""Deploys under traffic, with real containers on two nodes that enforce network policies.
 
-Each test goes on from the one before.
+Each test continues from the previous one.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ REDIS: Final = (*KUBECTL, "exec", "deployment/redis", "--")
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """These tests have a production of their own."""
+    """These tests have their own production."""
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +56,7 @@ def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
 
 @contextmanager
 def workers_logs(operator: Operator) -> Iterator[dict[str, list[str]]]:
-    """Yield the log of each worker, as its node has it. It goes there with the pod."""
+    """Collect each worker's log from its node continuously, since it is deleted with the pod."""
     logs: dict[str, list[str]] = {}
     over = threading.Event()
 
@@ -90,7 +90,7 @@ def renamed(operator: Operator, **names: str) -> None:
     operator.edit(SERVICES, lambda table: {names.get(name, name): table[name] for name in table})
 
 
-def test_the_first_connection_of_a_pod_is_open_or_closed_as_the_table_says(
+def test_network_policies_apply_from_a_pods_first_connection(
     operator: Operator,
 ) -> None:
     run = (*OPS, "run", "api", "--")
@@ -99,7 +99,7 @@ def test_the_first_connection_of_a_pod_is_open_or_closed_as_the_table_says(
         assert "connection refused" in said(operator, *run, "connect", address, code=1)
 
 
-def test_ports_and_names_change_and_no_request_fails_and_each_task_runs_once(
+def test_changing_ports_and_names_drops_no_request_and_runs_each_task_once(
     operator: Operator,
 ) -> None:
     user = User(operator)
@@ -143,10 +143,10 @@ def test_the_heartbeat_works_with_least_privilege_and_the_deploy_raised_no_alert
         assert "refused" in operator.run(*shell, connect).err
 
 
-def test_a_failed_change_leaves_the_old_pods_their_ports(operator: Operator) -> None:
+def test_a_failed_change_keeps_the_ports_of_the_old_pods_open(operator: Operator) -> None:
     with User(operator).requesting_continuously("/api/database") as answers:
         change(operator, {"api": {"port": 9000}})
-        operator.must(*SET, "honeydue:environment.DB_PORT", "7432")  # Nobody listens there.
+        operator.must(*SET, "honeydue:environment.DB_PORT", "7432")  # a closed port
         assert "7432: connect: connection refused" in said(operator, *UP, code=1)
         said(operator, *ROLLBACK)
     assert [answer for answer in answers if answer[1] != 200] == []
@@ -185,7 +185,7 @@ def test_a_redis_that_crashes_for_lack_of_memory_gets_more_and_keeps_its_keys(
         return pod["status"]["containerStatuses"][0]
 
     operator.must(*REDIS, "redis-cli", "SET", "session", "somebody")
-    # This is in its file alone, and does not fit into its pod when it is loaded.
+    # Write a key only to the append-only file. Loading it will exceed the pod's memory limit.
     words = ("SETRANGE", "large", str(400 * 2**20), "x")
     command = "*4\r\n" + "".join(f"${len(word)}\r\n{word}\r\n" for word in words)
     operator.must(*REDIS, "redis-cli", "CLIENT", "PAUSE", "60000", "WRITE")

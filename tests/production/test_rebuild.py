@@ -1,4 +1,4 @@
-"""Everything is lost but the repository and its passphrase."""
+"""Rebuilds production from only the repository and its passphrase."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ STEPS = (
 )
 
 
-def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Operator) -> None:
+def test_a_lost_state_is_rebuilt_despite_a_kill_at_every_step(operator: Operator) -> None:
     before, old_keys = operator.servers(), operator.output("kubeconfig-operator")
     operator.rehearsal("lose", "state")
     operator.must("pulumi", "stack", "init", "rehearsal")
@@ -44,10 +44,8 @@ def test_a_lost_state_is_made_anew_whenever_the_rebuild_is_killed(operator: Oper
     assert operator.changes() == {}
 
 
-def test_a_killed_rebuild_goes_on_in_a_cluster_that_is_still_empty(
-    operator: Operator, user: User
-) -> None:
-    """The namespace for the lock is not there yet."""
+def test_a_killed_rebuild_resumes_in_an_empty_cluster(operator: Operator, user: User) -> None:
+    """The namespace that holds the lock does not exist yet."""
     for name in NODES:
         assert operator.rehearsal("lose", "server", name).code == 0
     keys = operator.output("adminKubeconfig")

@@ -1,4 +1,4 @@
-"""No planned change loses a key of Redis. The sample's api and its Asynq worker really run."""
+"""Planned changes must keep every Redis key. The sample API and Asynq worker run as processes."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OLD: Final = "v1.36.5+k3s1"
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """These tests have a production of their own."""
+    """These tests have their own production."""
 
 
 @pytest.fixture(scope="module")
@@ -71,7 +71,7 @@ def test_an_upgrade_of_all_nodes_loses_no_reminder_and_sends_none_twice(operator
     assert operator.changes() == {}
 
 
-def test_new_settings_of_redis_keep_its_keys(operator: Operator) -> None:
+def test_changing_redis_settings_keeps_its_keys(operator: Operator) -> None:
     operator.must(*REDIS, "SET", "session", "somebody")
     operator.edit("honeydue:redis", lambda _: {"memory": "300Mi", "evictionPolicy": "allkeys-lru"})
     operator.up()
@@ -80,7 +80,7 @@ def test_new_settings_of_redis_keep_its_keys(operator: Operator) -> None:
     assert operator.must(*REDIS, "GET", "session") == "somebody\n"
 
 
-def test_status_names_a_file_that_a_power_cut_has_damaged(operator: Operator) -> None:
+def test_status_reports_a_file_damaged_by_a_power_failure(operator: Operator) -> None:
     damage = 'head -c 99 /dev/zero >> "$(ls "$DATA"/appendonlydir/*.incr.aof)"; redis-cli SHUTDOWN'
     operator.run(*REDIS[:-1], "sh", "-c", damage)
     User(operator).soon(lambda: "Redis: damaged file" in operator.run(*OPS, "status").out)

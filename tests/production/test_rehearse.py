@@ -1,4 +1,4 @@
-"""What an operator does first, and what Pulumi alone does when something is lost."""
+"""Checks the output and the result of the first `make rehearse`."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.production.operator import NODES, ROOT, STACK_FILE, Operator
 pytestmark = pytest.mark.cluster
 
 
-def test_a_newcomer_sees_what_is_planned_what_is_made_and_what_runs(
+def test_the_first_run_shows_the_plan_the_progress_and_the_status(
     begun: tuple[Operator, str],
 ) -> None:
     planned, _, rest = begun[1].partition("Deploying (pulumi up)")
@@ -32,14 +32,14 @@ def test_a_newcomer_sees_what_is_planned_what_is_made_and_what_runs(
     assert re.search(r"\+ \d+ created", whole_text)
 
 
-def test_the_committed_settings_name_the_samples_first_commit(operator: Operator) -> None:
-    """After a change of rehearsal/app: write the new commit into Pulumi.rehearsal.yaml."""
+def test_the_committed_release_is_the_samples_first_commit(operator: Operator) -> None:
+    """If you change rehearsal/app, write its new commit into Pulumi.rehearsal.yaml."""
     committed = yaml.safe_load((ROOT / STACK_FILE).read_text())["config"]["honeydue:release"]
     first = operator.must("git", "-C", f"{operator.home}/app", "rev-list", "--max-parents=0", "@")
     assert first.startswith(committed)
 
 
-def test_one_line_leads_a_shell_to_the_rehearsal(operator: Operator) -> None:
+def test_env_points_a_shell_at_the_rehearsal(operator: Operator) -> None:
     line = 'eval "$(.venv/bin/python -m rehearsal env)" && kubectl get nodes && pulumi stack ls'
     result = subprocess.run(
         ["bash", "-c", line],
@@ -54,10 +54,10 @@ def test_a_refresh_changes_nothing(operator: Operator) -> None:
     operator.must("pulumi", "preview", "--refresh", "--expect-no-changes")
 
 
-def test_no_secret_is_on_disk_in_clear_outside_the_nodes(operator: Operator) -> None:
+def test_no_secret_is_stored_in_plaintext_outside_the_nodes(operator: Operator) -> None:
     config = yaml.safe_load(operator.output("adminKubeconfig"))
     key = base64.b64decode(config["users"][0]["user"]["client-key-data"]).decode().splitlines()[1]
-    # The stand-in's store holds user_data, as Hetzner does; a node's disk holds its own keys.
+    # Skip the fake Hetzner, which stores user_data like the real one, and the nodes' own disks.
     for folder in ("state", "logs"):
         for path in (operator.home / folder).rglob("*"):
             if path.is_file():

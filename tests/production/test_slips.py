@@ -1,4 +1,4 @@
-"""The slips of a tired operator. Each gets its sentence, and changes nothing."""
+"""Common operator mistakes. Each must print a specific message and change nothing."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ NO_PASSPHRASE: Final = "unset PULUMI_CONFIG_PASSPHRASE"
 ELSEWHERE: Final = "export PULUMI_BACKEND_URL=file://$HOME"
 SECOND_STATE: Final = f"{ELSEWHERE}; pulumi stack init --no-select rehearsal"
 SLIPS: Final = {
-    # The door
+    # Invocation and environment
     '"$python" -S -m ops status': "source .venv/bin/activate",
     "ops stauts": "Did you mean 'status'?",
     "ops status --stack production": "rerun with --stack prod",

@@ -1,4 +1,4 @@
-"""A staging beside production: one Hetzner project, one zone, one checkout."""
+"""Runs staging next to production, in the same Hetzner project, zone and checkout."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ def pods(user: User, host: str) -> set[str]:
     return {user.ask(host).json()["pod"] for _ in range(9)}
 
 
-def test_users_of_production_and_of_staging_notice_nothing_of_each_other(
+def test_production_and_staging_do_not_affect_each_other(
     operator: Operator, user: User, tmp_path: Path
 ) -> None:
     settings = yaml.safe_load((operator.checkout / STACK_FILE).read_text())["config"]
     (tmp_path / ".ssh").mkdir()
-    key = settings["honeydue:operator"]["sshPublicKey"]  # production's: Hetzner takes none twice
+    key = settings["honeydue:operator"]["sshPublicKey"]  # Hetzner rejects duplicate keys.
     (tmp_path / ".ssh/id_ed25519.pub").write_text(key)
     # In the rehearsal, production's stack has another name.
     shutil.copy(operator.checkout / STACK_FILE, operator.checkout / "Pulumi.prod.yaml")

@@ -1,4 +1,4 @@
-"""docs/stolen-laptop.md, line by line, against a thief who has what was on the laptop."""
+"""Runs each command in docs/stolen-laptop.md, and checks that stolen credentials stop working."""
 
 from __future__ import annotations
 
@@ -41,15 +41,15 @@ TYPED: Final = {
 
 
 def follow(operator: Operator, line: str, home: Path) -> None:
-    """Types a line of the page, and answers what it asks."""
+    """Run a command from the page, and answer its prompts."""
     words, environment = shlex.split(line), dict[str, str]()
     if line == "pulumi up":
         words += ["--yes", "--skip-preview"]
     if line.startswith("ops"):
         words = [*OPS, *words[1:], "--yes", "--stack=rehearsal"]
-    if words[0] == "make":  # it would set up the virtualenv, when the list of packages is newer
+    if words[0] == "make":  # Skip the virtualenv setup, even if the requirements are newer.
         words += ["-o", ".venv/.set-up"]
-        # Not for the commands: it would be another person's, who may not go on with a killed one.
+        # Only for make: with another HOME, `ops` counts as another user and cannot resume a run.
         environment["HOME"] = str(home)
     operator.must(*words, typed=TYPED.get(line, ""), **environment)
 
@@ -62,7 +62,7 @@ def test_stolen_laptop_runbook_locks_the_thief_out_without_downtime(
     place = serve.place(Home(operator.home))
     for port, name in ((place.hcloud, "hcloudToken"), (place.cloudflare, "cloudflareToken")):
         token = operator.must("pulumi", "config", "get", f"honeydue:{name}").strip()
-        serve.control(port, "DELETE", f"/tokens/{token}")  # The first ten minutes
+        serve.control(port, "DELETE", f"/tokens/{token}")  # The runbook starts by revoking these.
 
     with user.requesting_continuously() as answers:
         for line in LINES[:NEW_KEYS]:
@@ -75,7 +75,7 @@ def test_stolen_laptop_runbook_locks_the_thief_out_without_downtime(
     assert operator.changes() == waits_for_new_nodes
 
 
-def test_the_passphrase_changes_as_the_book_says(operator: Operator, tmp_path: Path) -> None:
+def test_the_documented_passphrase_change_works(operator: Operator, tmp_path: Path) -> None:
     assert CHANGE_PASSPHRASE
     planned = operator.changes()
     script = CHANGE_PASSPHRASE[1].replace("--stack prod", "--stack rehearsal")

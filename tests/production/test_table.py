@@ -1,4 +1,4 @@
-"""Production changes as its real operator changed it, by settings alone and while users ask."""
+"""Replays changes from honeyDue's real history under traffic, using only the services config."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ CHANGES: Final[dict[str, dict[str, Any]]] = {
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """These tests have a production of their own, and each goes on from the one before."""
+    """These tests have their own production. Each continues from the previous one."""
 
 
 @pytest.fixture(scope="module")
@@ -91,7 +91,7 @@ def said(operator: Operator, *command: str, code: int = 0) -> str:
 
 
 @pytest.mark.parametrize("names", ["web", "agent migration files wishes"])
-def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
+def test_a_services_change_is_deployed_and_rolled_back_without_downtime(
     operator: Operator, names: str
 ) -> None:
     table, pods = operator.settings()[SERVICES], templates(operator)
@@ -102,7 +102,7 @@ def test_a_change_of_the_table_is_deployed_and_rolled_back_unnoticed(
             change(operator, CHANGES[name])
         said(operator, *DEPLOY, *only)
         assert templates(operator) != pods
-        said(operator, *ROLLBACK, "--allow-danger")  # A host goes.
+        said(operator, *ROLLBACK, "--allow-danger")  # The rollback removes a host.
     assert [answer for answer in answers if answer[1] != 200] == []
     assert (operator.settings()[SERVICES], templates(operator)) == (table, pods)
     assert operator.fake_state("cloudflare")["records"].keys() == records

@@ -1,4 +1,4 @@
-"""The public URLs of a rehearsed production, asked as its users do. The pods are pretended."""
+"""Requests the public URLs of a rehearsal as users would. The pods are simulated."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.cluster
 HOSTS = {"api.honeydue.test": "api", "honeydue.test": "api", "admin.honeydue.test": "admin"}
 
 
-def test_every_final_url_leads_to_the_pods_of_its_service(user: User) -> None:
+def test_every_public_url_routes_to_the_pods_of_its_service(user: User) -> None:
     for host, service in HOSTS.items():
         user.soon(lambda host=host: user.statuses(6, host) == {200})  # type: ignore[misc]  # bound
         answer = user.ask(host).json()
@@ -25,9 +25,7 @@ def test_every_final_url_leads_to_the_pods_of_its_service(user: User) -> None:
 
 
 @pytest.mark.long
-def test_users_notice_nothing_when_cloudflare_speaks_http_and_then_https_again_to_the_nodes(
-    user: User, operator: Operator
-) -> None:
+def test_switching_the_ssl_mode_causes_no_downtime(user: User, operator: Operator) -> None:
     user.soon(lambda: user.statuses(9) == {200})
     with user.requesting_continuously() as answers:
         for mode in ("flexible", "strict"):
@@ -37,7 +35,7 @@ def test_users_notice_nothing_when_cloudflare_speaks_http_and_then_https_again_t
 
 
 @pytest.mark.long
-def test_users_notice_no_change_of_traefiks_settings_not_even_a_refused_one(
+def test_valid_and_rejected_traefik_changes_cause_no_downtime(
     user: User, operator: Operator
 ) -> None:
     file = operator.checkout / "honeydue/kubernetes/traefik_values.py"
@@ -69,7 +67,7 @@ def test_a_renamed_host_works_until_it_has_no_record(user: User, operator: Opera
     assert user.statuses(host=new) == {200}
     assert {status for who, status in answers if not who.endswith(old)} == {200}
     statuses = [status for who, status in answers if who.endswith(old)]
-    # 523: the last of its records are AAAA, and the stand-in for Cloudflare has no IPv6.
+    # 523: only AAAA records remain, and the fake Cloudflare does not support IPv6.
     assert set(statuses) <= {200, 523, 530}
     assert statuses == sorted(statuses)
     rename(operator, "admin")

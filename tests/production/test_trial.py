@@ -1,4 +1,4 @@
-"""docs/trial.md, command by command, in a zone and a project that serve another production."""
+"""Runs each command in docs/trial.md, in a zone and a project shared with a live production."""
 
 import re
 import secrets

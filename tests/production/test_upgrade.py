@@ -1,4 +1,4 @@
-"""A production that version 2.0 made survives `git pull`, by the lines of CHANGELOG.md."""
+"""Upgrades stacks that older versions deployed, following the steps in CHANGELOG.md."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ PROGRAM: Final = ("honeydue", "ops", "__main__.py")
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """This test has a production of its own."""
+    """This test has its own production."""
 
 
 def take(commit: str, checkout: Path) -> None:
-    """Replace the program in this checkout."""
+    """Replace the program with an old commit's, and remove the settings it does not support."""
     subprocess.run(["rm", "-r", *PROGRAM], cwd=checkout, check=True)
     archive = subprocess.check_output(["git", "archive", commit, *PROGRAM], cwd=ROOT)
     subprocess.run(["tar", "-x"], cwd=checkout, input=archive, check=True)
@@ -45,7 +45,7 @@ def pull(checkout: Path) -> None:
     subprocess.run(["cp", "-r", *PROGRAM, checkout], cwd=ROOT, check=True)
 
 
-def test_an_upgrade_replaces_builds_and_migrates_nothing_and_records_what_runs(
+def test_an_upgrade_records_the_running_release_without_replacing_building_or_migrating(
     tmp_path: Path,
 ) -> None:
     operator = Operator.in_folder(tmp_path)

@@ -1,4 +1,4 @@
-"""The move's code is deleted as docs/moving-in.md says, and the rest works as before."""
+"""Deletes the code of `ops move` as docs/moving-in.md describes, and checks that the rest works."""
 
 from __future__ import annotations
 

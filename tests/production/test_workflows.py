@@ -1,4 +1,4 @@
-"""The workflows that have production's secrets, each from its event to its end."""
+"""End-to-end tests of the CI workflows that have access to production's secrets."""
 
 from __future__ import annotations
 
@@ -35,15 +35,18 @@ def git(folder: Path, *words: str) -> str:
 
 
 def commit(app: Path) -> str:
-    """Another commit of the application."""
+    """Add an empty commit to the application, and return its short hash."""
     git(app, "commit", "--quiet", "--allow-empty", "--message=another")
     return git(app, "rev-parse", "--short=7", "HEAD")
 
 
 @dataclass(frozen=True)
 class Gitea:
-    """`mine`: the operator's clone. `runner`: the machine that works for this repository alone.
-    `pulumi`: the archive of Pulumi that a job downloads."""
+    """A simulated Gitea repository with CI.
+
+    `mine` is the operator's clone, `runner` is the repository's dedicated runner, and `pulumi` is
+    the Pulumi archive that a job downloads.
+    """
 
     mine: Path
     runner: Runner
@@ -55,7 +58,7 @@ class Gitea:
         git(self.mine, "push", "--quiet", "origin", "main")
 
     def checkout(self, folder: Path) -> Path:
-        """As actions/checkout makes it: the newest commit alone."""
+        """Create a shallow clone, as actions/checkout does."""
         origin = f"file://{self.mine.parent}/origin"
         git(self.mine, "clone", "--quiet", "--depth=1", origin, str(folder))
         return folder
@@ -85,7 +88,7 @@ def gitea(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
     vendors = {name: led[name] for name in led if name not in ("PULUMI_HOME", "PULUMI_STACK")}
     runner = Runner(folder / "runner", {**operator.environment, **vendors, **own})
 
-    # Pulumi's own release cannot be had everywhere, and this stack is not called prod.
+    # Patch the action: Pulumi's release may be unreachable, and this stack is not named prod.
     mine = folder / "mine"
     shutil.copytree(operator.checkout, mine, ignore=shutil.ignore_patterns(".venv"))
     setup = mine / ".gitea/actions/setup"
@@ -106,8 +109,8 @@ def gitea(operator: Operator, tmp_path_factory: pytest.TempPathFactory) -> Itera
     shutil.rmtree(folder)
 
 
-def test_no_job_runs_what_was_not_published(gitea: Gitea, tmp_path: Path) -> None:
-    """Another Pulumi would get the passphrase and the keys of the state's bucket."""
+def test_a_job_rejects_a_tampered_pulumi_download(gitea: Gitea, tmp_path: Path) -> None:
+    """A tampered Pulumi would receive the passphrase and the state bucket's credentials."""
     published = gitea.pulumi.read_bytes()
     gitea.pulumi.write_text("changed on its way")
     with pytest.raises(AssertionError, match=f"{gitea.pulumi.name}: FAILED"):

@@ -1,4 +1,4 @@
-"""Follows docs/your-application.md. Each test goes on from the one before."""
+"""Follows docs/your-application.md. Each test continues from the previous one."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ SHELL: Final = (
 
 @pytest.fixture(autouse=True)
 def _put_back() -> None:
-    """These tests have a production of their own."""
+    """These tests have their own production."""
 
 
 @pytest.fixture(scope="module")
@@ -44,7 +44,7 @@ def operator(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Operator]:
     operator.rehearsal("reset")
 
 
-def test_a_rehearsal_leaves_the_file_as_it_was_and_has_none_of_the_shells_credentials(
+def test_a_rehearsal_neither_edits_the_stack_file_nor_inherits_credentials(
     operator: Operator,
 ) -> None:
     file = operator.checkout / "Pulumi.prod.yaml"
@@ -60,7 +60,7 @@ def test_a_rehearsal_leaves_the_file_as_it_was_and_has_none_of_the_shells_creden
     assert REAL not in Path(f"/proc/{serve.serving(Home(operator.home))}/environ").read_text()
 
 
-def test_the_row_gets_a_restored_database_and_is_rebuilt(operator: Operator) -> None:
+def test_the_service_keeps_a_restored_database_after_a_rebuild(operator: Operator) -> None:
     lines = REHEARSAL.replace("ops ", "python -m ops ")
     restore, rebuild = lines.replace("python", sys.executable).splitlines()[2:]
     (switch,) = re.findall("pulumi config .*", said(operator, "sh", "-c", restore))
@@ -74,9 +74,9 @@ def test_the_row_gets_a_restored_database_and_is_rebuilt(operator: Operator) -> 
     assert "restored" in said(operator, *OPS, "database", "psql", *query)
 
 
-def test_one_run_of_init_leads_to_the_preview(operator: Operator, tmp_path: Path) -> None:
+def test_one_run_of_init_reaches_the_preview(operator: Operator, tmp_path: Path) -> None:
     operator.rehearsal("down")
-    shutil.rmtree(Home(operator.home).clouds)  # The stand-ins now play the real, empty accounts.
+    shutil.rmtree(Home(operator.home).clouds)  # The fakes now act as new, empty accounts.
     (operator.checkout / "Pulumi.prod.yaml").write_text(SETTINGS)
     (tmp_path / ".ssh").mkdir()
     (tmp_path / ".ssh/id_ed25519.pub").write_text(SSH_KEY)

@@ -1,4 +1,4 @@
-"""Somebody who uses the site."""
+"""A simulated user of the site."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from rehearsal import serve
 from rehearsal.home import Home
 from tests.production.operator import Operator
 
-TIMEOUT_SECONDS: Final = 300.0  # seconds; only a machine that stands still needs more than a few
+TIMEOUT_SECONDS: Final = 300.0  # Only a stalled machine needs more than a few seconds.
 
 
 @contextmanager
@@ -37,7 +37,7 @@ def repeating(action: Callable[[], None], *, pause: float) -> Iterator[None]:
 
 
 class User:
-    """Asks Cloudflare's stand-in directly: no DNS knows these hosts."""
+    """Sends requests directly to the fake Cloudflare, because these hosts are not in DNS."""
 
     def __init__(self, operator: Operator) -> None:
         edge = serve.addresses(Home(operator.home))["HONEYDUE_EDGE"]
@@ -45,7 +45,7 @@ class User:
         self._trusting = ssl.create_default_context(cafile=authority)
 
         self.reminders: list[str] = []
-        """The ids of those that the API has taken."""
+        """The IDs of the reminders that the API has accepted."""
 
     def ask(
         self, host: str, method: str = "GET", path: str = "/", **headers: str
@@ -61,7 +61,7 @@ class User:
             )
 
     def browser(self, host: str) -> httpx.Client:
-        """It keeps cookies."""
+        """Return a client for this host that keeps cookies."""
 
         def name(request: httpx.Request) -> None:
             request.extensions = {**request.extensions, "sni_hostname": host}
@@ -79,7 +79,10 @@ class User:
     def requesting_continuously(
         self, *paths: str, **headers: str
     ) -> Iterator[list[tuple[str, int]]]:
-        """What was answered meanwhile: when and by whom, and the status. `paths`: of the API."""
+        """Send requests while the block runs. Yield a growing list of (time and host, status).
+
+        `paths` are additional API paths to request.
+        """
         answers: list[tuple[str, int]] = []
 
         def ask() -> None:
@@ -106,7 +109,7 @@ class User:
             yield statuses
 
     def statuses(self, times: int = 3, host: str = "api.honeydue.test") -> set[int]:
-        """Of several requests, since the edge takes another node each time."""
+        """Return the statuses of several requests, which the edge spreads across the nodes."""
         return {self.ask(host).status_code for _ in range(times)}
 
     def soon(self, met: Callable[[], bool]) -> None:
