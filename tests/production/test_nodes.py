@@ -63,7 +63,8 @@ def test_a_k3s_upgrade_of_managers_and_an_agent_resumes_after_a_failure_and_a_ki
         assert failed.code == 4, failed.text
         assert "rerun the command" in failed.text
         unfinished = operator.run(*OPS, "rebuild", "--yes")
-        assert "ops nodes upgrade" in unfinished.err
+        assert "the rebuild cannot start" in unfinished.err
+        assert "ops nodes upgrade" in unfinished.out
         operator.kill_at("to become healthy", *upgrade)
         assert "Resuming the maintenance" in operator.must(*upgrade)
         assert versions(operator) == ["v1.35.8+k3s1"] * 4
