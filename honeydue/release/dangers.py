@@ -93,7 +93,7 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
             break
         for name in revision.resources:
             if not name.startswith("hcloud:"):  # A rollback excludes Hetzner's resources.
-                yield Danger(f"the targeted change to {name} will be reverted")
+                yield Danger(f"the `pulumi up --target` change to {name} will be reverted")
 
 
 def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:

@@ -72,5 +72,5 @@ def _refuse_another_release(stack: Stack) -> None:
         raise OpsError(
             f"the state is repaired, but the deploy of {last.commit} is unfinished",
             f"to resume it: {commands.ops('deploy')} {last.commit}\n"
-            f"       otherwise: {recovery(history)}",
+            f"       to abandon it: {recovery(history)}",
         )

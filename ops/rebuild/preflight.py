@@ -150,10 +150,10 @@ def check_cluster(rebuild: Rebuild) -> None:
             f"to reinstall every server: {rebuild.command(new_keys=True)}\n"
             f"       If their location is down, first delete them at {CONSOLE}",
         ) from None
-    ready = {name for name, node in nodes.items() if node.ready}
-    rebuild.unready = sorted({*losses.servers} - {*losses.off} - ready)
     if not (losses.lost or losses.off):
         refuse_during_maintenance(rebuild.stack)
+    ready = {name for name, node in nodes.items() if node.ready}
+    rebuild.unready = sorted({*losses.servers} - {*losses.off} - ready)
 
 
 def _downloads(rebuild: Rebuild) -> None:
