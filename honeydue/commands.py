@@ -1,4 +1,4 @@
-"""Builds the commands that advice contains, so that they work when the operator pastes them.
+"""Builds the shell commands that error messages suggest, so that they work when pasted.
 
     commands.ops("rollback")    PULUMI_STACK=staging ops rollback
     commands.pulumi("up")       PULUMI_STACK=staging pulumi -C /home/anna/infra up
@@ -21,7 +21,10 @@ DIRECTORY: Final = "HONEYDUE_ADVICE_DIRECTORY"
 
 @dataclass(frozen=True)
 class Shell:
-    """What a pasted command must specify. An empty field needs no option."""
+    """The Pulumi stack and project directory that a suggested command must specify.
+
+    A field is empty if the operator's shell already uses the right stack or directory.
+    """
 
     stack: str = ""
     directory: str = ""

@@ -1,4 +1,4 @@
-"""Errors that the program and `ops` show to the operator, without a stack trace."""
+"""Errors that the Pulumi program and the `ops` CLI show without a stack trace."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ class OpsError(RunError):
 
     @staticmethod
     def split(message: str) -> tuple[str, str]:
-        """Recover `what` and `fix` from a message. Pulumi passes errors on only as text."""
+        """Split the text of an OpsError back into its description and its fix.
+
+        This is needed because Pulumi passes the program's errors on only as text.
+        """
         what, _, fix = message.partition(FIX)
         return what, fix
 

@@ -1,8 +1,9 @@
-"""The health rules, as pure functions. Deploys, `ops status` and the heartbeat all use them.
+"""The rules that decide whether production is healthy, as pure functions.
 
-The heartbeat mounts this module, commands.py and cronsim into a plain Python image, so no other
-package can be imported. Kubernetes objects are therefore passed as JSON. docs/decisions.md explains
-the thresholds.
+Deploys, `ops status` and the heartbeat (the in-cluster monitoring pod) all use them. The heartbeat
+mounts this module, commands.py and cronsim into a plain Python image, so no other package can be
+imported. Kubernetes objects are therefore passed as JSON. docs/decisions.md explains the
+thresholds.
 """
 
 from __future__ import annotations
@@ -23,14 +24,15 @@ KUBECTL: Final = "kubectl -n honeydue"
 SIGNIFICANCE: Final = 0.0005
 """The p-value below which a difference in error rates is significant.
 
-A canary is tested every second, and 0.001 rejected about 1 % of good releases in the simulation.
+It is this low because a canary's error rate is retested every second. In simulated deploys, 0.001
+rejected about 1 % of good releases.
 """
 ENOUGH_REQUESTS: Final = 20
 """The minimum number of requests for which an absence of errors is meaningful."""
 QUIET_SECONDS: Final = 10
-"""How long a canary waits before it concludes that there is too little traffic."""
+"""How long to observe a canary before concluding that there is too little traffic to judge it."""
 OVERTIME_SECONDS: Final = 30
-"""How much longer a canary may run while its result is unclear."""
+"""How long past `honeydue:verifySeconds` a canary may run while its result is unclear."""
 
 Json = Mapping[str, Any]
 
@@ -40,7 +42,10 @@ Json = Mapping[str, Any]
 
 @dataclass(frozen=True)
 class Request:
-    """One line of Traefik's access log. `failed`: a 5xx status that the client did not cause."""
+    """One HTTP request from Traefik's access log.
+
+    `failed` is True if the response had a 5xx status that the client did not cause.
+    """
 
     at: datetime
     address: str  # of the pod that responded; empty if there was none
@@ -131,9 +136,10 @@ def errors_continue(requests: Iterable[Request], now: datetime) -> bool:
 
 
 def p_value(new: Counts, old: Counts) -> float:
-    """Return the chance that `new` has at least this many errors if both sides are equally good.
+    """Return the p-value for `new` having a higher error rate than `old`.
 
-    This is Fisher's exact test, one-sided.
+    This is the probability of at least this many errors in `new` if the true rates are equal
+    (Fisher's exact test, one-sided).
     """
     errors = new.errors + old.errors
     all_ways = _log_choose(new.requests + old.requests, errors)
@@ -157,7 +163,11 @@ def is_worse(new: Counts, old: Counts) -> bool:
 def judge_canary(
     new: Counts, old: Counts, seconds: float, period: float
 ) -> Literal["reject", "promote", "wait"]:
-    """Decide on a canary that has served for `seconds`. `period` is `verifySeconds`."""
+    """Decide whether to reject or promote a canary pod, or to keep observing it.
+
+    `new` and `old` are the error counts of the canary and of the old pods. `seconds` is how long
+    the canary has served, and `period` is the planned duration (`honeydue:verifySeconds`).
+    """
     if is_worse(new, old):
         return "reject"
     if is_worse(old, new) or seconds >= period + OVERTIME_SECONDS:
@@ -172,14 +182,18 @@ def judge_canary(
 
 
 def baseline(requests: Collection[Request], now: datetime) -> Counts:
-    """Count the errors before a deploy. If an outage has just begun, use only the last minute."""
+    """Return the error and request counts before a deploy, to compare the new release with.
+
+    If the last minute is significantly worse than the whole period, an outage has just begun, and
+    only that minute is counted.
+    """
     last_minute = Counts.of([one for one in requests if now - one.at < timedelta(minutes=1)])
     whole = Counts.of(requests)
     return last_minute if is_worse(last_minute, whole) else whole
 
 
 def errors_have_risen(requests: Collection[Request], before: Counts) -> bool:
-    """Return True if users get significantly more errors than before, and that has not stopped."""
+    """Return True if the error rate is significantly above `before` and has not recovered."""
     counts = Counts.of(requests)
     if not before.errors:  # A service that was quiet, or did not exist, is presumed to work.
         before = Counts(0, max(before.requests, ENOUGH_REQUESTS))
@@ -194,7 +208,7 @@ def errors_have_risen(requests: Collection[Request], before: Counts) -> bool:
 
 
 def describe_traffic(counts: Counts) -> str:
-    """Summarize the counts for display, such as `0 errors in 214 requests`."""
+    """Format error and request counts for display, such as `0 errors in 214 requests`."""
     if counts.requests >= ENOUGH_REQUESTS:
         return str(counts)
     return "too little traffic to judge" + (f" ({counts})" if counts.errors else "")
@@ -213,7 +227,10 @@ def exit_count(pod: Json) -> int:
 
 
 def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
-    """Return why the pod has stopped or restarted since it had `earlier_exits`, or ""."""
+    """Describe the pod's latest failure, such as `was OOM-killed`, or return "" if it has none.
+
+    The first `earlier_exits` container exits are ignored.
+    """
     if pod["status"].get("reason") == "Evicted":
         return "was evicted"
     if exit_count(pod) <= earlier_exits:
@@ -226,9 +243,9 @@ def pod_failure(pod: Json, earlier_exits: int = 0) -> str:
 
 
 def keeps_restarting(pod: Json, now: datetime) -> bool:
-    """Return True if the pod has exited at least three times and is not yet stable.
+    """Return True if the pod's containers have exited at least three times and are not stable.
 
-    It counts as stable once its current run has lasted clearly longer than the previous one.
+    A container counts as stable once it has stayed up clearly longer than before its last exit.
     """
     for status in _containers(pod):
         last = _last_exit(status)
@@ -285,7 +302,7 @@ def created(item: Json) -> datetime:
 
 
 def last_edited(item: Json) -> datetime:
-    """Return when anything but the object's status last changed."""
+    """Return when a Kubernetes object was last modified, ignoring status updates."""
     writers = item["metadata"].get("managedFields") or ()
     times = [one["time"] for one in writers if one.get("time") and not one.get("subresource")]
     return max([created(item), *map(datetime.fromisoformat, times)])
@@ -313,9 +330,10 @@ _STATUSES: Final[Mapping[int, str]] = {
 
 
 def url_failure(first: int, last: int, expected: Collection[int], needs_a_password: bool) -> str:
-    """Return why a URL fails, or "". `first` and `last`: the statuses before and after redirects.
+    """Return why a public URL's response counts as a failure, or "" if it is healthy.
 
-    `expected`: the statuses that the route's middlewares are meant to cause.
+    `first` and `last` are the HTTP statuses before and after following redirects. `expected` lists
+    the statuses that the URL's Traefik middlewares return on purpose, such as 401 for basic auth.
     """
     if first in expected:
         return ""
@@ -347,9 +365,12 @@ def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> boo
 
 
 def _is_starting_or_stopping(pod: Json, now: datetime) -> bool:
-    """Detect a temporary state, which the startup probe or the grace period puts a limit on."""
+    """Return True if the pod is starting for the first time, or is shutting down.
+
+    Both states are temporary: the startup probe and the termination grace period limit them.
+    """
     running = [status for status in _containers(pod) if "running" in status["state"]]
-    if deadline := pod["metadata"].get("deletionTimestamp"):  # On a dead node, a pod outlasts it.
+    if deadline := pod["metadata"].get("deletionTimestamp"):  # Pods on dead nodes exceed this.
         return bool(running) and now < datetime.fromisoformat(deadline)
     return not exit_count(pod) and any(not status.get("started") for status in running)
 
@@ -388,7 +409,7 @@ def redis_problems(info: Mapping[str, str], earlier: Mapping[str, str]) -> Itera
 # Scheduled jobs
 
 LATE: Final = timedelta(minutes=10)
-"""A run that has not started this long after its scheduled time was missed."""
+"""A CronJob run counts as missed if it has not started this long after its scheduled time."""
 
 
 def runs_of(cron_job: Json, jobs: Iterable[Json]) -> list[Json]:
@@ -451,7 +472,11 @@ _NODE_EVENTS: Final = {
     "FreeDiskSpaceFailed": (timedelta(minutes=12), _full_disk),
     "CertificateExpirationWarning": (timedelta(minutes=65), _expiring_certificates),
 }
-"""Maps a Node event's reason to how long it counts (two repeat intervals) and to its problem."""
+"""The Node events to warn about, by event reason.
+
+Each value holds how long an event stays relevant (about twice the interval at which it repeats),
+and a function that builds the Problem for a node name.
+"""
 
 
 def node_warnings(nodes: Iterable[Json], events: Sequence[Json], now: datetime) -> list[Problem]:
@@ -488,7 +513,7 @@ class Expiry(NamedTuple):
 
 
 def expiring(expiries: Iterable[Expiry], now: datetime) -> Iterator[Problem]:
-    """Warn about everything that expires within NOTICE, or has expired."""
+    """Yield a warning for each item that has expired, or will within the NOTICE period."""
     for one in expiries:
         left = date.fromisoformat(one.day) - now.date()
         if left <= NOTICE:

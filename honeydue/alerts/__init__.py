@@ -1,1 +1,1 @@
-"""The heartbeat: a pod that evaluates the health rules and reports to Healthchecks."""
+"""The heartbeat: a pod that monitors the cluster and sends alerts through Healthchecks.io."""

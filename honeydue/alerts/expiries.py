@@ -1,4 +1,4 @@
-"""Expiry dates of certificates and OS support, for the heartbeat and `ops status` to warn about."""
+"""Expiry dates of certificates and OS support, which alerts and `ops status` warn about."""
 
 from __future__ import annotations
 
@@ -18,9 +18,10 @@ from honeydue.health import Expiry
 def expiries(
     config: Config, kubeconfigs: Mapping[str, str], shell: commands.Shell
 ) -> Iterator[Expiry]:
-    """Yield the expiry date of each CA and kubeconfig, and of support for the node image.
+    """Yield the expiry date of each CA and kubeconfig, and of support for the nodes' OS.
 
-    `kubeconfigs` maps each person to their kubeconfig. The fixes are built for `shell`.
+    `kubeconfigs` maps each person to their kubeconfig. Each result includes a renewal command,
+    which targets the stack and directory in `shell`.
     """
     up = shell.command("pulumi", "up")
     configure = shell.command("pulumi", "config set --path")

@@ -1,4 +1,7 @@
-"""Declares the heartbeat, in a namespace of its own. docs/threats.md lists what it can access."""
+"""Declares the heartbeat, a pod that monitors the cluster and reports to Healthchecks.io.
+
+It runs in its own namespace. docs/threats.md lists what it can access.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,7 @@ SOURCES: Final = (
     "cronsim/__init__.py",
     "cronsim/cronsim.py",
 )
-"""The files that are mounted into the Python image."""
+"""The source files that the monitoring pod mounts from a ConfigMap into a plain Python image."""
 _NOBODY: Final = 65534
 _RBAC: Final = "rbac.authorization.k8s.io"
 _LIST_NODES: Final[rbac.PolicyRuleArgsDict] = {
@@ -68,9 +71,9 @@ _RULES: Final[Mapping[str, list[rbac.PolicyRuleArgsDict]]] = {
 class HeartbeatArgs:
     settings: Settings
     kubeconfigs: Mapping[str, pulumi.Output[str]]
-    """Each person's kubeconfig. Only the expiry dates are passed to the pod."""
+    """Each person's kubeconfig. The monitoring pod gets only the certificates' expiry dates."""
     parked: Collection[str]
-    """The hosts that an old cluster still serves."""
+    """The hostnames not to monitor, because the cluster being migrated from still serves them."""
     after: list[pulumi.Resource]
     """The monitored resources. They are created first, so that they are not reported as missing."""
 

@@ -1,4 +1,6 @@
-"""The process in the heartbeat's pod. Every minute it applies health.py and pings Healthchecks.
+"""The main process of the heartbeat, the in-cluster monitoring pod.
+
+Once a minute (a "round"), it evaluates the rules in health.py and reports to Healthchecks.io.
 
     python -m honeydue.alerts.monitor SERVICE_ACCOUNT_DIRECTORY
 
@@ -35,13 +37,16 @@ from honeydue.health import Json, Problem
 INTERVAL_SECONDS: Final = 60
 CONFIRMATIONS: Final = 3
 WINDOW: Final = 5
-"""An alert needs a problem in CONFIRMATIONS of the last WINDOW rounds. A deploy causes fewer."""
+"""A problem raises an alert once it appears in CONFIRMATIONS of the last WINDOW check rounds.
+
+The brief disruptions of a normal deploy stay below that threshold.
+"""
 RECOVERY: Final = 2
-"""A recovery needs this many consecutive rounds without a problem."""
+"""An alert is resolved after this many consecutive check rounds without a problem."""
 MAINTENANCE_PER_NODE: Final = timedelta(minutes=40)
 TIMEOUT_SECONDS: Final = 10
 REDIS_USER: Final = "heartbeat"
-_USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks the default.
+_USER_AGENT: Final = {"User-Agent": "honeydue-heartbeat"}  # Cloudflare blocks urllib's default.
 _APPLICATION: Final = "namespaces/honeydue"
 _SYSTEM: Final = "/api/v1/namespaces/kube-system"
 
@@ -55,7 +60,7 @@ class Config:
     nodes: Sequence[str]
     deployments: Sequence[str]
     urls: Sequence[tuple[str, str, Sequence[int], bool]]
-    """The service, the URL, the expected statuses, and whether it needs a password."""
+    """The public URLs to check, as (service name, URL, expected statuses, needs a password)."""
     redis: tuple[str, int] | None
     expiries: Sequence[health.Expiry]
     k3s_support: Mapping[str, str]
@@ -81,7 +86,10 @@ class Api:
 
 
 class Monitor:
-    """Collects the inputs of the health rules. `get` returns the response body for an API path."""
+    """Queries the cluster, Redis and the public URLs, and applies the rules in health.py.
+
+    `get` takes a Kubernetes API path and returns the response body.
+    """
 
     def __init__(self, config: Config, get: Callable[[str], str]) -> None:
         self._config = config
@@ -199,7 +207,11 @@ def _service_problem(service: str, symptom: str, cause: str, about: str = "") ->
 
 
 def _is_in_maintenance(name: str, node: Json | None, plan: Json, now: datetime) -> bool:
-    """Return True for the node that `ops nodes` has drained, removed or just reinstalled."""
+    """Return True if the node is down on purpose, so that it should raise no alert.
+
+    That is the case if `ops nodes` has recently drained, removed or reinstalled it. `plan` is the
+    ConfigMap in which that command lists the nodes that it works on.
+    """
     if name not in plan.get("data", ()) or now - health.last_edited(plan) > MAINTENANCE_PER_NODE:
         return False
     return (
@@ -253,16 +265,22 @@ def check_url(service: str, url: str, expected: Sequence[int], password: bool) -
 
 @dataclass
 class Alert:
-    """Decides what to send to one check at Healthchecks, which notifies when its state changes."""
+    """Decides when to report success or failure to one Healthchecks.io check.
+
+    Healthchecks notifies the operator only when the check changes between up and down.
+    """
 
     recent: deque[set[str]] = field(default_factory=lambda: deque(maxlen=WINDOW))
-    """The subjects that had a problem, in each of the last rounds."""
+    """For each recent monitoring round, the services, nodes or URLs that had a problem."""
     notified: set[str] = field(default_factory=set)
     is_up: bool | None = None
-    """None until the first ping: after a restart, the check may be up or down."""
+    """Whether the last ping to Healthchecks reported success. None until this process pings."""
 
     def pings(self, problems: Sequence[Problem]) -> list[tuple[bool, str]]:
-        """Return this round's pings: whether each reports success, and its text."""
+        """Record the current problems, and return the pings to send to Healthchecks.
+
+        Each ping is a pair: whether it reports success, and its message.
+        """
         self.recent.append({problem.about for problem in problems})
         counts = Counter(chain(*self.recent))
         self.notified &= counts.keys()
@@ -275,7 +293,11 @@ class Alert:
         return [(True, text)] if self.is_up else []
 
     def _fail(self, problems: Sequence[Problem], confirmed: set[str]) -> list[tuple[bool, str]]:
-        """Report a failure. If an old problem would hide a new one, reset the check first."""
+        """Return the pings that report a failure to Healthchecks.
+
+        Healthchecks notifies only when a check changes state. If the check is already down and a
+        new problem appears, a success ping is therefore sent first.
+        """
         pings = [(False, "\n\n".join(map(_describe, problems)))]
         if self.is_up is not False or confirmed - self.notified:
             self.notified |= self.recent[-1]
@@ -290,7 +312,7 @@ def _describe(problem: Problem) -> str:
 
 
 def ping(url: str, is_success: bool, text: str) -> str:
-    """Report to Healthchecks. Return why that failed, or ""."""
+    """Send a success or failure ping to Healthchecks. Return why delivery failed, or ""."""
     parts = urlsplit(url)
     target = parts._replace(path=parts.path.rstrip("/") + ("" if is_success else "/fail")).geturl()
     post = request.Request(target, text.encode(), {**_USER_AGENT, "Content-Type": "text/plain"})

@@ -33,7 +33,7 @@ PERMISSIONS: Final = {
     "access": "Access: Apps and Policies Edit",
     "zones": "Zone Read",
 }
-"""The token permission that a request needs, by a segment of its path. The first match applies."""
+"""Maps a segment of an API path to the token permission that it needs. The first match applies."""
 
 CREATED_BY: Final = ", made by Pulumi stack "
 """Separates the node name from the stack name in the comment of every managed DNS record."""
@@ -47,17 +47,26 @@ def is_ours(record: Record) -> bool:
 
 
 def node_of_record(record: Record | Mapping[str, Any]) -> str:
-    """Return the node that a managed record points to. A mapping is a record in Pulumi state."""
+    """Return the name of the node that a DNS record points to, read from the record's comment.
+
+    The record can come from Cloudflare's API or, as a mapping, from Pulumi's state.
+    """
     return str(dict(record).get("comment")).partition(CREATED_BY)[0]
 
 
 def public_name(record: Record | Mapping[str, Any]) -> str:
-    """Return the record's name while its node serves users."""
+    """Return the hostname that users reach a DNS record at, such as `api.example.com`.
+
+    This strips the node name that is prefixed to the record while its node is out of rotation.
+    """
     return str(dict(record)["name"]).removeprefix(f"{node_of_record(record)}.")
 
 
 def parked_name(record: Record | Mapping[str, Any]) -> str:
-    """Return the record's name while its node is out of DNS: `honeydue-2.api.example.com`."""
+    """Return the name that takes a DNS record out of rotation: `honeydue-2.api.example.com`.
+
+    To stop traffic to a node, its records are "parked": prefixed with its name instead of deleted.
+    """
     return f"{node_of_record(record)}.{public_name(record)}"
 
 
@@ -69,7 +78,7 @@ class Cloudflare:
     """The API of one Cloudflare zone. Every method can raise RefusedError or UnreachableError."""
 
     def __init__(self, token: str, zone_id: str = "", *, optional: bool = False) -> None:
-        """Set `optional` to fail within seconds, if the caller can continue without a response."""
+        """Create a client. With `optional`, requests time out in seconds and are not retried."""
         # The import takes 0.3 seconds, and most previews send no request to Cloudflare.
         import cloudflare  # noqa: PLC0415
 
@@ -102,7 +111,7 @@ class Cloudflare:
             return [record for record in records if record.type in ("A", "AAAA", "CNAME")]
 
     def rename(self, names: Iterable[tuple[Record, str]]) -> None:
-        """Rename the records in the given order, in one transaction."""
+        """Give each DNS record its new name, in the given order and in one transaction."""
         patches = [
             {"id": record.id, "type": record.type, "ttl": int(record.ttl), "name": name}
             for record, name in names
@@ -137,9 +146,10 @@ class Cloudflare:
             return [one for one in found if not getattr(one, "revoked_at", None)]
 
     def missing_permissions(self) -> list[str]:
-        """Return the permissions that the token is missing. This changes nothing.
+        """Return the permissions that the API token is missing, without changing anything.
 
-        Each write has an empty body, which is invalid and which the typed calls cannot send.
+        Write access is tested with empty requests, which Cloudflare rejects as either forbidden or
+        invalid. They use the SDK's raw methods, because its typed ones cannot send an empty body.
         """
         sdk, zone = self._sdk, f"/zones/{self._zone}"
         probes: dict[str, Callable[[], object]] = {

@@ -48,7 +48,7 @@ from honeydue.config.timeouts import GRACE_SECONDS
 from honeydue.errors import NodeError, UnreachableError
 
 ETCD: Final = "node-role.kubernetes.io/etcd"
-"""The label that marks a node as a manager."""
+"""The label that marks a node as a manager: a control plane node that runs etcd."""
 JOIN_SECONDS: Final = 60
 """How long to wait for a node to join or leave etcd."""
 DRAIN_SECONDS: Final = 3 * GRACE_SECONDS
@@ -99,8 +99,9 @@ def _quorum_loss(others: Sequence[Node], members: int) -> str:
 def _problem(node: core_v1.Node, readyz: Response | None) -> str:
     """Return why the node is unhealthy, or "".
 
-    `readyz` is the response of a manager's own API server. It is needed because Kubernetes takes 40
-    s to notice that a node is down, and never notices that it has lost its vote in etcd.
+    For a control plane node, `readyz` is the /readyz response of its own API server. The Node's
+    status is not enough: Kubernetes takes 40 seconds to notice that a node is down, and never
+    notices that it has lost its vote in etcd.
     """
     if readyz is not None:
         if failed := re.findall(r"^\[-\](\S+)", readyz.text, re.MULTILINE):
@@ -113,7 +114,10 @@ def _problem(node: core_v1.Node, readyz: Response | None) -> str:
 
 
 def _describe(node: core_v1.Node, readyz: Response | None) -> Node:
-    """Convert a Kubernetes Node to a `Node` summary. `readyz` is None for an agent."""
+    """Convert a Kubernetes Node to a `Node` summary.
+
+    `readyz` is the /readyz response of the node's API server, or None for a worker node.
+    """
     system = (node.status or NodeStatus()).nodeInfo
     described = Node(
         name=name_of(node),
@@ -149,7 +153,7 @@ class Cluster(Kubernetes):
         return nodes
 
     def join_problems(self, names: Collection[str]) -> list[str]:
-        """Return the reasons why `pulumi up` must still wait for these nodes."""
+        """Return a message for each named node that has not joined the cluster or is unhealthy."""
         try:
             nodes = self.nodes()
         except UnreachableError as error:
@@ -173,7 +177,7 @@ class Cluster(Kubernetes):
         ]
 
     def create_bootstrap_token(self, key: str) -> bool:
-        """Create the token that agents use to join the cluster. Return True if it now exists.
+        """Create the token that K3s agents join the cluster with. Return True if it now exists.
 
         See kubernetes.io/docs/reference/access-authn-authz/bootstrap-tokens.
         """
@@ -233,7 +237,9 @@ class Cluster(Kubernetes):
         _wait(f"Traefik did not terminate on {name}", remaining, DRAIN_SECONDS, report)
 
     def _hand_over(self, name: str, report: Report) -> None:
-        """Move the pods that pass data to their replacement off the node, with a rolling restart.
+        """Move pods such as Redis off the node with a rolling restart, so that they keep data.
+
+        These pods, labeled HANDS_OVER, copy their data to their replacement before they exit.
 
         Unlike an eviction, a rollout starts the new pod before it stops the old one. In a
         single-node cluster the pod is kept, so that it still has its volume after a reboot.
@@ -257,7 +263,10 @@ class Cluster(Kubernetes):
         )
 
     def _evict(self, name: str) -> list[str]:
-        """Request evictions and return the remaining pods. A PodDisruptionBudget can delay them."""
+        """Request the eviction of the node's pods, and return the names of those not yet gone.
+
+        A PodDisruptionBudget can delay an eviction.
+        """
         remaining = [
             pod
             for pod in self._pods(name)
@@ -311,7 +320,7 @@ class Cluster(Kubernetes):
         return self._pods(node, TRAEFIK_PODS)
 
     def _readiness(self, node: core_v1.Node) -> Response | None:
-        """Query /readyz on a manager's own API server. Return None for an agent."""
+        """Query /readyz on a control plane node's own API server. Return None for a worker."""
         if ETCD not in (metadata(node).labels or {}):
             return None
         for address in (node.status or NodeStatus()).addresses or ():
@@ -321,7 +330,10 @@ class Cluster(Kubernetes):
 
 
 def _matching_or_empty(pattern: str, text: str) -> str:
-    """Return `text` if it matches, or "". Text from a node is untrusted and ends up in commands."""
+    """Return `text` if all of it matches the pattern, otherwise "".
+
+    Values that a node reports are untrusted, and end up in commands suggested to the operator.
+    """
     return text if re.fullmatch(pattern, text) else ""
 
 

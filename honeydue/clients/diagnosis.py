@@ -46,7 +46,7 @@ _CRASHES: Final = 3  # after this many crashes, the failure counts as permanent
 
 @dataclass(frozen=True, kw_only=True)
 class Objects:
-    """Objects of a cluster at one moment. A kind that was not read is empty."""
+    """A snapshot of a cluster's Kubernetes objects. Kinds that were not fetched are empty."""
 
     nodes: Sequence[Node] = ()
     pods: Sequence[Pod] = ()
@@ -99,7 +99,10 @@ class Fact(NamedTuple):
 
 
 class Explanation(NamedTuple):
-    """The cause and fix for messages that match `pattern`. Without a fix, a rollback is advised."""
+    """The likely cause and the fix for Kubernetes error messages that match `pattern`.
+
+    If `fix` is empty, the operator is advised to roll back.
+    """
 
     pattern: str
     cause: str
@@ -201,7 +204,7 @@ def diagnose(objects: Objects, now: datetime | None = None) -> list[Finding]:
 
 
 def diagnose_pod(pod: Pod, events: Sequence[Event]) -> Finding | None:
-    """Return None for a pod that is healthy, or that is still being created."""
+    """Return the pod's problem, or None if the pod is healthy or is still being created."""
     return _Pod(pod, events, datetime.now(UTC)).diagnose()
 
 
@@ -211,7 +214,10 @@ def is_one_off(pod: Pod) -> bool:
 
 
 def _should_be_ready(pod: Pod, lost: set[str]) -> bool:
-    """Return True if the pod should be ready. A lost node is reported separately."""
+    """Return True unless the pod has ended, is terminating, is one-off, or is on a lost node.
+
+    `lost` holds the names of the nodes that are not Ready. They are reported separately.
+    """
     return not (has_ended(pod) or is_terminating(pod) or is_one_off(pod) or node_of(pod) in lost)
 
 
@@ -309,7 +315,10 @@ class _Pod:
     def _explain(
         self, rules: Sequence[Explanation], symptom: str, message: str, otherwise: str
     ) -> Finding:
-        """Return a finding from the first matching rule, or with the cause `otherwise`."""
+        """Describe the pod's problem, using the first rule whose pattern matches `message`.
+
+        If no rule matches, `otherwise` is reported as the cause.
+        """
         describe = Explanation("", otherwise, f"{_KUBECTL} describe pod {name_of(self.pod)}")
         rule = next(rule for rule in (*rules, describe) if re.search(rule.pattern, message))
         return self._finding(symptom, message, rule.cause, rule.fix, permanent=rule.permanent)
@@ -366,7 +375,7 @@ def _replicaset(replicaset: ReplicaSet) -> Finding | None:
 
 
 def is_in_canary(deployment: Deployment) -> bool:
-    """Return True if a deploy has paused this Deployment, and has not resumed it."""
+    """Return True if a deploy paused this Deployment to test a canary, and has not resumed it."""
     ours = [one for one in metadata(deployment).managedFields or () if one.manager == CLIENT_NAME]
     return bool(filled(deployment.spec).paused) and "f:paused" in str(
         [one.fieldsV1 for one in ours]

@@ -1,8 +1,8 @@
 """A client for the Hetzner Cloud API, built on the official `hcloud` SDK.
 
 The SDK does all reading, paging and action polling. It retries every request that times out, and
-has no option to turn that off. Writes therefore bypass it (`_send_once`), and optional reads have a
-deadline (`_with_deadline`). See docs/decisions.md#writes-to-hetzner-bypass-the-sdk.
+has no option to turn that off. Writes therefore bypass the SDK (`_send_once`), and reads that must
+fail fast get a deadline (`_with_deadline`). See docs/decisions.md#writes-to-hetzner-bypass-the-sdk.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class Hetzner:
     """The API of one Hetzner project. Every method can raise RefusedError or UnreachableError."""
 
     def __init__(self, token: str, *, optional: bool = False) -> None:
-        """Set `optional` to fail within seconds, if the caller can continue without a response."""
+        """Create a client. With `optional`, requests fail within seconds if Hetzner is down."""
         self._token = token
         self._optional = optional
         self._url = os.environ.get("HCLOUD_ENDPOINT") or URL
@@ -118,7 +118,10 @@ class Hetzner:
         self._run_action("servers", server, action)
 
     def reinstall(self, server: Server, image: str, user_data: str) -> None:
-        """Erase an unprotected server and boot it from the image, even if its type is sold out."""
+        """Erase a server and boot it from the OS image. Its rebuild protection must be off.
+
+        Unlike creating a new server, this works even if the server type is sold out.
+        """
         self._run_action("servers", server, "rebuild", image=image, user_data=user_data)
         if self.server_by_id(filled(server.id)).status == Server.STATUS_OFF:
             self.power(server, "poweron")
@@ -171,7 +174,10 @@ class Hetzner:
         return self._call(task, lambda: self._send_once(method, path, body), _can_retry_write)
 
     def _send_once(self, method: str, path: str, body: Any) -> Any:
-        """Send one request. After a late response, the SDK would reboot a server a second time."""
+        """Send an API request exactly once, bypassing the SDK.
+
+        The SDK retries after a timeout, which could, for example, reboot a server twice.
+        """
         headers = {"Authorization": f"Bearer {self._token}"}
         response = requests.request(
             method, self._url + path, json=body, headers=headers, timeout=self._timeout
@@ -205,7 +211,10 @@ def is_protected(resource: Server | PrimaryIP) -> bool:
 
 
 def _with_deadline(read: Callable[[], Result]) -> Result:
-    """Return the result of a read, or raise TimeoutError while the SDK is still retrying it."""
+    """Call `read` in a thread, and raise TimeoutError if it takes more than a few seconds.
+
+    This limits the wait for the Hetzner SDK, whose retries cannot be turned off.
+    """
     result: Future[Result] = Future()
 
     def run() -> None:

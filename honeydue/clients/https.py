@@ -11,12 +11,12 @@ import httpx
 from honeydue import health
 
 HEADERS: Final = {"User-Agent": "honeydue-infrastructure"}
-"""Cloudflare's Browser Integrity Check rejects the default User-Agent of some libraries."""
+"""A custom User-Agent, because Cloudflare rejects the default one of some HTTP libraries."""
 
 
 @cache
 def trusted_cas() -> ssl.SSLContext:
-    """Return a shared context for `verify=`. httpx otherwise takes 50 ms per client to load CAs."""
+    """Return a cached TLS context for httpx's `verify=`. Loading the CAs takes 50 ms each time."""
     return httpx.create_ssl_context()
 
 

@@ -1,4 +1,6 @@
-"""The Kubernetes client of the Pulumi program and `ops`. Requests fail over between managers.
+"""The Kubernetes client of the Pulumi program and the `ops` CLI.
+
+Requests fail over between the API servers of the managers (the control plane nodes).
 
 Objects use lightkube's types, and objects.py has accessors for them. Use `request` and
 `try_request` for calls that lightkube does not support, and for kinds known only at run time.
@@ -32,20 +34,23 @@ from honeydue.errors import OpsError, RefusedError, UnreachableError
 NAMESPACE: Final = "honeydue"
 SYSTEM: Final = "kube-system"
 HEARTBEAT: Final = "honeydue-heartbeat"
-"""The namespace of the heartbeat, and the name of its objects."""
+"""The namespace of the heartbeat (the monitoring pod), and the name of its Kubernetes objects."""
 ALL_NAMESPACES: Final = "*"
 NAME: Final = "app.kubernetes.io/name"
 """The label that identifies the workload an object belongs to."""
 DEFAULT_CONTAINER: Final = "kubectl.kubernetes.io/default-container"
 HANDS_OVER: Final = "honeydue.com/hands-over"
-"""The label of a pod that passes its data to its replacement. An eviction would lose the data."""
+"""The label of a pod, such as Redis, that copies its data to its replacement during a rollout.
+
+Such a pod must not be evicted, because it would stop before its replacement exists.
+"""
 PULL_SECRET: Final = "gitea-credentials"
 TAG_ANNOTATION: Final = "honeydue.com/image-tag"
 """The annotation with the commit that a Deployment or CronJob runs. Changing it restarts no pod."""
 FIELD_OWNER: Final = "pulumi-kubernetes-honeydue"
 """The field manager of all Pulumi-managed objects. It has the provider's default prefix."""
 CLIENT_NAME: Final = "honeydue"
-"""The field manager of changes that the program and `ops` make outside of Pulumi."""
+"""The field manager of changes made through this client rather than by Pulumi's provider."""
 TRAEFIK_PODS: Final[LabelSelector] = {NAME: "traefik"}
 APPLY: Final = "APPLY"
 """A pseudo HTTP method that sends a PATCH as a server-side apply."""
@@ -53,7 +58,7 @@ JSON_PATCH: Final = "JSON_PATCH"
 """A pseudo HTTP method that sends a PATCH with a list of operations (RFC 6902)."""
 TIMEOUT: Final = 5.0  # seconds; the API server's etcd health check takes up to 2
 _ANY_MANAGER: Final = "https://manager.invalid"
-"""A placeholder URL, which `Failover` replaces with a manager's address."""
+"""A placeholder URL, which the `Failover` transport replaces with an API server's address."""
 _PATCHES: Final = {
     "PATCH": PatchType.MERGE.value,
     APPLY: PatchType.APPLY.value,
@@ -82,7 +87,7 @@ class Response:
 
 
 def path(kind: type[Resource], name: str = "", namespace: str = NAMESPACE) -> str:
-    """Return the API path of an object, or of its collection if `name` is empty."""
+    """Return the API path of a Kubernetes object, or of its collection if `name` is empty."""
     info = api_info(kind)
     root = "/apis" if info.resource.group else "/api"
     inside = f"/namespaces/{namespace}" if issubclass(kind, NamespacedResource) else ""
@@ -90,7 +95,7 @@ def path(kind: type[Resource], name: str = "", namespace: str = NAMESPACE) -> st
 
 
 class Kubernetes:
-    """A Kubernetes API client that fails over between managers.
+    """A Kubernetes API client that fails over between the managers (control plane nodes).
 
     Methods raise UnreachableError if no manager responds, and RefusedError for a rejected request.
     """
@@ -99,7 +104,7 @@ class Kubernetes:
         self.config = yaml.safe_load(kubeconfig)
         clusters = self.config["clusters"]
         self.servers: dict[str, str] = {c["name"]: c["cluster"]["server"] for c in clusters}
-        """The URL of each manager's API server, by node name."""
+        """The URL of each control plane node's API server, by node name."""
         if transport is None:
             context = tls_context(clusters[0]["cluster"], self.config["users"][0]["user"])
             # Each followed log holds a connection, and the default allows only a hundred.
@@ -119,7 +124,7 @@ class Kubernetes:
 
     @property
     def current_manager(self) -> str:
-        """The name of the manager that responded most recently."""
+        """The name of the control plane node whose API server responded most recently."""
         return self._failover.current_manager
 
     def all(
@@ -130,7 +135,7 @@ class Kubernetes:
         labels: LabelSelector | None = None,
         fields: FieldSelector | None = None,
     ) -> list[Kind]:
-        """List the objects that match the selectors."""
+        """List the Kubernetes objects of this kind that match the label and field selectors."""
         listing = self._typed.list(
             cast("Any", kind), namespace=namespace, labels=labels, fields=fields
         )
@@ -138,7 +143,7 @@ class Kubernetes:
             return list(listing)
 
     def find(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind | None:
-        """Return the object, or None if it does not exist."""
+        """Return the Kubernetes object, or None if it does not exist."""
         try:
             return self.get(kind, name, namespace)
         except RefusedError as error:
@@ -147,7 +152,7 @@ class Kubernetes:
             raise
 
     def get(self, kind: type[Kind], name: str, namespace: str = NAMESPACE) -> Kind:
-        """Return an object that must exist."""
+        """Return the Kubernetes object. Raises RefusedError if it does not exist."""
         with _translating_api_errors():
             return cast("Kind", self._typed.get(cast("Any", kind), name, namespace=namespace))
 
@@ -159,7 +164,7 @@ class Kubernetes:
     def patch(
         self, kind: type[Resource], name: str, namespace: str = NAMESPACE, **fields: Any
     ) -> None:
-        """Merge these fields into an object. None removes a field."""
+        """Apply `fields` to a Kubernetes object as a merge patch. None removes a field."""
         with _translating_api_errors():
             self._typed.patch(
                 cast("Any", kind), name, fields, namespace=namespace, patch_type=PatchType.MERGE
@@ -169,7 +174,7 @@ class Kubernetes:
         self, kind: type[Resource], name: str, namespace: str = NAMESPACE, *, uid: str = ""
     ) -> None:
         """Delete an object if it exists. If `uid` is given, the object must also have that UID."""
-        options: dict[str, Any] = {"propagationPolicy": "Background"}  # with its pods
+        options: dict[str, Any] = {"propagationPolicy": "Background"}  # also deletes its pods
         if uid:
             options["preconditions"] = {"uid": uid}
         gone = (404, 409) if uid else (404,)
@@ -180,10 +185,10 @@ class Kubernetes:
         return self.text(f"{path(Pod, pod, namespace)}/log?{urlencode(options)}")
 
     def lines(self, api_path: str, *, silence: float) -> Iterator[bytes]:
-        """Yield the lines of a response as they arrive.
+        """Stream a GET request, such as a pod's log, and yield the lines as they arrive.
 
         Raises UnreachableError if the connection drops or is idle for `silence` seconds. The next
-        request then tries another manager first.
+        request then tries another API server first.
         """
         name = self.current_manager
         timeout = httpx2.Timeout(TIMEOUT, read=silence)
@@ -247,7 +252,10 @@ def _to_response(response: httpx2.Response) -> Response:
 
 
 def _split_lines(chunks: Iterator[bytes]) -> Iterator[bytes]:
-    """Split at line feeds only, and keep them: the lines may be a command's binary output."""
+    """Regroup byte chunks into lines, each with its trailing line feed.
+
+    No byte is changed or dropped, because the stream may be a command's binary output.
+    """
     rest = b""
     for chunk in chunks:
         *whole, rest = (rest + chunk).split(b"\n")
@@ -276,5 +284,5 @@ def _message(response: Response) -> str:
 
 
 def name_in(manifest: Mapping[str, Any]) -> str:
-    """Return the name of an object that is given as JSON."""
+    """Return `metadata.name` of a Kubernetes manifest."""
     return str(manifest.get("metadata", {}).get("name"))

@@ -1,4 +1,4 @@
-"""Stores logs and copies of the settings on this machine, outside the repository."""
+"""Stores logs and copies of the stack's settings on this machine, outside the repository."""
 
 from __future__ import annotations
 
@@ -10,14 +10,17 @@ from pathlib import Path
 
 
 def local_folder() -> Path:
-    """Return the local state directory, creating it if necessary."""
+    """Return the directory for local files (~/.local/state/honeydue), creating it if necessary."""
     folder = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local" / "state") / "honeydue"
     folder.mkdir(parents=True, exist_ok=True)
     return folder
 
 
 def save_file(name: str, text: str) -> Path:
-    """Save text to a new timestamped file. Old logs are pruned; copies of the settings are kept."""
+    """Save text to a new timestamped file in `local_folder()`, and return its path.
+
+    This also deletes old `.log` files there. Other files are never deleted.
+    """
     _delete_old_logs()
     prefix = f"{datetime.now():%Y-%m-%dT%H-%M-%S}-"
     descriptor, file = tempfile.mkstemp(f"-{name}", prefix, local_folder())

@@ -21,14 +21,17 @@ NAME: Final = "operation"
 
 @dataclass(frozen=True)
 class Operation:
-    """The command that holds the lock. Untrusted: anyone with write access can set the fields."""
+    """The `ops` command that holds the cluster-wide lock against concurrent changes.
+
+    The fields are untrusted: anyone who can write the lock's ConfigMap can set them.
+    """
 
     title: str  # the command line
     user: str
     machine: str
     process: int
     since: datetime
-    uid: str  # of its ConfigMap
+    uid: str  # the UID of the lock's ConfigMap
     has_stopped: bool = False  # version 2.0 kept the lock to record an interrupted command
 
     def __str__(self) -> str:
@@ -40,12 +43,15 @@ class Operation:
 
     @property
     def killed(self) -> bool:
-        """True if the command's process has exited. One on another machine counts as running."""
+        """True if the command that holds the lock is no longer running.
+
+        A process on another machine cannot be checked, and is assumed to be running.
+        """
         return self.has_stopped or (self.is_local and not is_alive(str(self.process)))
 
 
 def current(cluster: Cluster) -> Operation | None:
-    """Return the holder of the lock, or None. Raises OpsError."""
+    """Return the `ops` command that holds the cluster-wide lock, or None. Raises OpsError."""
     config_map = cluster.find(ConfigMap, NAME)
     return read_lock(config_map) if config_map else None
 

@@ -1,4 +1,7 @@
-"""An HTTP transport that fails over between the managers' API servers, and its TLS setup."""
+"""An HTTP transport that fails over between Kubernetes API servers, and its TLS setup.
+
+Each manager (control plane node) runs one API server.
+"""
 
 from __future__ import annotations
 
@@ -17,13 +20,13 @@ from honeydue.errors import UnreachableError
 
 
 class Failover(httpx2.BaseTransport):
-    """Tries each manager in turn until one can serve the request. Raises UnreachableError."""
+    """Tries each Kubernetes API server until one serves the request. Raises UnreachableError."""
 
     def __init__(self, servers: Mapping[str, str], transport: httpx2.BaseTransport) -> None:
         self._servers = servers
         self._transport = transport
         self.current_manager = next(iter(servers))
-        """The manager that responded most recently. It is tried first."""
+        """The node whose API server responded most recently. It is tried first."""
 
     @waiting_for("the cluster")
     def handle_request(self, request: httpx2.Request) -> httpx2.Response:
@@ -43,7 +46,7 @@ class Failover(httpx2.BaseTransport):
         raise UnreachableError(what, commands.ops("status"))
 
     def prefer_another(self) -> None:
-        """Try a different manager first for future requests."""
+        """Try a different API server first for future requests."""
         names = [*self._servers]
         self.current_manager = names[names.index(self.current_manager) - 1]
 
@@ -57,10 +60,10 @@ def _for_server(server: str, request: httpx2.Request) -> httpx2.Request:
 
 
 def _is_usable(request: httpx2.Request, response: httpx2.Response) -> bool:
-    """Return False if the request should be retried on another manager.
+    """Return False if the request should be retried on another Kubernetes API server.
 
-    A manager that cannot reach etcd responds with 429. For an eviction, however, 429 means that a
-    PodDisruptionBudget does not allow it yet.
+    An API server that cannot reach etcd responds with 429. For an eviction, however, 429 means that
+    a PodDisruptionBudget does not allow it yet.
     """
     if response.status_code == 429:
         return request.url.path.endswith("/eviction")

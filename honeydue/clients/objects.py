@@ -16,7 +16,7 @@ Value = TypeVar("Value")
 
 
 class Object(Protocol):
-    """An object of any kind."""
+    """A Kubernetes object of any kind."""
 
     @property
     def metadata(self) -> ObjectMeta | None: ...
@@ -46,7 +46,10 @@ class _HasStatus(Protocol):
 
 
 def filled(field: Value | None) -> Value:
-    """Return a field that the API server always sets, although the schema marks it optional."""
+    """Assert that a field is not None, and return it.
+
+    Use it for fields that an API always sets, although their type is optional.
+    """
     assert field is not None
     return field
 
@@ -64,7 +67,7 @@ def namespace_of(item: Object) -> str:
 
 
 def is_ours(item: Object) -> bool:
-    """Return True for an object in the application's namespace."""
+    """Return True if the Kubernetes object is in the application's namespace."""
     return namespace_of(item) == NAMESPACE
 
 
@@ -73,7 +76,7 @@ def uid_of(item: Object) -> str:
 
 
 def label(item: Object, key: str = NAME) -> str:
-    """Return a label's value, or "". The default label identifies the object's workload."""
+    """Return a label's value, or "". `key` defaults to `app.kubernetes.io/name`."""
     return str((metadata(item).labels or {}).get(key, ""))
 
 
@@ -96,7 +99,7 @@ def condition(item: _HasStatus, type_: str) -> Condition | None:
 
 
 def is_true(item: _HasStatus, type_: str) -> bool:
-    """Return True when the condition of that type holds, such as `Ready` or `EtcdIsVoter`."""
+    """Return True if the Kubernetes object's status condition, such as `Ready`, is "True"."""
     entry = condition(item, type_)
     return entry is not None and entry.status == "True"
 

@@ -22,17 +22,20 @@ T = TypeVar("T")
 Declaration = pulumi.ResourceTransformationArgs
 """A resource that is being constructed, with its type, name, inputs and options."""
 Amendment = pulumi.ResourceTransformationResult
-"""The inputs and options that replace those of a Declaration."""
+"""The result of a Pulumi transformation: the inputs and options that a resource gets instead."""
 Amend = Callable[[Declaration], Amendment | None]
 
 
 def amend_all(amend: Amend) -> None:
-    """Call `amend` synchronously from the constructor of every resource declared from now on."""
+    """Register `amend` as a Pulumi transformation of every resource declared from now on.
+
+    It is called synchronously from each resource's constructor.
+    """
     pulumi.runtime.register_stack_transformation(amend)
 
 
 def amend_subtree(amend: Amend) -> pulumi.ResourceOptions:
-    """Return options that call `amend` for a resource and for all its descendants."""
+    """Return resource options that apply the transformation `amend` to a resource tree."""
     return pulumi.ResourceOptions(transformations=[amend])
 
 
@@ -50,7 +53,10 @@ async def is_known(output: pulumi.Output[Any]) -> bool:
 
 
 def when_unknown(output: pulumi.Output[Any], action: Callable[[], Awaitable[None]]) -> None:
-    """Run `action` if the output is unknown. Pulumi waits for it, and fails if it raises."""
+    """Run `action` if the Pulumi output's value is unknown, as it can be during a preview.
+
+    Pulumi waits for `action` to finish, and the program fails if `action` raises an error.
+    """
 
     async def run(_: object) -> Any:
         if not await is_known(output):
@@ -68,7 +74,9 @@ async def peek(output: pulumi.Output[T]) -> T | None:
 
 
 async def value_of(source: pulumi.Input[Any]) -> Any:
-    """Return the resolved value, or None if it is unknown. Raises the output's own error.
+    """Await a Pulumi input and return its plain value, or None if it is unknown in a preview.
+
+    If the input is a failed output, its error is raised here, where the caller can catch it.
 
     Unlike the result of `apply`, the value carries no dependency and is not marked as a secret.
     """

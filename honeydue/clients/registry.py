@@ -58,7 +58,7 @@ class Credentials:
 
     @staticmethod
     def read(docker_config: str) -> Credentials:
-        """Parse the JSON that `docker_config` returns."""
+        """Parse the credentials from a Docker config.json that lists exactly one registry."""
         ((server, entry),) = json.loads(docker_config)["auths"].items()
         username, _, token = base64.b64decode(entry["auth"]).decode().partition(":")
         return Credentials("docker.io" if server == _DOCKER_HUB else server, username, token)

@@ -13,7 +13,10 @@ from oras.auth.utils import parse_auth_header
 
 
 def fetch_token(challenge: str, username: str, password: str, timeout: float) -> str:
-    """Return the token, or "" if the credentials are rejected. Raises OSError."""
+    """Exchange credentials for a registry bearer token. Return "" if they are rejected.
+
+    `challenge` is the registry's WWW-Authenticate header. Raises OSError.
+    """
 
     class Session(requests.Session):
         def send(self, request: requests.PreparedRequest, **options: Any) -> requests.Response:
@@ -30,5 +33,8 @@ def fetch_token(challenge: str, username: str, password: str, timeout: float) ->
 
 
 def realm_of(challenge: str) -> str:
-    """Return the URL that `fetch_token` sends the credentials to. A redirect to http drops them."""
+    """Return the token server's URL from a registry's WWW-Authenticate header.
+
+    `fetch_token` sends the credentials there, and does not forward them on a redirect to HTTP.
+    """
     return str(parse_auth_header(challenge).realm)

@@ -1,4 +1,4 @@
-"""Reads this stack's state while the program runs, with `pulumi stack export`.
+"""Reads the stack's Pulumi state from within the Pulumi program, with `pulumi stack export`.
 
 The format is documented at https://www.pulumi.com/docs/iac/cli/commands/pulumi_stack_export/.
 """
@@ -17,26 +17,32 @@ from honeydue.clients import processes
 from honeydue.errors import OpsError
 
 SECRET: Final = {"4dabf18193072939515e22adb298388d": "1b47061264138c4ac30d75fd1eb44270"}
-"""Marks a secret in the state."""
+"""The key and value with which Pulumi marks a secret in its state."""
 ROOT: Final = "pulumi:pulumi:Stack"
 """The type of the root resource, which holds the stack outputs."""
 PASSPHRASE_FILE: Final = "~/.config/honeydue/passphrase"
 
 Entry = dict[str, Any]
-"""A resource with its `urn`, `type`, `inputs` and `outputs`. Secrets are in plaintext."""
+"""A resource in Pulumi's state: `urn`, `type`, `inputs` and `outputs`, with plaintext secrets."""
 _exports: Final[dict[str, Future[list[Entry]]]] = {}
 """The running or completed state export of each stack, by stack name."""
 
 
 def start_reading() -> None:
-    """Start the export in the background. Call it once per run, before any other function here."""
+    """Start `pulumi stack export` in the background.
+
+    Call this once each time the Pulumi program starts, before the other functions of this module.
+    """
     pool = ThreadPoolExecutor(1)
     _exports[pulumi.get_stack()] = pool.submit(copy_context().run, resources_now)
     pool.shutdown(wait=False)
 
 
 def resources_now() -> list[Entry]:
-    """Return the stack's resources, except replaced ones that await deletion. Raises OpsError."""
+    """Export Pulumi's current state and return its resources. Raises OpsError.
+
+    Resources that were replaced and only await deletion are omitted.
+    """
     stack = f"{pulumi.get_organization()}/{pulumi.get_project()}/{pulumi.get_stack()}"
     command = ("stack", "export", "--show-secrets", "--non-interactive", "--stack", stack)
     done = processes.run("pulumi", *command)
@@ -53,7 +59,7 @@ def resources_now() -> list[Entry]:
 
 
 def parse(exported: str) -> dict[str, Any]:
-    """Return the deployment in the output of `pulumi stack export --show-secrets`."""
+    """Return the `deployment` field of `pulumi stack export --show-secrets`, secrets unwrapped."""
     return {"resources": []} | (json.loads(exported, object_hook=_unwrap)["deployment"] or {})
 
 
@@ -63,12 +69,12 @@ def _unwrap(value: dict[str, Any]) -> Any:
 
 
 def resources() -> list[Entry]:
-    """Return the resources that the state had when this run started. Raises OpsError."""
+    """Return the resources in Pulumi's state when this update or preview began. Raises OpsError."""
     return _exports[pulumi.get_stack()].result()
 
 
 def outputs() -> Mapping[str, Any]:
-    """Return the stack's outputs. They are empty before the first `up`."""
+    """Return the stack outputs stored in Pulumi's state. There are none before the first update."""
     return next(iter(of_type(ROOT)), {})
 
 
@@ -78,5 +84,5 @@ def of_type(name: str) -> list[Mapping[str, Any]]:
 
 
 def objects() -> list[Entry]:
-    """Return the Kubernetes resources."""
+    """Return the Kubernetes resources in Pulumi's state."""
     return [entry for entry in resources() if entry["type"].startswith("kubernetes:")]

@@ -31,7 +31,7 @@ _COMMON: Final = (
     r"PATH|HOME|USER|LOGNAME|SHELL|TERM|TZ|LANG|LC_\w+|TMPDIR|XDG_\w+|DBUS_SESSION_BUS_ADDRESS|"
     r"SSL_CERT_\w+|(?i:\w+_PROXY)"
 )
-"""The variables that every tool receives, in addition to those prefixed with its name."""
+"""The environment variables that every tool inherits, besides its own (`GIT_*` for git)."""
 _CREDENTIALS: Final = r"REGISTRY_AUTH_FILE|DOCKER_CONFIG|GNUPGHOME|PASSWORD_STORE_DIR"
 """Variables that locate registry credentials. The last two are for Docker's `pass` helper."""
 _PER_TOOL: Final = {
@@ -44,7 +44,10 @@ _PER_TOOL: Final = {
 _EXCLUDED: Final = (
     r"RESTIC_(PASSWORD|REPOSITORY|KEY_HINT)\w*|TRIVY_(USERNAME|PASSWORD|REGISTRY_TOKEN)"
 )
-"""Unrelated credentials in the shell, which would override those from the stack's settings."""
+"""Environment variables that restic and trivy must not inherit from the operator's shell.
+
+They hold unrelated credentials, which would override those from the stack's settings.
+"""
 
 
 def environment(tool: str, **extra: str) -> dict[str, str]:

@@ -20,14 +20,20 @@ MAX_REQUESTS: Final = 10_000
 
 
 class AccessLog(NamedTuple):
-    """Logged requests. `is_complete` is False if a log was unreadable or no Traefik is ready."""
+    """The HTTP requests from the access logs of all Traefik pods.
+
+    `is_complete` is False if a pod's log was unreadable, or if no Traefik pod is ready.
+    """
 
     requests: list[Request]
     is_complete: bool
 
 
 def read(cluster: Cluster, seconds: float) -> AccessLog:
-    """Return the requests of the last `seconds` from all reachable nodes. Raises OpsError."""
+    """Return the requests that Traefik logged in the last `seconds`. Raises OpsError.
+
+    Traefik pods that are not ready or not reachable are skipped.
+    """
     query = f"tailLines={MAX_REQUESTS}&sinceSeconds={math.ceil(seconds) + 1}"
     responses = [
         cluster.try_request("GET", f"{path(Pod, name_of(pod), SYSTEM)}/log?{query}")
@@ -44,7 +50,10 @@ def served_by(pods: Iterable[Pod], logged: Iterable[Request]) -> list[Request]:
 
 
 def by_service(logged: Iterable[Request], services: Services) -> dict[str, list[Request]]:
-    """Group requests by public service, including those that Traefik responded to itself."""
+    """Group logged HTTP requests by the service that they were addressed to.
+
+    A request that Traefik did not forward to a service is assigned by its host and path.
+    """
     grouped: dict[str, list[Request]] = {name: [] for name in services if services[name].hosts}
     backends = {f"{NAMESPACE}-{name}-http@kubernetes": name for name in grouped}
     for request in logged:

@@ -1,7 +1,8 @@
 """Checks the public URLs over the same path as a user: DNS, Cloudflare, Traefik and the pod.
 
-A rehearsal's hosts are not in DNS. HONEYDUE_EDGE="127.0.0.1:8443,<CA file>" sets the address to
-connect to and the CA to trust, like `curl --connect-to --cacert`.
+The hosts of a rehearsal (a simulation of production on one machine) are not in DNS. There,
+HONEYDUE_EDGE="127.0.0.1:8443,<CA file>" sets the address to connect to and the CA to trust, like
+`curl --connect-to --cacert`.
 """
 
 from __future__ import annotations
@@ -29,7 +30,10 @@ RESPONSE_SECONDS: Final = 10
 
 @dataclass(frozen=True)
 class UrlCheck:
-    """A service URL to check. `expected` lists the statuses that its middlewares should return."""
+    """A public URL of a service, to be checked with a GET request.
+
+    `expected` lists the statuses that its Traefik middlewares return on purpose, such as 401.
+    """
 
     service_name: str
     url: str
@@ -53,7 +57,11 @@ class UrlResult:
 
     @property
     def by_application(self) -> bool:
-        """True if the request reached the origin. Cloudflare returns 524 when a pod hangs."""
+        """True unless the request failed on its way to the cluster.
+
+        Cloudflare reports such failures with statuses from 520 up. The exception is 524, which
+        means that the request arrived, but the pod did not respond in time.
+        """
         return self.connected and (self.status < 520 or self.status == 524)
 
 

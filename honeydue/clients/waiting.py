@@ -12,9 +12,9 @@ POLL_SECONDS: Final = 3.0
 REPORT_SECONDS: Final = 10.0  # how often an unchanged progress line is repeated
 
 Report = Callable[[str], None]
-"""Shows one line of progress to the operator."""
+"""A callback that shows one line of progress to the operator."""
 Display = Callable[[str], AbstractContextManager[object]]
-"""Shows one line while its block runs."""
+"""A function that returns a context manager, which shows a message until its block exits."""
 _display: Final[ContextVar[Display]] = ContextVar("display", default=nullcontext)
 
 

@@ -21,11 +21,11 @@ SAFEGUARDS: Final = {
     "alerts": (ALERTS, "you will not be notified when production is down"),
     "backups": (BACKUPS, "the database is not backed up"),
 }
-"""Maps each safeguard to its setting and to the consequence of not configuring it."""
+"""For alerts and for backups: the config key, and the consequence of leaving it unset."""
 
 
 class Alerts(Section):
-    """The two checks at Healthchecks that the heartbeat reports to."""
+    """The two Healthchecks.io checks that the cluster's monitoring pod reports to."""
 
     urgent_url: PingUrl
     """Ping URL of the Healthchecks check that reports outages."""
@@ -50,7 +50,7 @@ def is_configured(config: Config, path: str) -> bool:
 
 
 def undecided(config: Config) -> Iterator[Problem]:
-    """Yield a warning for each safeguard that is neither configured nor turned off."""
+    """Yield a warning if alerts or backups are neither configured nor explicitly set to false."""
     for name, (path, consequence) in SAFEGUARDS.items():
         if value(config, path) is None:
             disable = commands.pulumi(f"config set --path {path} false")

@@ -25,9 +25,9 @@ from honeydue.config.validators import Check, matching
 Place = tuple[str | int, ...]  # the path of a setting: ("operator", "apiCidrs", 0)
 Error = tuple[Place, str, str]  # path, cause, and fix: a suggested value, an Advice, REMOVE or ""
 REMOVE: Final = "remove it"
-"""The fix of an `Error` whose setting must be removed."""
+"""Use this as a validation error's fix to suggest `pulumi config rm` for the setting."""
 INHERITED: Final = "inherited"
-"""The release name for images that were imported from an old cluster and have no known commit."""
+"""The placeholder for the unknown commit of images imported from a previous cluster."""
 _CAUSES: Final = {
     "model_type": "must be an object, such as { name: value }",
     "tuple_type": "must be a list, such as [first, second]",
@@ -36,7 +36,10 @@ _CAUSES: Final = {
 
 
 class Advice(str):
-    """A fix that is printed verbatim, except that `{stack}` is replaced with the stack name."""
+    """A validation error's fix that is an instruction, rather than a suggested value.
+
+    It is printed verbatim, except that `{stack}` is replaced with the stack name.
+    """
 
 
 def names_in(place: Place) -> tuple[str, ...]:
@@ -45,7 +48,7 @@ def names_in(place: Place) -> tuple[str, ...]:
 
 
 def refuse(*errors: Error) -> None:
-    """Raise several errors from one pydantic validator, each with its own path."""
+    """Raise the errors, if any, as one pydantic ValidationError. Each keeps its setting's path."""
     details = [
         InitErrorDetails(
             type=PydanticCustomError("value_error", cause, {"value": suggestion}),
@@ -73,7 +76,10 @@ class Matches(AfterValidator):
 
 
 def text(pattern: str, expected: str) -> Matches:
-    """Require the whole value to match. `expected` completes the error "must be …"."""
+    """Return a pydantic validator that requires the whole string to match the pattern.
+
+    Its error message is "must be <expected>".
+    """
     return Matches(matching(pattern, expected), pattern)
 
 
@@ -90,7 +96,7 @@ def _true_or_false(value: object) -> object:
 
 
 def is_off(value: object) -> bool:
-    """Return True for `false`, which turns an optional section off."""
+    """Return True if a config value is `false`, which disables a feature such as alerts."""
     return as_text(value) == "false"
 
 

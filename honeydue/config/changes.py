@@ -22,9 +22,9 @@ ALERTS: Final = "honeydue:alerts"
 BACKUPS: Final = "honeydue:database.backups"
 PRESET: Final = "honeydue:preset"
 ENCRYPTED: Final = (SECRETS, "honeydue:database.password")
-"""The encrypted settings that belong to a release."""
+"""The encrypted settings that are part of a release, and that a rollback therefore restores."""
 Config = Mapping[str, Any]
-"""Settings by their keys, such as `honeydue:release`."""
+"""A stack's raw Pulumi config, by top-level key such as `honeydue:release`."""
 Change = Mapping[str, Any]
 """Maps a path such as `honeydue:environment.EMAIL_PORT` to its new value, or None to remove it."""
 
@@ -81,7 +81,7 @@ def _differences(old: Config, new: Config, prefix: str) -> Iterator[tuple[str, A
 
 
 def _has_parts(path: str, before: Any, after: Any) -> bool:
-    """Return True if two values should be compared key by key.
+    """Return True if a config diff should compare these two values key by key, not as a whole.
 
     An added or removed service counts as a single change. So does a section whose keys cannot be
     written as a path.

@@ -28,7 +28,10 @@ def admin_host_errors(dns: DnsSettings, declared: Services) -> Iterator[Error]:
 def variable_errors(
     section: str, values: Mapping[str, object], declared: Services, inherited: str
 ) -> list[Error]:
-    """Validate `environment` or `secrets`. `inherited` is the value of `honeydue:inherited`."""
+    """Validate the variables in `honeydue:environment` or `honeydue:secrets`.
+
+    `inherited` holds the hashes of values imported from a previous cluster, which are exempt.
+    """
     errors = [*variables.errors(values, declared)]
     if preset.is_honeydue(declared):
         errors += preset.errors(section, values)
@@ -41,7 +44,7 @@ def variable_errors(
 
 
 def errors(settings: Settings) -> Iterator[Error]:
-    """Yield conflicts between sections that are each valid on their own."""
+    """Yield errors for config sections that are valid on their own but conflict with each other."""
     if preset.is_honeydue(settings.services):
         values = settings.environment | settings.secret_values
         yield from _without_inherited(
@@ -82,7 +85,10 @@ def _duplicate_variables(settings: Settings) -> Iterator[Error]:
 def _without_inherited(
     errors: Iterable[Error], values: Mapping[Any, object], inherited: str
 ) -> list[Error]:
-    """Drop the errors about values that were imported from the old cluster."""
+    """Drop the validation errors of variables imported unchanged from a previous cluster.
+
+    `inherited` holds the hashes of the imported names and values.
+    """
     return [
         (place, cause, suggestion)
         for place, cause, suggestion in errors
@@ -110,7 +116,10 @@ def warnings(settings: Settings) -> Iterator[Error]:
 
 
 def _own_database_host(service: Service) -> Iterator[Error]:
-    """Warn about a migration that would keep its host when the database is switched."""
+    """Warn if the service's `preDeploy.environment` overrides the database host or URL.
+
+    After a switch to another database, migrations would still run against the old one.
+    """
     names = {name for name, form in service.database.items() if form not in PARTS[1:]}
     if service.stage:
         names.add(preset.DATABASE["host"][1])

@@ -18,12 +18,15 @@ from honeydue.config.base import MAY_BE_OFF, Boolean, Integer, Secret, Section, 
 
 PARTS: Final = ("host", "port", "name", "user", "password", "sslMode")
 FORM: Final = rf"{'|'.join(PARTS)}|url|[a-z][a-z0-9+]*://(\?\S*)?"
-"""The values allowed in a service's `database`. `ecto://?pool_size=5` selects the connection URL
-with a custom scheme and query."""
+"""Matches the values allowed in a service's `database` map, which fills environment variables.
+
+A value is the name of a connection parameter, `url`, or a template such as `ecto://?pool_size=5`,
+which selects the connection URL with a custom scheme and query.
+"""
 CA_PATH: Final = "/etc/postgresql/ca.pem"  # in the pods
 
 Connection = Mapping[str, str]
-"""Maps each of PARTS that is set to its value. The password is in plaintext."""
+"""Database connection parameters by name (see PARTS). The password is in plaintext."""
 HostAndPort = Annotated[str, AfterValidator(validators.host_and_port)]
 CaCertificates = Annotated[str, AfterValidator(validators.ca_certificates)]
 S3Region = Annotated[str, text(r"[a-z][a-z0-9-]*", "an S3 region in lower case")]
@@ -55,7 +58,11 @@ class DatabaseBackups(Section):
 
 
 class DatabaseSettings(Section):
-    """The database connection and backups. With the preset, its variables supply the PARTS."""
+    """The settings for the database connection and its backups.
+
+    If `honeydue:preset` applies, the connection parameters come from the application's variables,
+    such as DB_HOST, instead.
+    """
 
     host: Annotated[str, AfterValidator(validators.host_or_public_address)] | None = None
     """Hostname or public IPv4 address of the PostgreSQL server or its connection pooler."""
@@ -88,14 +95,21 @@ class DatabaseSettings(Section):
         return {part: str(value) for part, value in zip(PARTS, values, strict=True) if value}
 
     def ca_bundle(self, connection: Connection) -> str | None:
-        """Return the CAs that verify the server, as PEM. libpq and asyncpg have no default ones."""
+        """Return the PEM CA certificates that verify the database server, or None if unneeded.
+
+        The default is the public root CAs, because libpq and asyncpg do not load any by themselves.
+        """
         if self.ca or not connection.get("sslMode", "").startswith("verify"):
             return self.ca
         rehearsed = os.environ.get("HONEYDUE_EDGE", "").partition(",")[2]
         return _public_cas() + (Path(rehearsed).read_text() if rehearsed else "")
 
     def in_form(self, form: str, connection: Connection) -> str:
-        """Return the connection parameter or URL that `form` selects. `form` must match FORM."""
+        """Return one database connection parameter, or the whole connection URL.
+
+        `form` is a parameter name such as `host`, the word `url`, or a custom URL scheme with an
+        optional query, such as `ecto://?pool_size=5`.
+        """
         if form in PARTS:
             return connection[form]
         scheme, _, query = ("postgresql://" if form == "url" else form).partition("://")

@@ -1,4 +1,4 @@
-"""Content hashes for object names that must change with their content (docs/decisions.md)."""
+"""Hashes for Kubernetes object names that must change with the content (docs/decisions.md)."""
 
 from __future__ import annotations
 

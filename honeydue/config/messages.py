@@ -27,7 +27,10 @@ _RETIRED: Final[Mapping[Place, str]] = {
     ("skipPreDeploy",): "HONEYDUE_NO_MIGRATION=1 ",
     ("dns", "retainedHosts"): "",
 }
-"""Maps each obsolete setting of version 2.0 to the prefix for the next `pulumi up`."""
+"""Settings that only version 2.0 of this project used.
+
+Each maps to the environment variable assignment, if any, that replaces it in the next `pulumi up`.
+"""
 _MOVED: Final[Mapping[Place, Place]] = {("database", "backups", "host"): ("database", "directHost")}
 
 
@@ -83,7 +86,10 @@ def is_secret(field: FieldInfo) -> bool:
 
 
 def explain(error: Error, known: Fields, stack: str) -> Problem:
-    """Convert an error to a `Problem` with a suggested fix. `known` is `fields(Settings)`."""
+    """Convert a validation error to a `Problem` with a suggested fix.
+
+    `known` maps the path of every valid setting to its pydantic field.
+    """
     place, cause, suggestion = error
     names = names_in(place)
     if not all(re.fullmatch(_NAME, name, re.ASCII) for name in names):
@@ -110,7 +116,10 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
 def _explain_section_error(
     error: Error, names: tuple[str, ...], known: Fields, stack: str
 ) -> tuple[str, str]:
-    """Return the cause and the fix of an error. `names` is its path in `known`."""
+    """Return the cause and the fix to print for a moved, unknown or invalid setting.
+
+    `known` maps the paths of valid settings to their fields. `names` is the path to look up there.
+    """
     place, cause, suggestion = error
     if moved_to := _MOVED.get(names):
         value = f'"$(pulumi config get -s {stack} {_quoted(place)})"'
@@ -155,8 +164,10 @@ def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack
 
 
 def _set_variable(place: Place, suggestion: str, stack: str) -> str:
-    """Return the command that sets a variable or secret, with the preset's example if it has
-    one."""
+    """Return the `pulumi config set` command for an environment variable or secret.
+
+    If preset.py has an example value for the variable, it is used when there is no `suggestion`.
+    """
     variable = next((known for known in _VARIABLES[str(place[0])] if known.name == place[1]), None)
     if place[0] == "secrets":
         return _set(place, variable.source if variable else "", stack, secret=True)

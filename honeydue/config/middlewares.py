@@ -17,21 +17,30 @@ CORRECT_IT: Final = Advice(
     "correct it in Pulumi.{stack}.yaml (docs/book/05-traefik.md#middlewares)"
 )
 NO_OP: Final = Middleware.model_validate({"headers": {"customRequestHeaders": {"X-No-Op": ""}}})
-"""A middleware without effect, which prevents requests from bypassing the real ones.
+"""A Traefik middleware without effect, which keeps requests from bypassing the real ones.
 
 At startup, Traefik may load routes before middlewares, and it skips a route whose middleware is
-missing. Requests would then fall through to the unprotected `/` route, unless it has one too.
+missing. Requests for a protected `/admin` would then fall through to the unprotected `/` route.
+Attaching this middleware to `/` makes Traefik skip that route too.
 """
 PASSWORDS: Final = ("basicAuth", "digestAuth")
 _USERS: Final = {
     "basicAuth": (r"[^:]+:(\$\w+\$|\{SHA\})[^:]+", "htpasswd -nB USER |"),
     "digestAuth": (r"[^:]+:[^:]*:[0-9a-f]{32}", "< FILE_OF_HTDIGEST"),
 }
-"""Maps each kind to the pattern of a user entry, and to the shell snippet that supplies one."""
+"""The user list format of each Traefik authentication middleware.
+
+Each value holds the pattern of one line, and a shell snippet that feeds such a list to `pulumi
+config set`.
+"""
 
 
 def chains(declared: Services) -> dict[Route, list[Middleware]]:
-    """Return each route's middlewares, in order. A middleware with a `path` adds a route."""
+    """Map each route (host and path prefix) to its Traefik middlewares, in order.
+
+    Traefik attaches middlewares to whole routes, so a middleware that is restricted to a `path`,
+    such as `/login`, gets an additional route for that path.
+    """
     routes = services.routes(declared.values())
     for service in declared.values():
         routes += [
@@ -46,12 +55,16 @@ def chains(declared: Services) -> dict[Route, list[Middleware]]:
 
 
 def passed_by(route: Route, declared: Services) -> list[Middleware]:
-    """Return the middlewares that apply to this host and path."""
+    """Return the Traefik middlewares that apply to requests for the route's host and path."""
     return [entry for entry in declared[route.service_name].middlewares if _applies(entry, route)]
 
 
 def _routes_to(middleware: Middleware, service: Service, declared: Services) -> list[Route]:
-    """Return a route to the middleware's path for each host on which the service serves it."""
+    """Return the routes needed to apply a Traefik middleware to only part of a service.
+
+    A middleware can be restricted to a URL prefix such as `/login`, and to one host. The result has
+    one route for each applicable host on which this service handles that prefix.
+    """
     return [
         route
         for host in services.hosts([service])
@@ -65,7 +78,7 @@ def _applies(middleware: Middleware, route: Route) -> bool:
 
 
 def errors(service: Service, declared: Services) -> Iterator[Error]:
-    """Validate a service's middlewares. One that matches no request would silently do nothing."""
+    """Validate a service's Traefik middlewares, and reject any that no request would reach."""
     for index, entry in enumerate(service.middlewares):
         place = ("middlewares", index)
         if not re.fullmatch("[A-Za-z]{1,30}", entry.kind):
@@ -88,9 +101,10 @@ def _gets_requests(middleware: Middleware, service: Service, declared: Services)
 
 
 def user_errors(service: Service, secrets: Mapping[str, object]) -> Iterator[Error]:
-    """Validate the user lists of authentication middlewares. Error paths start with the secret.
+    """Validate the secrets that hold the user lists of basicAuth and digestAuth middlewares.
 
-    Traefik accepts a plaintext password in the list, but then rejects every login.
+    Traefik accepts a plaintext password in such a list, but then rejects every login. Each error's
+    path is the name of the secret.
     """
     for entry in service.middlewares:
         if entry.secret and entry.secret in secrets:

@@ -1,4 +1,7 @@
-"""Per-run options. They are environment variables because `pulumi up` cannot forward flags."""
+"""Options for a single Pulumi update, such as skipping the database backup.
+
+They are environment variables because `pulumi up` cannot pass flags to the program.
+"""
 
 from __future__ import annotations
 

@@ -7,6 +7,6 @@ from typing import Final
 
 PRIVATE: Final = IPv4Network("10.10.0.0/16")
 NODES: Final = IPv4Network("10.10.1.0/24")
-"""The nodes' subnet of PRIVATE. The last octet of a node's address is 10 plus its number."""
+"""The nodes' subnet. The last octet is 10 plus the node's number: `honeydue-2` is 10.10.1.12."""
 PODS: Final = IPv4Network("10.42.0.0/16")  # PODS and SERVICES are the K3s defaults
 SERVICES: Final = IPv4Network("10.43.0.0/16")

@@ -1,6 +1,6 @@
-"""The start order of services and migrations.
+"""The order in which services start and database migrations run.
 
-It depends only on the services config, so a rebuild uses the same order as a release.
+It depends only on `honeydue:services`, so a cluster rebuild uses the same order as a normal deploy.
 """
 
 from __future__ import annotations
@@ -32,7 +32,11 @@ def predecessors(declared: Services) -> Graph:
 
 
 def errors(declared: Services) -> Iterator[Error]:
-    """Reject a migration that depends on its own service. Error paths start with the service."""
+    """Yield an error for each `preDeploy` Job that is part of a dependency cycle.
+
+    Such a Job calls a service that cannot start until the Job has finished. Error paths are
+    relative to `honeydue:services`.
+    """
     graph = _needs(declared)
     for job in services.pre_deploy_jobs(declared):
         if cycle := [name for name in job.calls if job.name in _reachable(graph, name)]:

@@ -1,4 +1,7 @@
-"""Environment variables that redirect requests to fakes. They are rejected for a real stack."""
+"""Environment variables that redirect requests to fake vendor APIs.
+
+They are meant for the rehearsal, a local simulation of production, and are rejected elsewhere.
+"""
 
 from __future__ import annotations
 
@@ -21,7 +24,10 @@ REHEARSAL_BACKEND: Final = "HONEYDUE_REHEARSAL_BACKEND"
 
 
 def refuse_for_a_real_stack(stack: str) -> None:
-    """Raise OpsError if a leftover override would redirect this stack's credentials."""
+    """Raise OpsError if environment variables would send a real stack's requests to fake APIs.
+
+    Such variables can be left over from a local simulation, and would expose real credentials.
+    """
     backend = os.environ.get("PULUMI_BACKEND_URL")
     if stack == "rehearsal" or (backend and backend == os.environ.get(REHEARSAL_BACKEND)):
         return

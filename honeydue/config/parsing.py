@@ -1,5 +1,4 @@
-"""Parse a stack's settings: validate each section, then the whole, and report all errors at
-once."""
+"""Parse and validate a stack's settings, and report all errors at once."""
 
 from __future__ import annotations
 
@@ -64,7 +63,7 @@ def _report(stack: str, errors: Iterable[Error]) -> SettingsError:
 def _read_sections(
     stack: str, given: Mapping[str, Any], declared: Services
 ) -> tuple[Settings | None, list[Error]]:
-    """Return the settings, or the errors of their sections."""
+    """Validate each top-level config section. Return (settings, []) or (None, errors)."""
     sections = _with_names(stack, _with_needed_sections(given, declared))
     errors: list[Error] = []
     names = {"database": stacks.database(stack)}  # for the preset's defaults
@@ -117,9 +116,10 @@ def _read_variables(
 
 
 def read_services(stack: str, config: Mapping[str, Any]) -> tuple[dict[str, Service], list[Error]]:
-    """Return the valid part of the services config, and its errors.
+    """Parse `honeydue:services`. Return the services without invalid fields, and the errors.
 
-    This needs no secrets and no other valid setting, so it also works for earlier releases.
+    This needs no secrets and no other valid setting, so it also works on the stored config of an
+    earlier release.
     """
     given = {_short(key): value for key, value in config.items()}
     dns = given["dns"] if isinstance(given.get("dns"), dict) else {}
@@ -144,7 +144,10 @@ def _builds_the_application(declared: Services) -> bool:
 
 
 def _with_needed_sections(config: Mapping[str, Any], declared: Services) -> dict[str, Any]:
-    """Add required sections as empty objects, so that each missing field is reported separately."""
+    """Return the config with an empty object for each required section that is missing.
+
+    Validation then reports each missing field, instead of only the missing section.
+    """
     given = {**config, "services": declared}
     always = ("operator", "cluster", "dns", "database", "secrets", "environment")
     needed: dict[str, object] = {name: {} for name in always}
@@ -210,7 +213,10 @@ def _misparsed_numbers(
 
 
 def _values(given: object, place: Place = ()) -> Iterator[tuple[Place, object]]:
-    """Yield the path and value of each leaf. An encrypted `{"secure": "v1:…"}` is one leaf."""
+    """Yield the path and value of each leaf in a nested config.
+
+    A value that Pulumi has encrypted, `{"secure": "v1:…"}`, counts as one leaf.
+    """
     if isinstance(given, list) or (isinstance(given, dict) and "secure" not in given):
         for key, value in given.items() if isinstance(given, dict) else enumerate(given):
             yield from _values(value, (*place, key))

@@ -1,4 +1,4 @@
-"""The honeyDue preset: the application's variables, their defaults, and which images read them.
+"""The honeyDue preset: built-in defaults and validation for the honeyDue application's variables.
 
 `ENVIRONMENT` describes `honeydue:environment`, and `SECRETS` describes `honeydue:secrets`. Other
 variables are passed through unchanged. Only this module is specific to the application.
@@ -58,7 +58,10 @@ class Variable:
     targets: tuple[Target, ...] = _BOTH
     required: bool = True
     source: str = ""
-    """A shell pipe or redirection that supplies a secret's value in the suggested command."""
+    """A shell snippet, such as `< key.p8`, that feeds this secret to `pulumi config set`.
+
+    Error messages include it in the command that they suggest.
+    """
 
 
 _boolean = one_of("true", "false")
@@ -145,7 +148,11 @@ _RISKY_VALUES: Final = (
 
 
 def with_stages(declared: Services) -> dict[str, Service]:
-    """Set `stage` on the services built from honeyDue's stages, provided that one builds `api`."""
+    """Return the services, with `stage` set on those built from honeyDue's Dockerfile stages.
+
+    The stages are `api`, `worker` and `admin`. If no service builds `api`, the application is not
+    honeyDue, and the services are returned unchanged.
+    """
     stages = {
         n: service.build.target
         for n, service in declared.items()
@@ -186,10 +193,11 @@ def hosts_of(target: Target, declared: Services) -> list[str]:
 
 
 def complete(given: Mapping[str, object], declared: Services, **names: str) -> dict[str, object]:
-    """Return `given` plus the preset's defaults for unset variables, if the preset applies.
+    """Return the environment variables in `given`, plus honeyDue's defaults for unset ones.
 
-    `names` supplies the placeholders `zone`, `database` and `connections`. A default with an
-    unresolved placeholder is omitted.
+    Other applications get no defaults. `names` holds the values for the placeholders {zone},
+    {database} and {connections} in the defaults. A default with an unresolved placeholder is
+    omitted.
     """
     values = {name: as_text(value) for name, value in given.items() if value is not None}
     if not is_honeydue(declared):
@@ -229,7 +237,10 @@ def shared_with(service: Service, environment: Mapping[str, str]) -> dict[str, s
 
 
 def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
-    """Validate the preset's variables in `environment` or `secrets`."""
+    """Validate the variables that the honeyDue application reads.
+
+    `setting` is the config section that `values` comes from: `environment` or `secrets`.
+    """
     for place, known in (("environment", ENVIRONMENT), ("secrets", SECRETS)):
         for variable in known:
             name = variable.name
@@ -244,8 +255,10 @@ def errors(setting: str, values: Mapping[str, object]) -> Iterator[Error]:
 
 
 def connections_of_a_pod(database: DatabaseSettings, declared: Services) -> int:
-    """Return the database connections available per pod. PostgreSQL reserves three for
-    superusers."""
+    """Return how many database connections each pod may open within the server's limit.
+
+    PostgreSQL reserves three connections for superusers.
+    """
     pods = [pod for pod in services.with_pre_deploy_jobs(declared) if pod.secrets == ALL]
     # During a rolling update, all new pods may run while the old ones are still terminating.
     twice = [pod for pod in pods if pod.name in declared and not (pod.singleton or pod.schedule)]
@@ -254,7 +267,7 @@ def connections_of_a_pod(database: DatabaseSettings, declared: Services) -> int:
 
 
 def mismatches(values: Mapping[str, object]) -> Iterator[Error]:
-    """Yield an error for each missing B2 variable or secret, if only some of them are set."""
+    """Yield an error for each missing Backblaze B2 setting, if only some of them are set."""
     given = _B2 & {name for name, value in values.items() if value}
     for name in _B2 - given if given else ():
         setting = "secrets" if name in {secret.name for secret in SECRETS} else "environment"
@@ -266,7 +279,7 @@ def warnings(
 ) -> Iterator[Error]:
     """Yield warnings for risky values and misspelled names among honeyDue's variables.
 
-    `share` is the result of `connections_of_a_pod`.
+    `share` is the number of database connections that each pod may open.
     """
     if int(environment.get(CONNECTIONS, 0)) > share:
         cause = "exceeds each pod's share of database.maxConnections during a rollout"

@@ -59,7 +59,7 @@ _UNSUPPORTED: Final[Mapping[str, tuple[str, str]]] = {
         ("is not supported: the cluster has a fixed size", Advice("remove it, and set replicas")),
     ),
 }
-"""Maps unsupported fields that other tools have to an explanation and a fix."""
+"""Maps service fields that only other tools support, such as `volumes`, to an error and a fix."""
 _NOT_IN_A_PATCH: Final[Mapping[str, tuple[str, str]]] = {
     **dict.fromkeys(("persistentVolumeClaim", "ephemeral", "hostPath", "nfs"), _NO_VOLUMES),
     **dict.fromkeys(("hostPort", "hostNetwork"), _NO_PORTS),
@@ -68,7 +68,7 @@ _NOT_IN_A_PATCH: Final[Mapping[str, tuple[str, str]]] = {
 
 
 def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], list[Error]]:
-    """Return the services and all their errors. Error paths start with the service name.
+    """Parse `honeydue:services`. Return the services, and errors with paths relative to that key.
 
     An invalid field is treated as unset, so that the rest of the service is still validated. `zone`
     and `suffix` are used to expand short hostnames (`stacks.host`).
@@ -304,9 +304,11 @@ def _variables(service: Service) -> Iterator[Error]:
 def address_warnings(
     service: Service, declared: Services, own: Iterable[str], shared: Iterable[str]
 ) -> Iterator[Error]:
-    """Warn about URLs of other services that this service cannot reach.
+    """Warn if the service is configured with the URL of another service that it cannot reach.
 
-    A URL in a `shared` variable may be meant for another service, so any caller is sufficient.
+    `own` holds the service's own variable values and command arguments. A service addressed there
+    must be listed in this service's `calls`. `shared` holds values from `honeydue:environment`,
+    which several services receive, so it is enough if any service lists the target in `calls`.
     """
     place = ("services", service.name)
     called = {name for other in declared.values() for name in other.calls}
@@ -328,7 +330,10 @@ def references(value: str) -> list[str]:
 
 
 def in_order(environment: Mapping[str, str]) -> list[str]:
-    """Return the variable names in dependency order. Kubernetes expands only earlier variables."""
+    """Return the environment variable names, each after those that its value references.
+
+    Kubernetes expands `$(NAME)` only if NAME is defined earlier in the container's `env`.
+    """
     needs = {
         name: [other for other in references(value) if other in environment and other != name]
         for name, value in sorted(environment.items())
@@ -337,7 +342,10 @@ def in_order(environment: Mapping[str, str]) -> list[str]:
 
 
 def _patch(value: object, place: Place) -> Iterator[Error]:
-    """Reject unsupported pod settings. Kubernetes would accept the Deployment but not its pods."""
+    """Yield errors for unsupported fields, such as `hostPath`, in a service's pod spec patch.
+
+    Without this check, Kubernetes would accept the Deployment but reject its pods.
+    """
     if isinstance(value, list):
         for index, item in enumerate(value):
             yield from _patch(item, (*place, index))

@@ -29,7 +29,7 @@ PRE_DEPLOY: Final = "-pre-deploy"
 RUN: Final = ".run"
 """The name suffix of the pods that `ops run` creates. No Kubernetes Service selects them."""
 SERVICE_NAME: Final = r"[a-z]([a-z0-9-]{0,38}[a-z0-9])?"
-"""Short enough to fit a 63-character label together with PRE_DEPLOY and a hash."""
+"""Matches a service name, which must fit a 63-character label with `-pre-deploy` and a hash."""
 IMAGE: Final = r"[a-z0-9][\w.:/-]*@sha256:[0-9a-f]{64}"
 ALL: Final = "all"
 SERVICE_URL: Final = (
@@ -79,7 +79,11 @@ Size = Annotated[
 
 
 class Build(Section):
-    """An image build. Without `path`, it uses `honeydue:app` at the commit `honeydue:release`."""
+    """The settings for building a service's container image.
+
+    Without `path`, the source is the git checkout in `honeydue:app`, at the commit in
+    `honeydue:release`.
+    """
 
     target: Annotated[str, text(r"\w[\w.-]*", "a stage of the Dockerfile")] | None = None
     """Dockerfile stage to build. Default: the last stage."""
@@ -97,7 +101,10 @@ class Build(Section):
     """Commit to build from `path`, and required with it. `ops deploy --service NAME` updates it."""
 
     def key(self, service: str) -> str:
-        """Return the key of this build in `honeydue:images`, such as `api/237c6b8/5d41402abc`."""
+        """Return the key under which `honeydue:images` stores the digest of this build.
+
+        It combines the service, the commit and a hash of the options: `api/237c6b8/5d41402abc`.
+        """
         return f"{service}/{self.commit}/{self.fingerprint(service)}"
 
     def fingerprint(self, service: str) -> str:
@@ -113,7 +120,10 @@ class Build(Section):
 
 
 class PreDeploy(Section):
-    """A command that must succeed before the rollout. A list is shorthand for `command`."""
+    """A command, such as a database migration, that must succeed before a service rolls out.
+
+    In the config, a plain list is shorthand for `{ command: [...] }`.
+    """
 
     command: Annotated[Words, Field(min_length=1)]
     """Command to run. It replaces the image's CMD."""
@@ -186,7 +196,7 @@ class Middleware(Section):
 
     @property
     def secret(self) -> str | None:
-        """The name of the secret in `honeydue:secrets` that contains the user list, if any."""
+        """The name of the secret with the logins of a basicAuth or digestAuth middleware."""
         name = self.options.get("secret") if self.kind in ("basicAuth", "digestAuth") else None
         return name if isinstance(name, str) and re.fullmatch(validators.VARIABLE, name) else None
 
@@ -343,7 +353,11 @@ class Service(ServiceConfig):
 
     @property
     def repository(self) -> str | None:
-        """The checkout path: "" for the application's repository, or None for a prebuilt image."""
+        """The path of the service's own git checkout.
+
+        It is "" if the service is built from the application's main repository, and None if it runs
+        a prebuilt image.
+        """
         if not self.build:
             return None
         return posixpath.normpath(self.build.path) if self.build.path else ""
@@ -363,14 +377,17 @@ class Service(ServiceConfig):
 
     @property
     def pod_secrets(self) -> set[str]:
-        """The names in `honeydue:secrets` that `secrets` or `files` reference."""
+        """The names of the secrets that the service lists in `secrets` or mounts in `files`."""
         listed = () if self.secrets == ALL else self.secrets
         in_files = (file.secret for file in self.files.values() if file.secret)
         return {*listed, *in_files} - self.database.keys()
 
     @property
     def pre_deploy_job(self) -> Service | None:
-        """The `preDeploy` Job, if any: the same pod with another command, and no port or hosts."""
+        """The Job that runs the `preDeploy` command before this service rolls out, if any.
+
+        It is a copy of this service with that command, and without a port or hosts.
+        """
         if not self.pre_deploy:
             return None
         defaults = (
@@ -390,7 +407,7 @@ class Service(ServiceConfig):
 
 
 Services = Mapping[str, Service]
-"""Services by name: the primary first, then the others in alphabetical order."""
+"""Services by name: the one marked `primary` first, then the others in alphabetical order."""
 
 
 def pre_deploy_jobs(declared: Services) -> list[Service]:
@@ -430,7 +447,10 @@ def has_redis(declared: Services) -> bool:
 
 
 def is_under(path: str, prefix: str) -> bool:
-    """Match whole segments, as Kubernetes does: `/app` covers `/app/a`, but not `/apple`."""
+    """Return True if the URL path is at or below the prefix.
+
+    As in an Ingress, whole segments must match: `/app` covers `/app/a`, but not `/apple`.
+    """
     return f"{path.partition('?')[0]}/".startswith(f"{prefix.rstrip('/')}/")
 
 

@@ -25,9 +25,10 @@ Person = Annotated[str, text(r"[a-z][a-z0-9-]{0,30}", "a short name in lower cas
 
 
 class Move(Section):
-    """The state of a migration from an old cluster (docs/moving-in.md).
+    """The progress of a migration from an old cluster to this one (docs/moving-in.md).
 
-    `ops move` writes `users` and `worker` before it performs the corresponding step.
+    `ops move` updates the fields `users` and `worker` before it switches the user traffic or the
+    background workers.
     """
 
     users: Literal["old", "new"]
@@ -146,24 +147,29 @@ class Settings(Section):
 
     @property
     def direct_connection(self) -> Connection:
-        """The connection that bypasses the pooler, if `directHost` is set."""
+        """The database connection parameters, bypassing the pooler if `directHost` is set."""
         host, _, port = (self.database.direct_host or "").partition(":")
         direct = {part: value for part, value in (("host", host), ("port", port)) if value}
         return {**self.connection, **direct}
 
     def connection_of(self, service: Service) -> Connection:
-        """Return the direct connection for a migration, and the usual one for everything else."""
+        """Return the database connection parameters for a service or its `preDeploy` Job.
+
+        Such a Job runs migrations, so it bypasses the connection pooler if `directHost` is set.
+        """
         return self.direct_connection if service.name != service.service_name else self.connection
 
     def database_ca_of(self, service: Service) -> str | None:
-        """Return the CA bundle that is mounted into the service's pods, if any."""
+        """Return the database's CA certificates to mount into the service's pods, if any."""
         if service.database:
             return self.database.ca_bundle(self.connection)
         return self.database.ca if service.secrets == ALL else None
 
     def secret_values_of(self, service: Service) -> dict[str, str]:
-        """Return a service's secrets and database variables in plaintext, except those for
-        Redis."""
+        """Return a service's secrets and database variables, in plaintext.
+
+        The generated Redis credentials are not included.
+        """
         values = self.secret_values
         for name, form in service.database.items():
             values[name] = self.database.in_form(form, self.connection_of(service))
@@ -179,7 +185,7 @@ class Settings(Section):
         return sorted(ports)
 
     def variables_of(self, service: Service) -> dict[str, str]:
-        """Return the shared variables that a service gets, without its own `environment`."""
+        """Return the variables that a service gets from the shared `honeydue:environment`."""
         shared = preset.shared_with(service, self.environment)
         written = self._config.get("honeydue:environment") or {}
         if service.name != service.service_name and written.get(preset.CONNECTIONS) is None:
@@ -199,8 +205,9 @@ class Settings(Section):
     def secret_variables_of(self, service: Service) -> list[str]:
         """Return the names of the secrets that a service gets as environment variables.
 
-        A secret that is mounted as a file is excluded, unless `environment` references it. Mounting
-        a directory of secrets excludes only those in `honeydue:secrets`, not those for Redis.
+        A secret that is mounted as a file is excluded, unless the service's `environment`
+        references it as `$(NAME)`. If all secrets are mounted as a directory, the generated Redis
+        credentials still remain environment variables.
         """
         files = {file.secret for file in service.files.values()}
         if any(file.secrets for file in service.files.values()):
@@ -253,8 +260,7 @@ class Settings(Section):
 
     @property
     def image_prefix(self) -> str:
-        """The prefix of image names, `<registry>/<namespace>/<cluster>`, or "" without a
-        registry."""
+        """The image name prefix `<registry>/<namespace>/<cluster>`, or "" without a registry."""
         if not (self.registry_auth and self.registry):
             return ""
         return f"{self.registry_auth[0].server}/{self.registry.namespace}/{self.cluster.name}"

@@ -1,4 +1,4 @@
-"""Which settings belong to a release, and which to the infrastructure."""
+"""Splits the config into release settings, which a rollback restores, and infrastructure."""
 
 from __future__ import annotations
 
@@ -45,17 +45,17 @@ def is_of_a_release(path: str) -> bool:
 
 
 def release_of(config: Config) -> dict[str, Any]:
-    """Return the settings that belong to the release."""
+    """Return the part of the config that a rollback restores, such as the commit and services."""
     return applied({}, {path: value(config, path) for path in OF_A_RELEASE})
 
 
 def infrastructure_of(config: Config) -> dict[str, Any]:
-    """Return the settings that no rollback changes."""
+    """Return the infrastructure part of the config, such as the nodes, which a rollback keeps."""
     return applied(config, dict.fromkeys((*OF_A_RELEASE, IMAGES)))
 
 
 def with_release(config: Config, release: Config) -> dict[str, Any]:
-    """Return `config` with all its release settings replaced by those of `release`."""
+    """Return `config` with every setting that a rollback restores taken from `release`."""
     change = {path: value(release, path) for path in OF_A_RELEASE}
     if not change[ADMIN_HOSTS]:  # adminEmails is invalid without adminHosts.
         change[ADMIN_EMAILS] = None

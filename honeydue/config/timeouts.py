@@ -17,21 +17,24 @@ TRAEFIK_DRAIN_SECONDS: Final = 60
 is closed meanwhile. Long uploads finish earlier, while `ops nodes` drains the node."""
 
 TRAEFIK_IDLE_SECONDS: Final = 960
-"""Longer than Cloudflare's idle timeout of 900 seconds:
+"""Traefik's idle timeout for incoming connections. It must exceed Cloudflare's 900 seconds:
 https://developers.cloudflare.com/fundamentals/reference/connection-limits/"""
 POD_IDLE_SECONDS: Final = 4
-"""Traefik's idle timeout for connections to pods. It must be below the 5 seconds of Node.js."""
+"""Traefik's idle timeout for connections to pods.
+
+It must be below Node.js's keep-alive timeout of 5 seconds, so that Traefik closes first.
+"""
 
 EDGE_SECONDS: Final = 30
 """How long a changed zone setting takes to propagate to all of Cloudflare's servers."""
 
 OPTIONAL_SECONDS: Final = 4
-"""The timeout for optional requests, whose failure does not stop a run."""
+"""The timeout for API requests whose failure does not stop the command or Pulumi update."""
 
 ROLLOUT_SECONDS: Final = 600
 """A rollout fails after this long without progress."""
 PRE_DEPLOY_SECONDS: Final = 3600
-"""How long `pulumi up` waits for a `preDeploy`. The Job keeps running after the timeout."""
+"""How long `pulumi up` waits for a `preDeploy` Job. The Job keeps running after the timeout."""
 
 
 def rollout_seconds(start_seconds: int) -> int:

@@ -19,7 +19,7 @@ from cronsim import CronSim, CronSimError
 Check = Callable[[str], str]  # returns the value unchanged
 
 VARIABLE: Final = r"[A-Za-z_][A-Za-z0-9_]{0,127}"
-"""The name of a shared variable or of a secret."""
+"""Matches a valid name in `honeydue:environment` or `honeydue:secrets`."""
 _LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
 _HOST = rf"({_LABEL}\.)+[a-z]([a-z0-9-]*[a-z0-9])?"
 _PORT = r":([1-9][0-9]{0,3}|[1-5][0-9]{4}|6[0-4][0-9]{3}|65[0-4][0-9]{2}|655[0-2][0-9]|6553[0-5])"
@@ -51,7 +51,10 @@ def filled_in(value: str) -> str:
 
 
 def matching(pattern: str, expected: str) -> Check:
-    """Return a check that the whole value matches. `expected` completes the error "must be …"."""
+    """Return a validator that requires the whole string to match the pattern.
+
+    Its error message is "must be <expected>".
+    """
 
     def check(value: str) -> str:
         if not re.fullmatch(pattern, plain(value), re.ASCII):

@@ -18,18 +18,27 @@ PUBLIC: Final = "NEXT_PUBLIC_"
 
 
 def build_arguments(environment: Mapping[str, object]) -> dict[str, str]:
-    """Return the build arguments for every image that is built from the application's
-    repository."""
+    """Return the NEXT_PUBLIC_* variables, which are passed to Docker as build arguments.
+
+    Every image that is built from the application's repository gets them.
+    """
     return {name: str(value) for name, value in environment.items() if name.startswith(PUBLIC)}
 
 
 def fingerprint(name: object, value: object) -> str:
-    """Return the hash of a variable and its value (None if unset), for `honeydue:inherited`."""
+    """Return a hash of a variable's name and value. `value` is None for an unset variable.
+
+    `honeydue:inherited` stores these hashes to exempt the variables that were imported from a
+    previous cluster from validation.
+    """
     return content_hash({"variable": ascii((name, value))})
 
 
 def errors(values: Mapping[str, object], declared: Services) -> Iterator[Error]:
-    """Validate variable names and value types. Error paths start with the variable."""
+    """Validate the names and values of environment variables or secrets.
+
+    Each error's path is the name of the variable.
+    """
     for key, value in values.items():
         name = str(key)
         if not re.fullmatch(validators.VARIABLE, name):
@@ -51,7 +60,10 @@ def checked(name: str, value: str, check: validators.Check) -> Iterator[Error]:
 
 
 def missing_secrets(values: Mapping[str, object], declared: Services) -> Iterator[Error]:
-    """Yield errors for referenced secrets that are missing, and for invalid user lists."""
+    """Yield an error for each secret that a service references but that is not set.
+
+    Also validate the secrets that hold the user lists of Traefik's authentication middlewares.
+    """
     for service in sorted(declared.values(), key=lambda service: bool(service.extends)):
         generated = OF_REDIS if services.REDIS in service.calls else ()
         needed = service.build_secrets | service.middleware_secrets

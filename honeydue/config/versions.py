@@ -35,7 +35,7 @@ REDIS_IMAGE: Final = (
     "@sha256:ea5a07305d6c66f99df5a5ff8d9659e8f6cb598e6e586dc8dd92b7fcd915746e"
 )
 
-# The heartbeat's image. It must not depend on our own registry.
+# The monitoring pod's image. It must not depend on our own registry.
 PYTHON_IMAGE: Final = (
     "public.ecr.aws/docker/library/python:3.14.8-alpine"
     "@sha256:f6a589d43c42b9e7f7dc67a12d37132491f362859a5d750607710cc56da3bc72"

@@ -52,8 +52,8 @@ SECRET: Final = "BUILD_SECRET_"  # a prefix, so that a secret named PATH overrid
 SUBMODULE: Final = "160000"  # git's file mode for a submodule
 AS_COMMITTED: Final = "* -export-ignore -export-subst -text -ident -filter !working-tree-encoding\n"
 PREDEFINED: Final = r"(?i:(HTTPS?|FTP|NO|ALL)_PROXY)|BUILDKIT_\w+|SOURCE_DATE_EPOCH"
-"""The build arguments that need no ARG."""
-LFS_POINTER_BYTES: Final = 1024  # A pointer is smaller.
+"""Matches Docker's predefined build arguments, which a Dockerfile need not declare with ARG."""
+LFS_POINTER_BYTES: Final = 1024  # Every Git LFS pointer file is smaller than this.
 LFS_POINTER: Final = rb"version https://git-lfs\S+\n(?:ext-.*\n)*oid sha256:(\w+)\nsize \d+\n"
 
 # Matches buildx's summary of a failed step: its name and last lines. FROM only pulls, so skip it.
@@ -114,11 +114,11 @@ class Image:
     """`context` and `dockerfile` are relative to the repository root."""
     arguments: Mapping[str, str] = field(default_factory=dict)
     shared: Sequence[str] = ()
-    """The build arguments from honeydue:environment, which are passed to every image."""
+    """The names of the build arguments that come from honeydue:environment, not `build.args`."""
     secrets: Sequence[str] = ()
     """The names of the build secrets. Their values are passed as environment variables."""
     has_pages: bool = False
-    """True if the image contains web pages, which the shared arguments are compiled into."""
+    """True if the image contains web pages, into which NEXT_PUBLIC_* arguments are compiled."""
     serves_browsers: bool = False
     digest: str = ""
     """The known digest, or "" if this commit has not been built with these parameters."""
@@ -133,7 +133,7 @@ class BuildRequest:
     """The image name without `-<service>`, such as `gitea.treytartt.com/admin/honeydue`."""
     checkout: str
     setting: str
-    """The setting that specifies `checkout`, for error messages."""
+    """The config key that sets the git checkout's path. Error messages refer to it."""
     images: Sequence[Image]
 
     def as_json(self) -> str:
@@ -222,7 +222,7 @@ def main(request: BuildRequest) -> dict[str, Any]:
 
 @contextmanager
 def explained(request: BuildRequest) -> Iterator[None]:
-    """Add a cause and a fix to any BuildError that matches an entry of CAUSES."""
+    """Add a cause and a fix to a BuildError that matches a known git or Docker failure (CAUSES)."""
     try:
         yield
     except BuildError as failed:
@@ -236,7 +236,10 @@ def explained(request: BuildRequest) -> Iterator[None]:
 
 @contextmanager
 def reporting_failed_step(image: Image) -> Iterator[None]:
-    """Report a failed Dockerfile step as the cause, even if its output matches CAUSES."""
+    """If the block fails in a Dockerfile step, raise a BuildError that names that step.
+
+    This keeps the step's own output from being mistaken for a known Docker failure (CAUSES).
+    """
     try:
         yield
     except BuildError as failed:
@@ -296,7 +299,7 @@ def in_registry(images: Sequence[str]) -> Sequence[str]:
 
 
 def choose_builder() -> None:
-    """Use BUILDX_BUILDER if it is set. Otherwise use our own builder, creating it if needed."""
+    """Select the buildx builder: BUILDX_BUILDER if set, or else ours, created if necessary."""
     if not os.environ.get("BUILDX_BUILDER"):
         try:
             buildx("inspect", BUILDER)
@@ -406,9 +409,10 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
 
 
 def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> None:
-    """Raise BuildError if Docker would drop a build argument that this image needs.
+    """Raise BuildError if the Dockerfile has no ARG for a build argument that the image needs.
 
-    `others` are the other images with web pages. A shared argument may be meant for one of them.
+    `others` are the other images that contain web pages. An argument from honeydue:environment is
+    passed to every image, so it is enough if one of them declares it.
     """
     stage = f"the stage {image.target}" if image.target else "the last stage"
     cause = f"does not reach {stage} of {image.dockerfile}, from which {image.service} is built"
@@ -446,7 +450,10 @@ def dropped_arguments(context: Path, image: Image) -> list[str]:
 
 
 def is_read(context: Path, variable: str) -> bool:
-    """Return True if Next.js would compile the variable into a page."""
+    """Return True if any file in the build context contains `process.env.<variable>`.
+
+    Next.js replaces such references with the variable's value at build time.
+    """
     use = re.compile(rf"process\.env\.{variable}\b".encode())
     return any(use.search(file.read_bytes()) for file in context.rglob("*") if file.is_file())
 
@@ -497,7 +504,11 @@ def export_image(image: Image, context: Path, output: str) -> str:
 
 
 def scan(image: str) -> str:
-    """Return a warning, or "". Raises BuildError for a critical vulnerability that has a fix."""
+    """Scan the image for critical vulnerabilities with trivy, and return a warning or "".
+
+    Raises BuildError if a vulnerability has a fix, or if the scan cannot run. While the cluster is
+    being rebuilt, both cause only a warning.
+    """
     print(f"scanning {image}", file=sys.stderr, flush=True)
     try:
         trivy(image)
@@ -539,7 +550,10 @@ def buildx(*arguments: str, **secret: str) -> str:
 
 
 def run(*command: str, **secret: str) -> str:
-    """Run a command with the extra variables `secret`, and return stdout. Raises BuildError."""
+    """Run a command and return its stdout. Raises BuildError.
+
+    `secret` holds extra environment variables, whose values are masked in errors.
+    """
     return run_binary(command, secret).decode(errors="replace")
 
 

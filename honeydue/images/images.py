@@ -1,9 +1,9 @@
 """Declares the resources that build the images of the configured commits.
 
 There is one Command for the application's repository, and one for each service with its own
-repository. While the commit and build settings are unchanged, the digests come from the state, so
-no checkout, Docker or registry is needed. A pulumi-docker Image would contact the Docker daemon in
-every preview (docs/decisions.md).
+repository. While the commit and build settings are unchanged, the digests come from Pulumi's state,
+so no checkout, Docker or registry is needed. A pulumi-docker Image would contact the Docker daemon
+in every preview (docs/decisions.md).
 """
 
 from __future__ import annotations
@@ -42,7 +42,10 @@ SOCKETS: Final = (
 
 
 class Images(pulumi.ComponentResource):
-    """Builds all images before the first Deployment changes. Images in `known` are reused."""
+    """Builds the services' container images, all before the first Deployment changes.
+
+    `known` holds the digests of earlier builds. Those images are reused.
+    """
 
     images: dict[str, pulumi.Output[str]]
     """Each built service's image, such as `gitea.treytartt.com/admin/honeydue-web@sha256:…`.
@@ -50,7 +53,7 @@ class Images(pulumi.ComponentResource):
     The tag is omitted so that a commit that does not change the image restarts no pods.
     """
     digests: dict[str, pulumi.Output[str]]
-    """The image digests, in the format of honeydue:images."""
+    """The image digests, keyed by `<service>/<commit>/<options hash>` as in honeydue:images."""
 
     def __init__(
         self,
@@ -117,7 +120,11 @@ class Images(pulumi.ComponentResource):
 
 
 def by_command(settings: Settings) -> dict[str, dict[str, Build]]:
-    """Group the builds by the name suffix of the Command resource that runs them."""
+    """Group the image builds by the Pulumi Command resource that runs them.
+
+    Each key is the suffix of that resource's name: "" for the application's repository, or
+    `-<service>` for a service with its own repository.
+    """
     commands: dict[str, dict[str, Build]] = {}
     for service, source in settings.builds.items():
         suffix = f"-{service}" if settings.services[service].repository else ""
@@ -126,7 +133,7 @@ def by_command(settings: Settings) -> dict[str, dict[str, Build]]:
 
 
 def request(settings: Settings, builds: Mapping[str, Build], known: Digests) -> build.BuildRequest:
-    """Return the BuildRequest for the builds of one Command resource."""
+    """Return the input for build.py, for a group of images built from the same git checkout."""
     first, source = next(iter(builds.items()))
     own = f"services.{first}.build" if settings.services[first].repository else "app"
     with_hosts = {service.image_service for service in settings.services.values() if service.hosts}
