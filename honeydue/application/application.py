@@ -48,7 +48,7 @@ class Application(pulumi.ComponentResource):
     namespace: pulumi.Output[str]
     """The namespace's name. Resources that use this output depend on the namespace."""
     serving: pulumi.Resource
-    """A resource that is created once the nodes serve the public hosts."""
+    """A resource to depend on. It is created once the nodes serve the public hostnames."""
 
     def __init__(
         self, name: str, args: ApplicationArgs, opts: pulumi.ResourceOptions | None = None

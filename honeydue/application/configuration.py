@@ -29,7 +29,9 @@ class ConfigurationArgs:
 
 
 class Configuration(pulumi.ComponentResource):
-    """`honeydue-config-<service>-<hash>`, `honeydue-secrets-<hash>` and the image pull secret.
+    """The services' ConfigMaps and Secrets, and the image pull secret.
+
+    The former have names like `honeydue-config-<service>-<hash>` and `honeydue-secrets-<hash>`.
 
     Objects with a hash in their name are immutable. Changing the content creates a new object and
     triggers a rollout, so `kubectl rollout restart` is never needed. Services that receive all
@@ -107,9 +109,10 @@ class Configuration(pulumi.ComponentResource):
         return name_of(config_map)
 
     def _secret(self, title: str, service: Service) -> pulumi.Output[str] | None:
-        """Declare the service's Secret and return its name. Return None if it has no secrets.
+        """Declare the service's Secret and return its name, or None if the service has no secrets.
 
-        The name is unknown in the first preview, because the HMAC key does not exist yet.
+        The name ends in an HMAC of the values. It is unknown in a stack's first preview, because
+        the HMAC key has not been generated yet.
         """
         names = self._args.settings.secrets_of(service)
         if names and title not in self._secrets:

@@ -81,7 +81,8 @@ class Database(pulumi.ComponentResource):
                 data={key: encoded(value) for key, value in variables.items()},
                 opts=child,
             )
-        # The quota admits one writer at a time, so any restic lock that a writer finds is stale.
+        # The quota allows only one pod at a time to write to the backup repository, so any restic
+        # lock that such a pod finds is stale.
         writers: core.ScopedResourceSelectorRequirementArgsDict = {
             "scope_name": "PriorityClass",
             "operator": "In",

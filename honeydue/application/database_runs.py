@@ -28,11 +28,11 @@ from honeydue.kubernetes.manifests import DATABASE
 
 BOOK: Final = "docs/book/14-backups-and-restores.md"
 START_SECONDS: Final = 120
-"""How long a job's pod may take to start a step."""
+"""How long a database job's pod may take to start its next container."""
 
 
 def run(cluster: Cluster, settings: Settings, action: str, report: Report, **variables: str) -> str:
-    """Run the database job for `action` and return its logs. Raises OpsError.
+    """Run a database Job (`backup`, `verify` or `restore`) and return its logs. Raises OpsError.
 
     If the job is already running with the same variables, wait for that run instead.
     """
@@ -84,7 +84,7 @@ def _has_variables(job: Job, variables: Mapping[str, str]) -> bool:
 
 
 def _follow(cluster: Cluster, job: Job, report: Report) -> str:
-    """Wait for the Job, report each step as it starts, and return the steps' logs."""
+    """Wait for a database Job and return its logs. Report each step (container) as it starts."""
     is_active = partial(_is_active, cluster, job, report)
     reported = 0
     title = name_of(job).removesuffix("-now")

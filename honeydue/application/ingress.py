@@ -63,7 +63,7 @@ class Ingress(pulumi.ComponentResource):
     """
 
     serving: pulumi.Resource
-    """A resource that is created once the nodes serve traffic in the `dns.ssl` mode."""
+    """A resource that is created once the nodes serve traffic in the configured SSL mode."""
 
     def __init__(
         self, name: str, args: IngressArgs, opts: pulumi.ResourceOptions | None = None

@@ -30,7 +30,7 @@ COMMAND_SECONDS: Final = 15
 PRE_STOP_SECONDS: Final = 10
 """The delay before SIGTERM, which gives Traefik time to remove a terminating pod's endpoint."""
 CALLEE_SECONDS: Final = 20
-"""How long a new pod waits for the services in its `calls` before it starts anyway."""
+"""How long a new pod waits to reach the services that it calls before it starts anyway."""
 WAIT_FOR_CALLS: Final = "wait-for-calls"
 WAIT_SCRIPT: Final = Path(__file__).with_name("wait_for_calls.sh")
 
@@ -57,7 +57,7 @@ class PodConfiguration:
 def pod_spec(
     service: Service, image: pulumi.Input[str], configuration: PodConfiguration
 ) -> core.PodSpecArgsDict:
-    """Return the service's pod spec, with its `patch` applied."""
+    """Return the service's pod spec, including the overrides in its `patch` setting."""
     mounts = [*_writable(service), *_files(service, configuration)]
     is_pre_deploy = service.name != service.service_name
     pod: core.PodSpecArgsDict = {
@@ -174,7 +174,8 @@ def _add_variables(
     """
     sources: list[core.EnvFromSourceArgsDict] = []
     single: list[core.EnvVarArgsDict] = []
-    # `NAME: $(NAME)` only marks a secret that is mounted as a file to be a variable as well.
+    # `NAME: $(NAME)` in the config only requests that a secret which is mounted as a file is also
+    # set as a variable. It needs no `env` entry of its own.
     environment = {
         name: value
         for name, value in service.environment.items()
@@ -234,9 +235,10 @@ def _add_port(container: core.ContainerArgsDict, service: Service, port: int) ->
 
 
 def _add_command_probes(container: core.ContainerArgsDict, service: Service) -> None:
-    """Add probes that run the service's health check command.
+    """Add startup, readiness and liveness probes that run the service's health check command.
 
-    The liveness probe runs it too, because marking a hung worker as unready would have no effect.
+    The liveness probe uses the command so that a hung worker is restarted. A worker receives no
+    traffic, so only marking it as unready would have no effect.
     """
 
     def probe(period: int, failures: int) -> core.ProbeArgsDict:
@@ -254,7 +256,10 @@ def _add_command_probes(container: core.ContainerArgsDict, service: Service) -> 
 
 
 def _writable(service: Service) -> list[Mount]:
-    """Return an emptyDir mount per writable path, named like `next-cache` for /app/.next/cache."""
+    """Return an emptyDir volume and its mount for /tmp and each of the service's writable paths.
+
+    Volumes are named after their path, such as `next-cache` for /app/.next/cache.
+    """
     names: dict[str, str] = {}
     for path in dict.fromkeys(("/tmp", *service.writable)):
         name = "-".join(re.findall("[a-z0-9]+", path.lower())[-2:])[-50:].strip("-")

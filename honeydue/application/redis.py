@@ -72,7 +72,8 @@ class Redis(pulumi.ComponentResource):
             # Reverting a failed update reuses the old name, which Pulumi would then delete.
             opts=child.merge(pulumi.ResourceOptions(retain_on_delete=True)),
         )
-        # No key needed for this hash: 40 random characters cannot be guessed from ten hex digits.
+        # This hash needs no HMAC key: a password of 40 random characters cannot be guessed from ten
+        # hex digits.
         digest = password.apply(lambda text: content_hash({"password": encoded(text)}))
         secret_name = pulumi.Output.unsecret(pulumi.Output.concat("honeydue-redis-", digest))
         secret = core.Secret(

@@ -43,7 +43,8 @@ from honeydue.errors import OpsError, UnreachableError
 SPEC_HASH: Final = "honeydue.com/spec-hash"
 """The annotation that holds the hash of a workload's declared spec."""
 CHANGED_BY: Final = "honeydue.com/revision"
-"""The annotation with the number of the last revision that changed a Deployment's spec."""
+"""The annotation with the release history's number for the deploy that last changed a Deployment.
+"""
 SKIP_AWAIT: Final = {"pulumi.com/skipAwait": "true"}
 POLL_SECONDS: Final = 0.3
 DIAGNOSIS_SECONDS: Final = 3
@@ -55,7 +56,7 @@ _TEMPLATE_HASH: Final = "pod-template-hash"
 _REVISION: Final = "deployment.kubernetes.io/revision"
 
 Done = pulumi.Input[pulumi.Resource]
-"""A resource that resolves when a step has finished."""
+"""A Pulumi input for `depends_on` that resolves when a release step, such as a backup, is done."""
 After = Sequence[Done]
 
 
@@ -92,19 +93,22 @@ def identity(deployment: Object) -> list[str]:
 
 
 def declared_metadata(name: str) -> Mapping[str, Any]:
-    """Return a Deployment's metadata from the state before this run. Empty if it is new."""
+    """Return a Deployment's metadata from Pulumi's state before this run. Empty if it is new."""
     deployments = state.of_type(":Deployment")
     return next((item["metadata"] for item in deployments if name_in(item) == name), {})
 
 
 def declared_identity(name: str) -> list[str | None]:
-    """Return a Deployment's UID and spec hash from the state before this run."""
+    """Return a Deployment's UID and spec hash from Pulumi's state before this Pulumi run."""
     meta = declared_metadata(name)
     return [meta.get("uid"), meta.get("annotations", {}).get(SPEC_HASH)]
 
 
 def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
-    """Return the numbers of the revisions that these Deployments have completely rolled out."""
+    """Return the release history's numbers for the deploys that these Deployments now run.
+
+    A Deployment counts only if it has replaced all of its old pods.
+    """
     numbers = {annotation(one, CHANGED_BY) for one in deployments if _has_replaced_its_pods(one)}
     return {int(number) for number in numbers if number.isdecimal()}
 
@@ -135,7 +139,7 @@ def start_all_pods(cluster: Cluster, live: Deployment) -> None:
     """Speed up a rollback by scaling the reused ReplicaSet to its full size immediately.
 
     The current pods are still removed only as their replacements become available. Raising
-    `maxSurge` instead would leave drift behind if the run were interrupted.
+    `maxSurge` instead would leave drift behind if the Pulumi run were interrupted.
     """
     spec = filled(live.spec)
     if is_singleton(live) or spec.paused:
@@ -299,7 +303,10 @@ class _NewPods:
 
 
 def explain(cluster: Cluster, what: str, problem: Finding | None) -> OpsError:
-    """Return an error with the cause and the pod's last log lines. Secrets are masked."""
+    """Return an error that adds a pod's diagnosed problem and last log lines to `what`.
+
+    Secret values are masked.
+    """
     if not problem:
         return OpsError(what)
     mask = masking(cluster)

@@ -38,7 +38,10 @@ class MiddlewaresArgs:
 
 
 class Middlewares:
-    """The services' middlewares. A change creates a new object, which is tested before use."""
+    """Declares the services' Traefik Middleware objects.
+
+    Changing a middleware creates a new object, which is tested before any Ingress uses it.
+    """
 
     chains: dict[Route, tuple[str, ...]]
     """Every route, with the names of its Middleware objects."""
@@ -62,7 +65,10 @@ class Middlewares:
             self.chains[route] = tuple(_name(route.service_name, entry) for entry in chain)
 
     def load(self, ready: Mapping[str, pulumi.Input[pulumi.Resource]]) -> After:
-        """Declare the remaining middlewares that call no service, or only a service in `ready`.
+        """Declare the Traefik Middlewares that can be created now and are not declared yet.
+
+        A middleware that sends requests to a service, such as `forwardAuth`, is declared only once
+        that service is in `ready`.
 
         Return dependencies that resolve once every Traefik pod has accepted the middlewares.
         """
@@ -102,7 +108,10 @@ class Middlewares:
         )
 
     def _secret(self, name: str) -> core.Secret:
-        """Return a basic auth Secret. Its name is fixed, so a new password changes no route."""
+        """Return the Kubernetes Secret with a basic auth middleware's users, declaring it once.
+
+        Its name does not depend on its content, so changing a password does not change any Ingress.
+        """
         if name not in self._secrets:
             users = self._args.settings.secret_values[name]
             self._secrets[name] = core.Secret(
@@ -115,7 +124,7 @@ class Middlewares:
         return self._secrets[name]
 
     async def _validate(self, cluster: Cluster, settings: Mapping[str, str]) -> None:
-        """Test the middlewares that no Ingress uses yet."""
+        """Check that Traefik accepts each new Middleware, meaning one that no Ingress uses yet."""
         ingresses = await asyncio.to_thread(cluster.all, Ingress)
         in_use = " ".join(annotation(ingress, ANNOTATION) for ingress in ingresses)
         if new := {name: path for name, path in settings.items() if name not in in_use}:

@@ -44,7 +44,11 @@ class WorkloadsArgs:
 
 
 class Workloads(pulumi.ComponentResource):
-    """The workloads, rolled out in the order from config/order.py. A failure skips later ones."""
+    """The services' Deployments, CronJobs and Kubernetes Services.
+
+    They roll out in the order that config/order.py computes. If a rollout fails, the later ones are
+    skipped.
+    """
 
     ready: dict[str, pulumi.Input[pulumi.Resource]]
     """For each service or `preDeploy` job, a dependency that resolves when it is ready or done."""
@@ -162,7 +166,10 @@ class Workloads(pulumi.ComponentResource):
         )
 
     def _cron_job(self, service: Service, after: After) -> batch.CronJob:
-        """Declare a CronJob. For a `preDeploy`, it is suspended and only serves as a template."""
+        """Declare the CronJob for a scheduled service or for a `preDeploy` (migration) command.
+
+        A `preDeploy` CronJob is always suspended. Deploys use it as the template for a one-off Job.
+        """
         pod = self._pod(service)
         return batch.CronJob(
             f"{self._name}-{service.name}",
@@ -208,7 +215,10 @@ class Workloads(pulumi.ComponentResource):
 
 
 def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
-    """Return a Service's ports. Both 80 and `own` route to the container's `http` port.
+    """Return a Kubernetes Service's ports.
+
+    Port 80 and the application's main port, `own`, both route to the container's `http` port.
+    `exposed` lists additional ports, and `before` has the ports of the previous deploy.
 
     The ports in `before` are kept for callers that still use them. They grant no additional access,
     because the NetworkPolicies control that.
@@ -221,7 +231,7 @@ def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
 
 
 def _declared_ports(name: str) -> Ports:
-    """Return the Service's ports from the state before this run, in their original order."""
+    """Return the Service's ports from Pulumi's state before this run, in their original order."""
     manifests = [entry["inputs"] for entry in state.objects() if entry["type"].endswith(":Service")]
     ports = [port for item in manifests if name_in(item) == name for port in item["spec"]["ports"]]
     return {port["port"]: (port["name"], port["targetPort"]) for port in ports}

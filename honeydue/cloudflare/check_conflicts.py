@@ -33,7 +33,7 @@ class HostClaim:
     cluster: str
 
     def check(self, token: str, records: Sequence[pulumi.CustomResource]) -> None:
-        """Query Cloudflare for conflicts if this run will create any of `records`."""
+        """Check Cloudflare for conflicting DNS records if Pulumi will create any of `records`."""
         ids = pulumi.Output.all(*(record.id for record in records))
 
         async def warn_of_conflicts() -> None:
@@ -49,7 +49,9 @@ class HostClaim:
         when_unknown(ids, warn_of_conflicts)
 
     def warnings(self, others: Sequence[Record]) -> list[str]:
-        """Return one warning for each hostname and owner among the conflicting records.
+        """Return warnings about the DNS records in `others` that use this stack's hostnames.
+
+        Records are grouped by hostname and by the stack that created them, with one warning each.
 
         Raise OpsError if a non-production stack claims another stack's hostname, or if an unmanaged
         record conflicts in a zone that this stack does not manage.
@@ -77,9 +79,10 @@ class HostClaim:
         return warnings
 
     def _stack_conflict(self, problem: str, other: str) -> str:
-        """Return a warning in production, and raise OpsError in any other stack.
+        """Report that the stack `other` has DNS records for one of this stack's hostnames.
 
-        A mistake in a staging stack must never block production.
+        In the production stack, return a warning, because a mistake in a staging stack must never
+        block production. In any other stack, raise OpsError.
         """
         problem += f" in stack {other}"
         if self.stack == stacks.PRODUCTION:

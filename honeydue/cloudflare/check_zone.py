@@ -21,7 +21,7 @@ Result = TypeVar("Result")
 
 
 class Leftover:
-    """A check result: the resource exists at Cloudflare, but is missing from the state."""
+    """A check result: the resource exists at Cloudflare, but is missing from Pulumi's state."""
 
 
 LEFTOVER: Final = Leftover()
@@ -43,7 +43,7 @@ def warn_of_other_hosts(
 ) -> None:
     """Warn during a preview if changing a zone setting will affect hosts outside this stack.
 
-    Cloudflare is queried only if the value differs from the one in the state.
+    Cloudflare is queried only if the value differs from the one in Pulumi's state.
     """
 
     async def warn(_: object) -> Any:
@@ -59,7 +59,7 @@ def warn_of_other_hosts(
 
 
 def side_effect(cloudflare: Cloudflare, ours: Sequence[str], setting: str, value: object) -> str:
-    """Return a warning if applying this value will also affect other hosts, otherwise ""."""
+    """Return a warning if changing a zone setting will affect hosts outside `ours`, or else ""."""
     try:
         current = cloudflare.setting(setting)
         records = cloudflare.records()
@@ -101,7 +101,11 @@ def before_creating(
 
 
 def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Leftover:
-    """Return why the rate limit cannot be created, or "" if it can or Cloudflare is down."""
+    """Return the reason why the Cloudflare rate limit rule cannot be created.
+
+    Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the ruleset
+    already exists, and is either empty or this cluster's.
+    """
     disable = f"pulumi config set -s {stack} --path honeydue:dns.clientLimit 0"
     ruleset, denied = _query(lambda: zone.client().ruleset("http_ratelimit"))
     if denied:
@@ -117,7 +121,11 @@ def rate_limit_problem(zone: ZoneAccess, stack: str, cluster: str) -> str | Left
 
 
 def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
-    """Return why Access cannot protect the host, or "" if it can or Cloudflare is down."""
+    """Return the reason why a Cloudflare Access login cannot be set up for the host.
+
+    Return "" if there is no problem or Cloudflare is unreachable. Return LEFTOVER if the host
+    already has an Access application.
+    """
     application, denied = _query(lambda: zone.client().access_application_id(host))
     if denied:
         return (
@@ -130,7 +138,10 @@ def access_problem(zone: ZoneAccess, stack: str, host: str) -> str | Leftover:
 
 
 def _query(request: Callable[[], Result]) -> tuple[Result | None, str]:
-    """Return the response (None on failure), and an error message if permission was denied."""
+    """Make a Cloudflare API request, and return (response, error message).
+
+    The response is None on failure. The message is empty unless the token is missing a permission.
+    """
     try:
         return request(), ""
     except RefusedError as error:

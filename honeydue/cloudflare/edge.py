@@ -30,11 +30,17 @@ class EdgeArgs:
     shared: bool
     """True if the cluster being migrated from also uses the zone (docs/moving-in.md)."""
     parked: Mapping[str, str]
-    """The temporary DNS record name for each host that the old cluster still serves."""
+    """During a migration, maps each hostname that the old cluster serves to a temporary DNS name.
+
+    This cluster's records use the temporary name until `ops move` switches the traffic.
+    """
 
 
 class Edge(pulumi.ComponentResource):
-    """The zone and its protection. `route_traffic` adds the DNS records later."""
+    """The Cloudflare zone's TLS settings, rate limit and admin login.
+
+    Call `route_traffic` later to add the DNS records.
+    """
 
     origin: OriginPair | None
     """The nodes' origin certificate, or None if Cloudflare connects to them over HTTP."""
@@ -70,7 +76,9 @@ class Edge(pulumi.ComponentResource):
         after: pulumi.Resource,
         down: Collection[str] = (),
     ) -> None:
-        """Create the DNS records once `after` is ready, meaning that the nodes serve the hosts.
+        """Create the DNS records that point the public hostnames to the nodes.
+
+        The records wait for `after`, a resource that is ready once the nodes can serve traffic.
 
         Pulumi orders deletions by direct dependencies only, so each record depends on the Ingress
         itself.

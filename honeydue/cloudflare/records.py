@@ -18,7 +18,10 @@ from honeydue.hetzner.addresses import NodeAddress
 class DnsArgs:
     zone_id: str
     hosts: Mapping[str, str]
-    """The DNS record name for each host: the host itself, or `standby-…` until `ops move`."""
+    """Maps each hostname to the name of its DNS records, which is normally the same.
+
+    While an old cluster still serves a hostname, the name is a temporary one, `standby-<host>`.
+    """
     addresses: Sequence[NodeAddress]
     servers: Mapping[str, pulumi.Resource]
     """The servers, by node name."""

@@ -22,7 +22,10 @@ class ZoneArgs:
     hosts: Sequence[str]
     token: str = field(repr=False)
     shared: bool
-    """True if the cluster being migrated from uses the zone. Only required settings are applied."""
+    """True during a migration from an old cluster that uses the same Cloudflare zone.
+
+    Only essential zone settings are then applied, because they affect the old cluster too.
+    """
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,7 +66,10 @@ class Zone(pulumi.ComponentResource):
         self.register_outputs({})
 
     def set_ssl(self, *, after: pulumi.Resource) -> pulumi.Resource:
-        """Set the zone's SSL mode once `after` is ready, meaning that the nodes support it."""
+        """Set the Cloudflare zone's SSL mode, if this stack manages the zone.
+
+        The change waits for `after`, a resource that is ready once the nodes support that mode.
+        """
         dns = self._args.dns
         return self._setting("ssl", dns.ssl, after) if dns.manage_zone else after
 
@@ -88,7 +94,7 @@ class Zone(pulumi.ComponentResource):
         names = [f"*.{dns.zone}", dns.zone]
         if not dns.manage_zone and self._args.hosts:  # It must not cover another product's hosts.
             names = sorted(self._args.hosts)
-        # The API token needs Zone > SSL and Certificates > Edit for this one.
+        # To issue the certificate, the API token needs Zone > SSL and Certificates > Edit.
         request = tls.CertRequest(
             f"{name}-origin-request",
             private_key_pem=key.private_key_pem,

@@ -73,7 +73,7 @@ async def read_project(
 
 
 def new_servers(cluster: ClusterSettings) -> set[str]:
-    """Return the names of the servers that this run will create."""
+    """Return the names of the servers that this Pulumi run will create."""
     known = {server["name"] for server in state.of_type("server:Server")}
     return {node.name for node in cluster.nodes} - known - outage.skipped_servers(cluster).keys()
 
@@ -89,7 +89,11 @@ async def check(
 
 
 def refuse_new_keys(project: Project, stack: str) -> None:
-    """Reject a plan that generates new cluster keys if the cluster already has servers."""
+    """Raise NodeError if the cluster already has servers, unless it is being rebuilt.
+
+    Call this when Pulumi plans to generate new CA keys and tokens, which the existing servers would
+    not accept.
+    """
     if project.ours and not is_rebuild():  # A rebuild reinstalls them with the new keys.
         servers = ", ".join(sorted(project.ours))
         raise NodeError(

@@ -31,13 +31,17 @@ BOOT_SECONDS: Final = 1800
 NODE_MONITOR_SECONDS: Final = 90
 """How long to wait for a lost node to become NotReady. Kubernetes takes 40 seconds to notice."""
 TRAEFIK_SECONDS: Final = 120
-"""How long to wait for Traefik on a new node. The update then continues, as it may hold the fix."""
+"""How long to wait for Traefik to become ready on a new node.
+
+After this timeout `pulumi up` continues anyway, because its remaining changes may fix Traefik.
+"""
 
 
 def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
-    """Return True if a new bootstrap node must join an existing cluster instead of creating one.
+    """Return True if a K3s cluster already exists, so that no new server may initialize one.
 
-    Also return True if Hetzner is unreachable, because such a run creates no server.
+    The bootstrap node, which normally initializes the cluster, then joins like any other node. Also
+    return True if Hetzner is unreachable (`project` is None), because no server is created then.
     """
     if outage.is_discarded(state.resources()):
         return False
@@ -47,9 +51,10 @@ def cluster_exists(cluster: ClusterSettings, project: Project | None) -> bool:
 
 
 def managers(cluster: ClusterSettings, project: Project | None) -> dict[str, IPv4Address]:
-    """Return the private IP of each manager through which a new node can join, by name.
+    """Return the private IP of each manager (control plane node) that a new node can join through.
 
-    This includes managers that this run will remove, because they may be the only current members.
+    This includes managers that this Pulumi run will remove, because they may be the only current
+    members of the cluster.
     """
     wanted = {node.name: cluster.private_ip(node) for node in cluster.managers}
     running = {
@@ -67,7 +72,11 @@ async def check_cluster_and_remove_lost_nodes(
     client: pulumi.Output[Cluster],
     at_hetzner: pulumi.Output[Project | None],
 ) -> None:
-    """Prepare the running cluster for new servers. Raise NodeError if the plan is unsafe."""
+    """Check the planned node changes, and remove Kubernetes nodes whose servers no longer exist.
+
+    Raise NodeError if the K3s version change is unsupported, or if a server would be deleted
+    without being drained.
+    """
     nodes = await peek(running) or {}  # unknown in the first preview
     _warn_of_unready_nodes(nodes)
     if is_rollback() or outage.is_discarded(state.resources()):
@@ -89,7 +98,7 @@ def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
 
 
 def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
-    """Return the lost nodes to remove from the cluster.
+    """Return which of the `lost` nodes, whose servers are gone, to remove from the cluster.
 
     A lost node that is still configured is removed only if this run will create servers, because it
     would prevent them from joining.
@@ -180,7 +189,10 @@ async def reinstall(
     api: Cluster,
     agent_key: str,
 ) -> Mapping[str, str]:
-    """Reinstall the servers of a discarded cluster, and wait for every node."""
+    """Reinstall the existing servers when `ops rebuild` replaces the whole cluster.
+
+    Wait until every node has joined the new cluster, then return `ids`.
+    """
 
     def reinstall_one(name: str) -> None:
         _log_progress(f"reinstalling {name}")
@@ -197,7 +209,10 @@ async def reinstall(
 
 
 def power_off(hetzner: Hetzner, names: Collection[str], report: Report) -> None:
-    """Power off these servers so that they cannot contact the new cluster. Raises NodeError."""
+    """Power off servers during a rebuild, so that their old K3s cannot contact the new cluster.
+
+    Raises NodeError.
+    """
     for name, server in hetzner.servers().items():
         if name in names and server.status != Server.STATUS_OFF:
             try:

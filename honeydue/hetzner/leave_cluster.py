@@ -23,7 +23,10 @@ from honeydue.errors import NodeError
 
 
 class NodeRemoval:
-    """Drains and removes nodes one at a time. `running` holds the nodes at the start of the run."""
+    """Drains nodes and removes them from the cluster before Pulumi deletes their servers.
+
+    It handles one node at a time. `running` holds the cluster's nodes when the Pulumi run started.
+    """
 
     def __init__(
         self,
@@ -64,7 +67,7 @@ class NodeRemoval:
     def _check_quorum(self, name: str, nodes: Mapping[str, Node]) -> None:
         """Fail the preview if removing the node would break etcd's quorum.
 
-        New managers count toward the quorum, because they join first.
+        New control plane nodes count toward the quorum, because they join first.
         """
         new = {
             node.name: Node(node.name, manager=True, ready=True, problem="")

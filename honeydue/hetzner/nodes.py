@@ -39,7 +39,7 @@ class NodesArgs:
     pki: Pki
     api: pulumi.Output[Cluster]
     running: pulumi.Output[Mapping[str, Node]]
-    """The cluster's nodes when this run began."""
+    """The cluster's nodes when this Pulumi run began."""
     cloudflare_cidrs: pulumi.Input[Sequence[str]]
 
 
@@ -49,7 +49,7 @@ class Nodes(pulumi.ComponentResource):
     servers: Mapping[str, hcloud.Server]
     """The servers, by node name."""
     ready: pulumi.Input[Sequence[pulumi.Resource]]
-    """The servers. Resolves once every new server has joined."""
+    """The servers, as a dependency that resolves once every new one has joined the cluster."""
 
     def __init__(
         self, name: str, args: NodesArgs, opts: pulumi.ResourceOptions | None = None

@@ -1,4 +1,4 @@
-"""Reads lost nodes and unfinished rebuilds from the Pulumi state.
+"""Reads from Pulumi's state which nodes have lost their server, and if a rebuild is unfinished.
 
 Only `ops rebuild` replaces a lost server. Every other run works around it, so that the operator can
 deploy a fix while servers are sold out.
@@ -22,19 +22,25 @@ from honeydue.errors import NodeError, UnreachableError
 
 NODES: Final = "honeydue:hetzner:Nodes"
 DISCARDED: Final = "discarded"
-"""An output of NODES. `ops rebuild` sets it before it powers the old cluster off, and the program
-removes it when every node has joined the new one."""
+"""The name of the Nodes component's output that marks an unfinished rebuild of the whole cluster.
+
+`ops rebuild` sets the output before it powers the old cluster off. The Pulumi program removes the
+output when every node has joined the new cluster.
+"""
 
 
 def is_discarded(resources: Iterable[state.Entry]) -> bool:
-    """Return True if every existing server must be reinstalled before it runs again."""
+    """Return True if `ops rebuild` has given up the old cluster, and the new one is not up yet.
+
+    Every existing server must then be reinstalled before it is started again.
+    """
     return bool(_outputs(resources).get(DISCARDED))
 
 
 def joined_servers(resources: Iterable[state.Entry]) -> dict[str, str]:
-    """Return the server id of each node that has joined the cluster in an earlier run."""
+    """Return the server id of each node that has joined the cluster in an earlier Pulumi run."""
     joined = _outputs(resources).get("joined")
-    # After `--continue-on-error`, the state can hold a placeholder for "unknown" here.
+    # After `--continue-on-error`, Pulumi's state can hold a placeholder for "unknown" here.
     return joined if isinstance(joined, dict) else {}
 
 
@@ -43,7 +49,10 @@ def _outputs(resources: Iterable[state.Entry]) -> dict[str, Any]:
 
 
 def skipped_servers(cluster: ClusterSettings) -> dict[str, str]:
-    """Return the former server id of each lost node that this run will not replace."""
+    """Return the nodes whose server is gone and will not be recreated by this Pulumi run.
+
+    The result maps node names to their former server IDs. Only `ops rebuild` recreates servers.
+    """
     if is_rebuild():
         return {}
     joined = joined_servers(state.resources())
@@ -56,7 +65,10 @@ def _without_server(cluster: ClusterSettings) -> set[str]:
 
 
 def require_usable_cluster(cluster: ClusterSettings) -> None:
-    """Warn about lost nodes. Raise NodeError if only a rebuild can proceed."""
+    """Warn about nodes whose server is gone, and raise NodeError if `ops rebuild` is required.
+
+    It is required if most control plane nodes are gone, or if an earlier rebuild is unfinished.
+    """
     if is_discarded(state.resources()) and not is_rebuild():
         raise NodeError("a rebuild of the cluster is unfinished", commands.ops("rebuild"))
     lost = skipped_servers(cluster)
@@ -70,7 +82,11 @@ def require_usable_cluster(cluster: ClusterSettings) -> None:
 
 
 def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:
-    """Return the lost nodes, and those that were taken out of DNS and are still not Ready."""
+    """Return the names of the nodes that DNS must not send traffic to.
+
+    These are nodes whose server is gone, and nodes that were taken out of DNS earlier and are still
+    not Ready.
+    """
     kubeconfig = state.outputs().get("adminKubeconfig")
     if is_discarded(state.resources()) or not kubeconfig:  # Every node is new.
         return {*skipped_servers(cluster)}

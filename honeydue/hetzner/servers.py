@@ -31,14 +31,14 @@ class ServersArgs:
     cluster_exists: pulumi.Input[bool]
     """If True, the bootstrap node joins the existing cluster instead of initializing a new one."""
     managers: pulumi.Input[Mapping[str, IPv4Address]]
-    """The private IP of each manager through which a new node can join, by name."""
+    """The private IP of each control plane node that a new node can join through, by name."""
     registry: Credentials | None
     ssh_public_key: str
     protect: bool
     after: pulumi.Output[list[pulumi.Resource]]
     """No server is created until this output resolves."""
     skipped: Collection[str]
-    """The lost nodes whose servers this run will not recreate."""
+    """The names of the nodes whose server is gone and will not be recreated by this Pulumi run."""
     hooks: pulumi.ResourceHookBinding | None
 
 
@@ -128,7 +128,7 @@ class Servers(pulumi.ComponentResource):
                     ignore_changes=["image", "location", "serverType", "sshKeys", "userData"],
                 ),
             )
-        # The state keeps a server's original user data, so export the current version for `ops
+        # Pulumi's state keeps a server's original user data, so export the current version for `ops
         # nodes` to reinstall it with.
         self.register_outputs({"userData": self.user_data})
 

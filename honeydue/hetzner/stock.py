@@ -41,7 +41,10 @@ def is_available(wanted: Placement, types: Sequence[ServerType]) -> bool:
 
 
 def alternatives(wanted: Placement, types: Sequence[ServerType]) -> list[Offer]:
-    """Return the cheapest offers in the same location, then those in the same network zone."""
+    """Return the cheapest available server types to suggest instead of `wanted`.
+
+    Those in the same location come first, followed by others in the same Hetzner network zone.
+    """
     offers = sorted(offer for kind in types for offer in _offers(kind) if offer.placement != wanted)
     local = [one for one in offers if one.placement.location == wanted.location]
     nearby = [

@@ -109,7 +109,10 @@ class File:
     content: str
     mode: str = "0644"
     exact: bool = False
-    """Send as base64 to preserve every byte. The join token contains a hash of the CA file."""
+    """If True, the content is sent as base64 to preserve every byte.
+
+    The CA certificate needs this, because K3s's join token contains a hash of that file.
+    """
 
 
 def files(node: NodeBoot) -> list[File]:

@@ -27,7 +27,7 @@ def kubeconfig(
     password: str = "",
     namespace: str = "",
 ) -> str:
-    """Return a kubeconfig with one cluster and context per manager.
+    """Return a kubeconfig with one cluster entry and one context per control plane node.
 
     `servers` maps node names to public addresses. `current` selects the current context, and
     `only_this_node` omits all others. `password` is the K3s token's password, which is needed to

@@ -60,7 +60,10 @@ def agent_key(password: str) -> str:
 
 
 def node_password(password: str, node: str) -> str:
-    """Derive a stable node password. K3s rejects a node that rejoins with a different one."""
+    """Derive a node's K3s password from the cluster's password and the node's name.
+
+    The result must be stable, because K3s rejects a node that rejoins with a different password.
+    """
     return hmac.digest(password.encode(), f"honeydue {node}".encode(), "sha256").hex()
 
 
@@ -98,7 +101,7 @@ class Pki(pulumi.ComponentResource):
     """The certificate authorities, the admin's certificate and the join tokens."""
 
     files: Mapping[str, pulumi.Output[str]]
-    """Path below K3s's `server/tls` (`server-ca.crt`, `etcd/peer-ca.key`, `service.key`) → PEM."""
+    """The PEM certificates and keys, by path in K3s's `server/tls`, such as `server-ca.crt`."""
     server_ca: pulumi.Output[str]
     admin_certificate: pulumi.Output[str]
     admin_key: pulumi.Output[str]

@@ -15,7 +15,7 @@ from honeydue.errors import NodeError
 
 @dataclass(frozen=True)
 class K3s:
-    """A release, with the checksum of its binary for amd64."""
+    """A K3s version, with the checksum of its amd64 binary."""
 
     version: str
     sha256: str
@@ -43,7 +43,7 @@ def minor(version: str) -> int:
 
 
 def check_step(running: Collection[str], wanted: str) -> None:
-    """Raise NodeError unless `wanted` can be installed alongside the running versions.
+    """Raise NodeError unless K3s version `wanted` is compatible with the nodes' current versions.
 
     Kubernetes supports one minor version at a time, and an older etcd cannot read newer data.
     """

@@ -32,12 +32,15 @@ class Access:
     """The cluster's kubeconfigs and API client. All outputs are unknown in the first preview."""
 
     admin_kubeconfig: pulumi.Output[str]
-    """The kubeconfig that `ops` uses. It bypasses RBAC."""
+    """The admin kubeconfig that the `ops` CLI uses. It bypasses RBAC."""
     api: pulumi.Output[Cluster]
     nodes: pulumi.Output[Mapping[str, Node]]
-    """The cluster's nodes at the start of this run. Empty if the cluster is unreachable."""
+    """The cluster's nodes at the start of this Pulumi run. Empty if the cluster is unreachable."""
     provider_kubeconfig: pulumi.Output[str]
-    """The provider's kubeconfig. It lists one manager, so adding a node does not change it."""
+    """The kubeconfig for Pulumi's Kubernetes provider.
+
+    It lists only one control plane node, so adding a node does not change it.
+    """
 
     def __init__(
         self, cluster: ClusterSettings, addresses: Sequence[NodeAddress], pki: Pki
@@ -57,7 +60,7 @@ class Access:
         )
 
     def kubeconfig(self, user: User) -> pulumi.Output[str]:
-        """Return a kubeconfig for the user, whose current context points to a healthy manager."""
+        """Return the user's kubeconfig. Its current context is a healthy control plane node."""
         return self._kubeconfig(user, current=self._current_manager, namespace=NAMESPACE)
 
     def _kubeconfig(self, user: User, **options: Any) -> pulumi.Output[str]:
@@ -73,7 +76,9 @@ class Access:
 
 
 async def _known(managers: Mapping[str, pulumi.Output[str]]) -> dict[str, pulumi.Output[str]]:
-    """Return the managers whose IP address is known, or all managers if no address is.
+    """Return the managers (control plane nodes) whose IP address Pulumi already knows.
+
+    If no address is known yet, as in the first preview, return all managers.
 
     One unknown address would make the whole kubeconfig unknown, and the preview would show every
     Kubernetes object as possibly changed.
@@ -90,6 +95,6 @@ async def _nodes_if_reachable(cluster: Cluster) -> Mapping[str, Node]:
 
 
 def first_healthy(managers: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
-    """Return the name of the first healthy manager, falling back to the first manager."""
+    """Return the name of the first healthy control plane node, or the first if none is healthy."""
     healthy = [name for name in managers if name in nodes and not nodes[name].problem]
     return [*healthy, *managers][0]

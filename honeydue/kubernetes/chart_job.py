@@ -20,7 +20,7 @@ from honeydue.kubernetes.traefik_values import VALUES
 SECONDS: Final = 60
 """The timeout for the Helm job, which usually takes about 20 seconds."""
 FIRST_SECONDS: Final = 300
-"""The timeout in a new cluster, where Traefik must be installed first."""
+"""The timeout for the Helm job in a new cluster, where Traefik must be installed first."""
 
 
 async def wait(cluster: Cluster, values: str) -> None:
@@ -41,7 +41,10 @@ async def wait(cluster: Cluster, values: str) -> None:
 
 
 def wait_for_values(cluster: Cluster, values: str, timeout: float, report: Report) -> None:
-    """Poll until Traefik has these values and a ready pod. Raises RunError on timeout."""
+    """Poll until Traefik has a ready pod, and the Helm values whose hash is `values`.
+
+    Raises RunError on timeout.
+    """
 
     def problems() -> list[str]:
         traefik = _traefik(cluster)

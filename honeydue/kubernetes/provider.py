@@ -38,7 +38,7 @@ def connect(
         kubeconfig=pulumi.Output.secret(kubeconfig).apply(never_empty),
         cluster_identifier=cluster_identifier,
         enable_server_side_apply=True,
-        # Adopt objects that are missing from the state after an interrupted `pulumi up` or a
+        # Adopt objects that are missing from Pulumi's state after an interrupted `pulumi up` or a
         # snapshot restore. Reverting a config change also reuses its retained ConfigMap.
         upsert_existing_objects=True,
         # The pull secret and the origin certificate are rotated in place. The provider still
@@ -72,7 +72,9 @@ def inside(
     *others: pulumi.ProviderResource,
     deleted_with: pulumi.Resource | None = None,
 ) -> pulumi.ResourceOptions:
-    """Return the options for in-cluster components, which set the providers and field manager.
+    """Return Pulumi options that set the providers and a fixed field manager for a component.
+
+    Use them for every component that declares Kubernetes objects.
 
     Pass the nodes as `deleted_with`, so that `pulumi destroy` does not delete each object first.
     That would hang on the pods of a lost node.

@@ -1,1 +1,4 @@
-"""Supports running alongside an old cluster. docs/moving-in.md explains how to delete this."""
+"""Supports migrating from an old cluster to this one with `ops move`.
+
+docs/moving-in.md explains how to delete this package afterwards.
+"""

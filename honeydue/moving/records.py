@@ -17,7 +17,10 @@ Side = Literal["old", "new"]
 
 
 def parked(side: Side, host: str, zone: str) -> str:
-    """Return the name of a cluster's DNS records while the other cluster serves the traffic."""
+    """Return the temporary name of one cluster's DNS records while the other serves `host`.
+
+    For example, `old-api.…` for the old cluster, and `standby-api.…` for the new one.
+    """
     prefix = "old" if side == "old" else "standby"
     return f"{prefix}.{zone}" if host == zone else f"{prefix}-{host}"
 
@@ -27,7 +30,7 @@ def side_of(record: Record) -> Side:
 
 
 def users_of(host: str, records: Sequence[Record], zone: str) -> Side | None:
-    """Return the cluster that this host points to, or None if neither has a record for it."""
+    """Return which cluster, "old" or "new", serves this host. None if neither has a DNS record."""
     sides = {side_of(record) for record in records if record.name == host}
     if sides:
         return "new" if "new" in sides else "old"

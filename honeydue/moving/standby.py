@@ -1,7 +1,8 @@
-"""Prevents any run other than `ops move` from moving traffic or workers between clusters.
+"""Ensures that only `ops move` switches traffic or workers between an old cluster and this one.
 
-`ops move` records its progress in `honeydue:move` and in a ConfigMap. A run fails if its settings
-disagree with that ConfigMap or with DNS, because they then come from an outdated clone.
+`ops move` records its progress in the config key `honeydue:move` and in a ConfigMap. A Pulumi run
+fails if its config disagrees with that ConfigMap or with DNS, because the config then comes from an
+outdated Git clone.
 """
 
 from __future__ import annotations
@@ -24,11 +25,14 @@ from honeydue.moving.records import parked, side_of, users_of
 from honeydue.release.standby import Standby
 
 PROGRESS: Final = "move"
-"""The name of the ConfigMap in the new cluster that records the move's progress."""
+"""The name of the ConfigMap in which `ops move` records how far the cluster migration has come."""
 
 
 class Scaling:
-    """Excludes workers from drift when `ops move` scales them ahead of the Pulumi state."""
+    """Keeps background workers that `ops move` has started or stopped from counting as drift.
+
+    While migrating between clusters, that command scales them before Pulumi's state is updated.
+    """
 
     def __init__(self, move: Move | None, services: Services, written: Mapping[str, Any]) -> None:
         moving = workers(move, services) if move else []
@@ -38,7 +42,7 @@ class Scaling:
         self._is_here = expected.get("worker") == "new"
 
     def expected(self, manifest: Manifest, live: Manifest) -> Manifest:
-        """Return the manifest with the `replicas` or `suspend` value that the move has set."""
+        """Return the manifest with the `replicas` or `suspend` value that `ops move` has set."""
         field = {"Deployment": "replicas", "CronJob": "suspend"}.get(manifest["kind"])
         if not field or name_in(manifest) not in self._replicas:
             return manifest
@@ -51,9 +55,10 @@ class Scaling:
 
 
 def read(settings: Settings) -> Standby:
-    """Return the hosts and workers to keep on standby. Call this before declaring any resource.
+    """Return the hostnames and background workers that the old cluster still handles.
 
-    Raises OpsError if this run would move traffic or workers.
+    Call this before declaring any resource. Raises OpsError if this Pulumi run would switch traffic
+    or workers between the clusters, which only `ops move` may do.
     """
     move, zone, hosts = settings.move, settings.dns.zone, settings.hosts
     in_state = {record["name"] for record in state.of_type(":DnsRecord")}
@@ -99,9 +104,9 @@ def workers(move: Move, services: Services) -> list[Service]:
 
 
 def progress(cluster: Kubernetes) -> Mapping[str, Any]:
-    """Return the progress that `ops move` last recorded.
+    """Return the progress of the cluster migration, which `ops move` records in a ConfigMap.
 
-    Empty if there is none or it is unreachable.
+    The result is empty if the ConfigMap does not exist or the cluster is unreachable.
     """
     try:
         written = cluster.find(ConfigMap, PROGRESS)

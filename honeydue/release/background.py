@@ -33,9 +33,10 @@ class Background:
     def add(
         self, step: Coroutine[Any, Any, None], result: pulumi.Input[Result]
     ) -> pulumi.Input[Result]:
-        """Start a step. Return an input that resolves to `result` when it has finished.
+        """Start a release step. Return a Pulumi input that resolves to `result` afterwards.
 
-        The input has only the dependencies of `result`, so a step never widens a `--target`.
+        The input has only the dependencies of `result`, so a step never adds resources to a `pulumi
+        up --target`. A preview skips the step.
         """
         if pulumi.runtime.is_dry_run():
             step.close()
@@ -45,7 +46,7 @@ class Background:
         return finished.apply(lambda _: result)
 
     def add_blocking(self, work: Callable[[Report], None], after: After) -> Done:
-        """Start a step that does blocking work once these resources are ready."""
+        """Run `work` in a thread, as a release step, once the `after` resources are ready."""
 
         async def step() -> None:
             await value_of([*after])
@@ -65,9 +66,10 @@ class Background:
             raise await self._failure
 
     async def run(self, work: Callable[[Report], Result]) -> Result:
-        """Run blocking work in a thread.
+        """Run the blocking function `work` in a thread, and return its result.
 
-        The work must report progress often: the callback cancels it by raising once the run stops.
+        `work` receives a function for reporting progress, and must call it often. That function
+        cancels the work by raising an exception if another step has failed or Pulumi has exited.
         """
         result: Future[Result] = Future()
         result.set_running_or_notify_cancel()
@@ -89,7 +91,8 @@ class Background:
             nonlocal shown
             if self._failure:
                 raise OpsError("another step has failed")
-            # Both raise if Pulumi has exited, which stops the program after `pulumi` is killed.
+            # Both log functions raise if Pulumi has exited. That stops this program after `pulumi`
+            # is killed.
             log = pulumi.log.debug if line == shown else pulumi.log.info
             log(line, ephemeral=True)
             shown = line

@@ -1,4 +1,4 @@
-"""Starts a run: loads the settings, inspects the cluster and prints the summary."""
+"""Starts a Pulumi run: loads the settings, inspects the cluster and prints what will change."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from honeydue.release.summary import render, summarize
 
 @dataclass(frozen=True)
 class Inspection:
-    """What the cluster looked like when the run started."""
+    """What the Kubernetes cluster looked like when this Pulumi run started."""
 
     drifts: Sequence[drift.Drift] = ()
     unavailable: Collection[str] = ()
@@ -44,7 +44,11 @@ class Inspection:
 
 
 def read_plan() -> Plan:
-    """Return this run's plan. Settings come from the stack file, or the history in a rollback."""
+    """Return the plan of what this Pulumi run will deploy.
+
+    The settings come from the stack's config file. In a rollback, they come from the release
+    history instead.
+    """
     _name_the_stack_in_advice(pulumi.get_stack())
     overrides.refuse_for_a_real_stack(pulumi.get_stack())
     command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
@@ -70,7 +74,7 @@ def read_plan() -> Plan:
 
 
 def _name_the_stack_in_advice(stack: str) -> None:
-    """Include the stack in suggested commands, unless it is the default.
+    """Make the commands that messages suggest specify this stack, unless it is the default stack.
 
     After `pulumi up --stack staging`, a pasted `ops rollback` must not affect production.
     """
@@ -87,9 +91,10 @@ def _read_history() -> History:
 
 
 def with_live_revisions(history: History, cluster: Cluster) -> History:
-    """Return the history with unfinished revisions marked live if they have rolled out.
+    """Return the history, marking each unfinished deploy as live if a Deployment rolled it out.
 
-    Kubernetes continues a rollout after the run that started it has stopped.
+    The stored history can be outdated, because Kubernetes continues a rollout after the `pulumi up`
+    that started it has stopped.
     """
     if not history.unfinished:
         return history
@@ -124,7 +129,7 @@ def load_settings() -> Settings:
 
 
 def announce(plan: Plan) -> None:
-    """Print the summary. Warn about each danger, and about drift that will be kept."""
+    """Print the planned changes. Warn about risky ones, and about drift that will remain."""
     lines = summarize(plan)
     if pulumi.runtime.is_dry_run():
         lines += _checkouts(plan)
@@ -143,7 +148,11 @@ def announce(plan: Plan) -> None:
 
 
 def _checkouts(plan: Plan) -> list[tuple[str, str]]:
-    """Describe each new commit, and each checkout that is ahead of its release."""
+    """Return the lines of the plan's summary that describe the application's source code.
+
+    They compare each commit to be deployed with the running one, and point out local Git checkouts
+    that are ahead of the configured commit.
+    """
     lines = []
     before = plan.history.current.commits if plan.history.current else {}
     for service in {
@@ -165,7 +174,10 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
 
 
 def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
-    """Find the drift. Raises OpsError in an `up` while `ops` holds the lock."""
+    """Compare the live cluster with Pulumi's state to find drift.
+
+    Raises OpsError if another `ops` command holds the lock on the cluster. A preview only warns.
+    """
     if not (cluster := _connect()):
         return Inspection()
     try:
@@ -184,7 +196,11 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
 
 
 def require_no_drift(cluster: Cluster, expected: drift.Expected) -> None:
-    """Stop a deploy that would revert drift which its summary could not list. Raises OpsError."""
+    """Raise OpsError if the cluster has drifted from Pulumi's state.
+
+    This is for a deploy that could not reach the cluster when it printed its planned changes. It
+    must not revert manual changes that the operator was never shown.
+    """
     if drifts := drift.compare(cluster, state.objects(), expected):
         raise OpsError(
             f"{drifts[0].name} has drifted, which the summary could not show because the cluster "

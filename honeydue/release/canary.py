@@ -30,7 +30,7 @@ _YEAR: Final = 365 * 24 * 3600
 
 
 def is_possible(cluster: Cluster, name: str) -> bool:
-    """Return True if the Deployment is replacing pods that still serve requests."""
+    """Return True if the Deployment still has a ready old pod to compare a canary pod with."""
     _, old = rollout.new_and_old_pods(cluster, name)
     return any(is_true(pod, "Ready") for pod in old)
 
@@ -109,7 +109,9 @@ def _compare(
 
 
 def abort(cluster: Cluster, name: str) -> bool:
-    """Restore the old pod template, as `kubectl rollout undo` does, and unpause the rollout.
+    """Cancel a canary: restore the Deployment's old pod template, and unpause its rollout.
+
+    This has the same effect as `kubectl rollout undo`.
 
     Return False if no old pod is left to restore. Raises OpsError.
     """

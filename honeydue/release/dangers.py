@@ -76,7 +76,11 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _lost_fixes(plan: Plan) -> Iterator[Danger]:
-    """Yield a danger for each emergency fix that a rollback would lose, other than drift."""
+    """Yield a warning for each of the operator's emergency fixes that a rollback would lose.
+
+    These are manual changes that a failed deploy has already reverted, and services that were
+    stopped with `replicas: 0`. `_manual_changes` covers changes that are still in the cluster.
+    """
     still_drifted = {drift.name for drift in plan.reverted_changes}
     for revision in plan.history.unfinished:
         names = sorted({*revision.reverted} - still_drifted)
@@ -97,7 +101,9 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
-    """Yield dangers for settings that an unfinished run may have applied without a rollout.
+    """Yield warnings about undoing settings that a failed deploy may already have put into effect.
+
+    Some settings take effect even if no pod was replaced.
 
     For example, Traefik uses a route's new password as soon as its Secret is updated.
     """
@@ -107,7 +113,7 @@ def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
         if revision.release in plan.history.releases:
             yield from _returning_secrets(plan, revision, passwords)
         elif plan.rollback_to and (settings := sorted({*revision.changed} - {"release"})):
-            # An earlier version of this program stored only the names.
+            # An earlier version of this program stored only the names of the changed settings.
             yield Danger(
                 f"{revision} may have applied {', '.join(settings)}, which will be reverted"
             )
@@ -154,9 +160,10 @@ def _lost_protections(old: Release, new: Release) -> Iterator[str]:
 
 
 def _protections(release: Release, address: str, service: str) -> set[str]:
-    """Return the protections, such as a password, that a release has for a host and path.
+    """Return a release's access controls, such as a password, for `address` (a host and path).
 
-    If it has no such route, return those of the same path on the service's other hosts.
+    If the release has no route for that address, return the controls that protect the same path on
+    all of the service's other hosts.
     """
     if route := longest_prefix(address, release.routes):
         return {*release.routes[route].protections}

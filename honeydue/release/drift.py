@@ -42,7 +42,10 @@ _ACTIVE: Final = {
 }
 """The kinds that take effect without being referenced by another object, and their API paths."""
 _WHOLE: Final = (*_ACTIVE, "ConfigMap", "Secret")
-"""For these kinds, added fields are drift too. For others, only declared fields are compared."""
+"""The Kubernetes kinds for which a field added in the cluster counts as drift.
+
+For all other kinds, only the fields in the declared manifest are compared.
+"""
 _IGNORED: Final = (
     *("apiVersion", "kind", "metadata", "status"),  # Of metadata, only what is declared counts.
     "spec.template.metadata.annotations.kubectl.kubernetes.io/restartedAt",  # `rollout restart`
@@ -51,7 +54,11 @@ AS_PULUMI: Final = f"fieldManager={FIELD_OWNER}"
 _REJECTED: Final = (400, 403, 409, 422)
 
 Expected = Callable[[Manifest, Manifest], Manifest]
-"""Maps a declared manifest and its live object to the manifest to expect. A move overrides it."""
+"""A function of (declared manifest, live object) that returns the manifest to compare against.
+
+It normally returns the declared manifest. While `ops move` migrates from an old cluster, it allows
+for the workers that the command has started or stopped.
+"""
 
 
 def as_declared(manifest: Manifest, _live: Manifest) -> Manifest:
@@ -60,9 +67,11 @@ def as_declared(manifest: Manifest, _live: Manifest) -> Manifest:
 
 @dataclass(frozen=True)
 class Drift:
-    """A cluster object that differs from the Pulumi state.
+    """A Kubernetes object that differs from Pulumi's state.
 
-    `manifest` is empty if a killed run left the object behind. `live` is empty if it is missing.
+    `manifest` is the object as declared in the state. It is empty if a killed Pulumi run created
+    the object without recording it. `live` is the object in the cluster, and is empty if the object
+    is missing there.
     """
 
     kind: str
@@ -81,19 +90,22 @@ class Drift:
 
     @property
     def replicas(self) -> int | None:
-        """The live number of replicas, if nothing else differs."""
+        """The replica count in the cluster if that is the only drifted field, otherwise None."""
         return self.live["spec"]["replicas"] if [*self.fields] == ["spec.replicas"] else None
 
     @property
     def adoption(self) -> str:
-        """The command that puts a service's manual scaling into the settings. Otherwise empty."""
+        """The `pulumi config set` command that makes a manually changed replica count permanent.
+
+        Empty for any other kind of drift.
+        """
         if self.replicas is None or ":Workloads$" not in self.urn:
             return ""
         return commands.pulumi(f"config set --path {SERVICES}.{self.name}.replicas {self.replicas}")
 
     @property
     def missing_route(self) -> str:
-        """The host and path of a deleted Ingress of a service. Otherwise empty."""
+        """If this drift is a service's deleted Ingress, its host and path. Otherwise empty."""
         if self.live or self.kind != "Ingress" or ":Ingress$" not in self.urn:
             return ""
         (rule,) = self.manifest["spec"]["rules"]
@@ -101,9 +113,10 @@ class Drift:
 
     @property
     def is_manual(self) -> bool:
-        """True unless the field managers show that one of our own runs made every change.
+        """True if the drift counts as a manual change, not as a leftover of an unfinished deploy.
 
-        The absence of kubectl's manager proves nothing: removing a field leaves no trace.
+        Drift counts as manual unless the object's `managedFields` show that this program made every
+        change. Looking for kubectl there is not enough, because removing a field leaves no trace.
         """
         if not (self.live and self.manifest):
             return not self.live
@@ -130,7 +143,7 @@ class Drift:
 
 
 def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expected) -> list[Drift]:
-    """Return the drift between the cluster and the state's resources. Raises OpsError."""
+    """Return the Kubernetes objects that differ from Pulumi's state. Raises OpsError."""
     entries = [entry for entry in state if entry["type"].startswith("kubernetes:")]
     if not entries:
         return []
@@ -150,7 +163,7 @@ def compare(cluster: Cluster, state: Sequence[dict[str, Any]], expected: Expecte
 def _left_over(
     entries: Sequence[dict[str, Any]], live: Mapping[str, Mapping[str, Manifest]]
 ) -> Iterator[Drift]:
-    """Yield the objects that Pulumi created but that are missing from its state."""
+    """Yield the Kubernetes objects that Pulumi created but did not record in its state."""
     known = {(e["type"].rpartition(":")[2], name_in(e.get("outputs") or {})) for e in entries}
     for kind, collection in _ACTIVE.items():
         for name, item in live[collection].items():
@@ -161,13 +174,16 @@ def _left_over(
 
 
 def _is_current(entry: dict[str, Any]) -> bool:
-    """Return True if this state entry should exist in the cluster. Jobs can safely be deleted."""
+    """Return True if this resource from Pulumi's state is expected to exist in the cluster.
+
+    Resources that are being replaced are not. Neither are Jobs, which can safely be deleted.
+    """
     is_replaced = entry.get("delete") or entry.get("pendingReplacement")
     return not is_replaced and (entry.get("inputs") or {}).get("kind") not in (None, "Job")
 
 
 def _collection(cluster: Cluster, entry: dict[str, Any]) -> str:
-    """Return the API path of the collection that contains this object."""
+    """Return the Kubernetes API path that lists objects of this resource's kind and namespace."""
     manifest = entry["inputs"]
     version = manifest["apiVersion"]
     kind = manifest["kind"]
@@ -238,7 +254,10 @@ def _differences(expected: Any, live: Any, *, whole: bool, at: str = "") -> Iter
 
 
 def _parts(expected: Any, live: Any, *, whole: bool) -> dict[str, tuple[Any, Any]] | None:
-    """Pair the fields of two objects, or the items of two lists. Return None for other values."""
+    """Pair up the children of two JSON values: dict values by key, or list items by index.
+
+    Return None if they cannot be paired, as with scalars or lists of different lengths.
+    """
     if isinstance(expected, list) and isinstance(live, list) and len(expected) == len(live):
         return {f"[{n}]": pair for n, pair in enumerate(zip(expected, live, strict=True))}
     expected = expected or {}
@@ -255,13 +274,16 @@ def writers(live: Manifest) -> list[Manifest]:
 
 
 def is_foreign(writer: Manifest) -> bool:
-    """Return True if a field manager other than Pulumi owns fields besides metadata and status."""
+    """Return True if this `managedFields` entry shows a change by a client other than Pulumi.
+
+    Entries that cover only metadata and status do not count.
+    """
     fields = (writer.get("fieldsV1") or {}).keys() - {"f:metadata", "f:status"}
     return bool(fields) and writer["manager"] != FIELD_OWNER
 
 
 def _we_wrote_last(live: Manifest) -> bool:
-    """Return True if nobody else has written the spec since this program last did."""
+    """Return True if this program was the last client to write the Kubernetes object's spec."""
     entries = [one for one in writers(live) if one["manager"] == FIELD_OWNER or is_foreign(one)]
     times = {one["manager"]: one.get("time") or "" for one in entries}
     ours = max(times.pop(FIELD_OWNER, ""), times.pop(CLIENT_NAME, ""))

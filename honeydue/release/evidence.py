@@ -25,7 +25,11 @@ PODS: Final = 5
 def explain(
     cluster: Cluster, what: str, pods: Sequence[Pod], requests: Collection[health.Request] = ()
 ) -> OpsError:
-    """Return an error with the failing paths and the first pod's log tail. Secrets are masked."""
+    """Return an error that adds diagnostic details to the message `what`.
+
+    The details are the URL paths of the failed `requests`, and the last log lines of the first pod.
+    Secret values are masked.
+    """
     mask = masking(cluster)
     paths = health.failing_paths(requests)
     lines = [what, *(f"{count} failed: {mask(path)[:120]}" for path, count in paths[:5])]

@@ -1,4 +1,7 @@
-"""The append-only list of revisions. This is plain data; store.py keeps it in Pulumi's state."""
+"""The release history: an append-only list of revisions, one per Pulumi run that changed something.
+
+This is plain data. store.py keeps it in Pulumi's state.
+"""
 
 from __future__ import annotations
 
@@ -26,7 +29,10 @@ Status = Literal["pending", "deployed", "superseded", "failed", "rolled-back"]
 
 
 class Revision(Stored):
-    """One run that changed production. It holds no secret; docs/audit.md describes each field."""
+    """The history entry for one Pulumi run that changed production, such as a deploy.
+
+    It contains no secrets. docs/audit.md describes each field.
+    """
 
     number: int
     time: str
@@ -35,7 +41,10 @@ class Revision(Stored):
     status: Status
     changed: tuple[str, ...] = ()
     release: int | None = None
-    """Its key in `History.releases`, shared by equal releases. None if it deployed no release."""
+    """The key in `History.releases` of the release (settings and images) that was deployed.
+
+    Revisions that deploy equal releases share a key. None if the revision deployed no release.
+    """
     commit: str = ""
     commits: dict[str, str] = Field(default_factory=dict)
     images: dict[str, str] = Field(default_factory=dict)
@@ -44,13 +53,13 @@ class Revision(Stored):
     code_only: bool = False
     reverted: tuple[str, ...] = ()
     failing_before: tuple[str, ...] = ()
-    # The results, which are added during the run.
+    # The results, which are added during the Pulumi run.
     backup: str = ""
     migrations: tuple[str, ...] = ()
     baseline: dict[str, Counts] = Field(default_factory=dict)
     verification: str = ""
     went_live: bool = False
-    """True if the run did not succeed, but at least one service finished its rollout."""
+    """True if this deploy did not succeed, but at least one service finished its rollout."""
     interrupted: bool = False
     """True if this revision was still pending when the next one began."""
     resources: tuple[str, ...] = ()
@@ -74,7 +83,10 @@ def signature() -> dict[str, Any]:
 
 
 class History(Stored):
-    """Every revision, and the settings that a rollback may need. Lists are oldest first."""
+    """The record of every deploy and other change, with the settings needed to roll back.
+
+    Lists are ordered oldest first.
+    """
 
     revisions: list[Revision] = Field(default_factory=list)
     releases: dict[int, Release] = Field(default={}, repr=False)
@@ -89,7 +101,7 @@ class History(Stored):
 
     @property
     def targets(self) -> list[Revision]:
-        """The successful revisions whose settings are still kept."""
+        """The possible rollback targets: successful revisions whose settings are still stored."""
         return [one for one in self.revisions if one.release in self.releases and one.has_succeeded]
 
     @property
@@ -105,28 +117,37 @@ class History(Stored):
 
     @property
     def unfinished(self) -> list[Revision]:
-        """The deploys and rollbacks after `deployed`. They failed, were killed or are running."""
+        """The deploys and rollbacks since the last successful one: failed, killed or running."""
         since = self.deployed.number if self.deployed else 0
         return [one for one in self.revisions if one.number > since and one.release]
 
     @property
     def live(self) -> list[Revision]:
-        """The revisions whose settings production may be using."""
+        """The revisions whose settings production may be using.
+
+        These are the last successful deploy, and later failed ones that partly rolled out.
+        """
         return [*self.targets[-1:], *(one for one in self.unfinished if one.went_live)]
 
     @property
     def current(self) -> Release | None:
-        """The deployed release."""
+        """The settings and images that were last deployed successfully, or None."""
         return self.release_of(self.deployed) if self.deployed else None
 
     @property
     def config(self) -> dict[str, Any]:
-        """The deployed release's settings, with the infrastructure. Empty without a release."""
+        """The stack config in effect: the deployed release's settings plus the infrastructure's.
+
+        Empty before the first successful deploy.
+        """
         return self.config_of(self.current) if self.current else {}
 
     @property
     def rolled_back_commits(self) -> set[str]:
-        """The commits that the operator has begun to roll back, and has not deployed since."""
+        """The Git commits that the operator has rolled back from, and has not redeployed since.
+
+        A rollback counts even if it did not finish.
+        """
         rolled_back: set[str] = set()
         recent: set[str] = set()
         for revision in self.revisions:
@@ -140,7 +161,7 @@ class History(Stored):
         return rolled_back
 
     def release_of(self, revision: Revision) -> Release:
-        """Return the release of a rollback target or of a live revision."""
+        """Return the settings and images that a revision deployed. They must still be stored."""
         assert revision.release
         return self.releases[revision.release]
 
@@ -149,11 +170,14 @@ class History(Stored):
         return [self.release_of(one) for one in revisions if one.release in self.releases]
 
     def config_of(self, release: Release) -> dict[str, Any]:
-        """Return the release's settings, combined with the current infrastructure."""
+        """Return a full stack config: this release's settings plus the current infrastructure's."""
         return sides.with_release(self.infrastructure, release.settings)
 
     def known_digests(self, settings: Settings) -> Digests:
-        """Return the images that need no build. The newest revision's digest wins."""
+        """Return the digests of images that are already built, from the config and past releases.
+
+        If an image was built more than once, the digest from the newest revision is used.
+        """
         known = dict(settings.images)
         for release in self.releases_of(self.targets):
             known |= release.digests
@@ -162,7 +186,10 @@ class History(Stored):
     # Each of the following returns a changed copy.
 
     def appended(self, revision: Revision) -> History:
-        """Add a revision. One that is still pending was interrupted, and becomes `failed`."""
+        """Return a copy of the history with this revision added.
+
+        If the previous revision is still `pending`, it was interrupted, and is marked `failed`.
+        """
         earlier = self
         if self.revisions and self.revisions[-1].status == "pending":
             earlier = self.failed("the run was interrupted, or a build or a provider failed")
@@ -170,11 +197,14 @@ class History(Stored):
         return self.model_copy(update={"revisions": [*earlier.revisions, revision]})
 
     def with_results(self, **results: Any) -> History:
-        """Update fields of the newest revision."""
+        """Return a copy of the history with these fields set on the newest revision."""
         return self._updated([self.revisions[-1].number], **results)
 
     def with_release(self, release: Release) -> History:
-        """Set the release of the newest revision. Repeat this when its images are built."""
+        """Return a copy of the history that records `release` as what the newest revision deploys.
+
+        Call this again after the images are built, to record their digests.
+        """
         equal = (key for key, kept in self.releases.items() if kept.is_like(release))
         key = next(equal, self.revisions[-1].number)
         return self.model_copy(update={"releases": {**self.releases, key: release}}).with_results(
@@ -194,7 +224,10 @@ class History(Stored):
         return self.with_results(status="failed", notes=(reason,))
 
     def succeeded(self) -> History:
-        """Mark the newest revision `deployed`, and update those that it replaces."""
+        """Return a copy of the history with the newest revision marked `deployed`.
+
+        The revisions that it replaces become `superseded` or `rolled-back`.
+        """
         new = self.revisions[-1]
         history = self.with_results(status="deployed", went_live=False)
         for old in self.revisions:
@@ -213,7 +246,11 @@ class History(Stored):
         return self.model_copy(update={"revisions": revisions})
 
     def _without_old_releases(self) -> History:
-        """Keep the last KEPT successful releases, and later failures that may have been in use."""
+        """Return a copy of the history without the stored settings of old releases.
+
+        It keeps the last KEPT successful releases, and failed releases from the same period that
+        may have run in production.
+        """
         successful = set()
         failed = {one.release for one in self.unfinished}
         for revision in reversed(self.revisions):

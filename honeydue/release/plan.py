@@ -1,4 +1,4 @@
-"""Computes what a run will do from the history, the drift and the desired settings."""
+"""Computes what a Pulumi run will do, from the release history, the drift and the new settings."""
 
 from __future__ import annotations
 
@@ -20,15 +20,18 @@ from honeydue.release.release import Release
 
 @dataclass(frozen=True)
 class Plan:
-    """The decisions of one run. config/mode.py describes the options."""
+    """What one Pulumi run will do: whether it deploys, backs up, migrates and verifies.
+
+    config/mode.py describes the options, such as `no_backup`.
+    """
 
     history: History
     settings: Settings
     drifts: Sequence[Drift] = ()
     built: Digests = field(default_factory=dict)
-    """The images of this run, once they are built."""
+    """The digests of this deploy's container images. Empty until they are built."""
     command: Action | None = None
-    """The `ops` command that started the run, unless it is an ordinary deploy."""
+    """The `ops` command that started this Pulumi run, or None for an ordinary deploy."""
     rollback_to: Revision | None = None
     code_only: bool = False
     no_backup: bool = False
@@ -50,7 +53,10 @@ class Plan:
 
     @cached_property
     def deploys(self) -> bool:
-        """True for a deploy or a rollback. False if at most the infrastructure changes."""
+        """True if this Pulumi run deploys or rolls back the application.
+
+        False if it changes only the infrastructure, or nothing.
+        """
         return self.changes_the_release or bool(self.history.unfinished)
 
     @cached_property
@@ -59,7 +65,10 @@ class Plan:
 
     @cached_property
     def _running(self) -> list[Release]:
-        """The releases that may be at least partly running. The newest live one is last."""
+        """The releases that may be running: the deployed one, and those of unfinished deploys.
+
+        The last item is the newest release that is known to have rolled out.
+        """
         return self.history.releases_of([*self.history.unfinished, *self.history.live])
 
     @cached_property
@@ -86,7 +95,10 @@ class Plan:
 
     @property
     def migrations(self) -> list[Service]:
-        """Each `preDeploy` whose image, command or database differs from the deployed release."""
+        """The `preDeploy` jobs (usually database migrations) that this deploy must run.
+
+        A job runs if its image, command or database has changed since the last successful deploy.
+        """
         if self.rollback_to or self.no_migration:
             return []
         current = self.history.current
@@ -117,13 +129,13 @@ class Plan:
 
     @property
     def reverted_changes(self) -> list[Drift]:
-        """The manual changes that this run will revert."""
+        """The manual changes that this Pulumi run will revert."""
         if not self.reverts_drift:
             return []
         return [one for one in self.drifts if one.is_manual and not self._is_intended(one)]
 
     def _is_intended(self, drift: Drift) -> bool:
-        """Return True if the new settings already match this manual change."""
+        """Return True if a manual change in the cluster matches the settings being deployed."""
         if drift.replicas is not None and drift.name in self.settings.services:
             return self.settings.services[drift.name].replicas == drift.replicas
         if drift.missing_route:  # A deploy deletes replaced routes before its smoke test.
@@ -134,13 +146,13 @@ class Plan:
 
     @property
     def verify_seconds(self) -> int:
-        """How long new pods will be observed. 0 turns the canary off too."""
+        """How long to watch new pods for crashes and errors. 0 disables this and the canary."""
         is_skipped = self.no_verify or self.command == "rebuild" or not self.deploys
         return 0 if is_skipped else self.settings.verify_seconds
 
     @property
     def canary(self) -> str | None:
-        """The service whose rollout will pause after one new pod."""
+        """The name of the service whose rollout will pause to test one new pod, or None."""
         # A canary would prolong the time in which users write to two databases.
         has_same_database = {one.database for one in self.history.live} == {self.release.database}
         if not (self.verify_seconds and self._is_new_release and has_same_database):
@@ -156,22 +168,28 @@ class Plan:
 
     @property
     def affects_the_schema(self) -> bool:
-        """True if an unverified migration may have broken services that keep their pods."""
+        """True if this deploy, or an unfinished one before it, includes a database migration.
+
+        A migration can break even the services whose pods are not replaced.
+        """
         return bool(self.migrations) or any(one.migrations for one in self.history.unfinished)
 
     def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
-        """Return the URLs whose errors will not fail this run.
+        """Return the URLs that were already failing, whose errors will not fail the smoke test.
 
-        URLs that a failed deploy broke are not exempt on a retry, or the retry would pass.
+        After a failed deploy, return the URLs that were failing before that deploy. Otherwise a
+        retry would pass by ignoring the URLs that the first attempt broke.
         """
         if self.history.unfinished and self._is_new_release:
             return self.history.unfinished[0].failing_before
         return tuple(failing_now)
 
     def baseline(self, measured_now: dict[str, Counts]) -> dict[str, Counts]:
-        """Return the request counts that each service's new pods will be compared with.
+        """Return each service's request and error counts that its new pods will be compared with.
 
-        A retry, or a rollback across a migration, uses the counts from before the failed deploy.
+        These are normally `measured_now`. But a failed deploy may have raised the error rate. The
+        counts from before that deploy are used if it ran a migration, or if it partly rolled out
+        and is now being retried.
         """
         for revision in self.history.unfinished:
             if revision.migrations or (revision.went_live and self._is_new_release):
@@ -182,14 +200,17 @@ class Plan:
 
     @property
     def has_revision(self) -> bool:
-        """False for a run that changes no setting, resumes nothing and reverts nothing."""
+        """True if this Pulumi run adds an entry (a revision) to the release history.
+
+        False if it changes no setting, resumes no unfinished run and reverts no drift.
+        """
         if self.deploys or self.changes or self.command == "rebuild":
             return True
         reverts = self.reverts_drift and self.drifts
         return bool(reverts) or not self.history.revisions[-1].has_succeeded
 
     def started(self, failing_now: Sequence[str], *, time: str, user: str) -> History:
-        """Return the history with this run's pending revision."""
+        """Return the release history with a new `pending` revision for this Pulumi run."""
         revision = Revision(
             number=self.history.next_number,
             time=time,
@@ -206,7 +227,10 @@ class Plan:
         return history.with_release(self.release) if self.deploys else history
 
     def targeted(self, resources: Sequence[str], *, time: str, user: str) -> History:
-        """Return the history after a `--target` run that changed no part of the release."""
+        """Return the history with an entry for a `pulumi up --target` that deployed no release.
+
+        No entry is added if no resource and no infrastructure setting changed.
+        """
         paths = [path for path in self.changes if not sides.is_of_a_release(path)]
         if not (paths or resources):
             return self.history

@@ -76,9 +76,13 @@ def _in_use(cluster: Cluster) -> str:
 
 
 def prune_images(cluster: Cluster, settings: Settings, history: History) -> None:
-    """Delete the images that neither a kept release nor the cluster uses. Raises OpsError."""
+    """Delete the registry's images that are not in use and not needed for a rollback.
+
+    Raises OpsError.
+    """
     reader = read_only_credentials(settings)
-    # Until the history is full, and during a move, unknown images may still be needed elsewhere.
+    # Images that the history does not list may still be needed elsewhere. Keep them until the
+    # history reaches its retention limit, and during a migration from an old cluster.
     if not reader or not settings.registry or settings.move or not history.is_full:
         return
     registry = replace(reader, token=settings.registry.token.get_secret_value())
@@ -97,9 +101,10 @@ def prune_images(cluster: Cluster, settings: Settings, history: History) -> None
 
 
 def prune_repository(registry: Credentials, name: str, commits: Set[str], needed: str) -> None:
-    """Delete the images of other commits, unless `needed` has their digest. Raises RegistryError.
+    """Delete unneeded images from one repository of the container registry.
 
-    Manually tagged images are kept.
+    An image is kept if its tag is one of `commits`, if its digest occurs in the text `needed`, or
+    if it has a manual tag (one that is not a commit hash). Raises RegistryError.
     """
     response = registry.request("GET", f"/v2/{name}/tags/list")
     tags = {*(response.json()["tags"] or ())} if response.is_success else set()

@@ -1,4 +1,4 @@
-"""Records the revision of a run while it progresses."""
+"""Records the progress and outcome of a `pulumi up` in the release history."""
 
 from __future__ import annotations
 
@@ -18,7 +18,11 @@ _PRODUCTION: Final = ("hcloud:", "cloudflare:", "kubernetes:")
 
 
 class Recorder:
-    """Saves a run's revision at each checkpoint. A run that changes nothing adds no revision."""
+    """Saves the history entry (revision) of one `pulumi up` to Pulumi's state.
+
+    The entry is saved at the start, before the migrations, and at the end. A run that changes
+    nothing adds no entry.
+    """
 
     def __init__(self, plan: Plan, failing_urls: list[str]) -> None:
         self.history = plan.history
@@ -41,7 +45,7 @@ class Recorder:
             self.is_targeted = not self._is_saved
 
     async def prepare(self, built: Release, **results: Any) -> None:
-        """Save the digests, the backup and the migrations that are about to run."""
+        """Record the image digests, the backup's ID and the upcoming migrations in the history."""
         if self._plan.deploys:
             self.history = self.history.with_release(built).with_results(**results)
         if self._has_revision:
@@ -61,7 +65,7 @@ class Recorder:
         await self._end()
 
     async def stop(self, reason: str) -> None:
-        """Record a run that has failed, or that was targeted and so cannot be verified."""
+        """Record that this `pulumi up` failed, or was not verified because it skipped resources."""
         if self._has_ended:
             return
         if self._has_revision:
@@ -86,7 +90,10 @@ class Recorder:
 
 
 def _changed_resources() -> tuple[str, ...]:
-    """Return the resources that this run has created or updated, as `hcloud:Firewall nodes`."""
+    """Return the resources that this `pulumi up` has created or updated.
+
+    Each is given by its type and name, such as `hcloud:Firewall nodes`.
+    """
     before = {entry["urn"]: entry["inputs"] for entry in state.resources()}
     names = []
     for entry in state.resources_now():

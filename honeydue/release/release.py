@@ -1,4 +1,4 @@
-"""A release: the settings that run together, and the images, pods and routes derived from them."""
+"""Defines a release: the application's settings, images and routes that are deployed together."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _PROTECTIONS: Final = {
 
 
 class Stored(BaseModel):
-    """The base class of immutable models that are stored in the state with camelCase keys."""
+    """The base class of immutable models that are stored in Pulumi's state with camelCase keys."""
 
     model_config = ConfigDict(
         frozen=True, alias_generator=to_camel, populate_by_name=True, hide_input_in_errors=True
@@ -50,9 +50,12 @@ class Release(Stored):
     commits: dict[str, str]
     """The commit of each service that is built from source."""
     digests: Digests
-    """The image digests, in the format of honeydue:images."""
+    """The digests of the built images, in the format of the config key `honeydue:images`."""
     images: dict[str, str]
-    """Each service's image: a digest, an external reference, or a build key if not yet built."""
+    """Each service's image: the digest of a built image, or a third-party image reference.
+
+    Until an image is built, the key that identifies its build is used as a placeholder.
+    """
     pods: dict[str, str] = Field(repr=False)
     """A hash of each workload's pod configuration, excluding the image."""
     routes: dict[str, Exposure]
@@ -62,7 +65,10 @@ class Release(Stored):
     egress: dict[str, list[int]]
     """The ports that each service may connect to outside the cluster."""
     admin_emails: list[str] = []
-    """The users that Cloudflare Access allowed. A rollback restores them only if none are set."""
+    """The email addresses that Cloudflare Access allowed to log in during this release.
+
+    A rollback restores them only if the current config lists no addresses.
+    """
 
     @staticmethod
     def of(settings: Settings, known: Digests) -> Release:
@@ -90,7 +96,7 @@ class Release(Stored):
 
     @property
     def commit(self) -> str:
-        """The application's commit. Empty when nothing is built."""
+        """The application's Git commit. Empty if no service is built from it."""
         written = str(self.settings.get(changes.RELEASE))
         own = (commit for commit in self.commits.values() if written.startswith(commit))
         return next(own, "")
@@ -100,7 +106,7 @@ class Release(Stored):
         return {route.partition("/")[0] for route in self.routes}
 
     def replaces_pods_of(self, old: Release, name: str) -> bool:
-        """Return True if both releases have this workload, with different pods."""
+        """Return True if deploying this release over `old` replaces the pods of workload `name`."""
         if name not in self.pods.keys() & old.pods.keys():
             return False
         return (self.pods[name], self.images.get(name)) != (old.pods[name], old.images.get(name))

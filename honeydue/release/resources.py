@@ -20,7 +20,10 @@ from honeydue.release.plan import Plan
 
 
 class Resources:
-    """The custom resources that the program declares. Create this before the first resource."""
+    """Tracks the Pulumi resources that the program declares, other than components.
+
+    Create this object before the first resource is declared.
+    """
 
     def __init__(self, plan: Plan) -> None:
         self._declared: dict[pulumi.Resource, Declaration] = {}
@@ -60,7 +63,7 @@ class Resources:
         return True
 
     async def untouched(self, resources: Iterable[Any], urns: Collection[str]) -> set[str]:
-        """Return the subset of `urns` whose Kubernetes objects this run has not updated."""
+        """Return the subset of `urns` whose Kubernetes objects this Pulumi run has not updated."""
         before = {entry["urn"]: entry["outputs"] for entry in state.objects()}
         found = set()
         for resource in resources if urns else ():
@@ -86,7 +89,7 @@ class Resources:
 
 def _is_frozen(drift: Drift, plan: Plan) -> bool:
     """Return True if Pulumi must not update this drifted object."""
-    # The provider cannot update a missing object, but it can replace an immutable one.
+    # Pulumi's provider cannot update a missing object, but it can replace an immutable one.
     is_missing = not drift.live and not drift.manifest.get("immutable")
     if plan.reverts_drift:  # `up` recreates it first.
         return is_missing and pulumi.runtime.is_dry_run()
@@ -94,7 +97,10 @@ def _is_frozen(drift: Drift, plan: Plan) -> bool:
 
 
 async def _identity(properties: Mapping[str, Any]) -> dict[str, str]:
-    """Return the properties that distinguish one release's version of a resource from another."""
+    """Return a Pulumi resource's `metadata.name`, spec hash and `triggers`, where present.
+
+    Comparing these between the resource's inputs and outputs shows whether Pulumi updated it.
+    """
     values = await value_of(properties)
     metadata = (values or {}).get("metadata") or {}
     if not isinstance(metadata, Mapping):  # A user-defined resource may pass ObjectMetaArgs.

@@ -1,9 +1,10 @@
-"""Reverts drift, without ever bringing an object's previous declaration into effect.
+"""Reverts manual changes to Kubernetes objects (drift), without reactivating outdated manifests.
 
-The state has the previous manifests, and this run may change them. If the operator has closed a
-route with kubectl and then added a password to the settings, applying the previous Ingress would
-reopen it. So an object that runs or protects something is reverted only after Pulumi has
-processed it, and only if Pulumi did not update it.
+Pulumi's state holds the manifests of the previous deploy, and the current deploy may change them.
+Suppose that the operator has closed a route with kubectl, and then added a password to the
+settings. Applying the previous Ingress would reopen the route without the password. So workloads,
+Ingresses, Middlewares and Secrets are reverted only after Pulumi has processed them, and only if
+Pulumi did not update them.
 """
 
 from __future__ import annotations
@@ -28,7 +29,11 @@ _INACTIVE: Final[dict[str, dict[str, Any]]] = {
     "CronJob": {"suspend": True},
     "Ingress": {"rules": [{"host": "placeholder.invalid"}]},
 }
-"""The provider cannot update a missing object. It gets a placeholder with these `spec` fields."""
+"""The `spec` fields that make a Kubernetes object of each kind do nothing.
+
+Pulumi's provider cannot update a manually deleted object, so the object is first recreated as an
+inactive placeholder with these fields.
+"""
 _PROTECTIONS: Final = ("Middleware", "Secret")
 
 Generations = dict[tuple[type, str], int | None]
@@ -36,7 +41,7 @@ Generations = dict[tuple[type, str], int | None]
 
 
 def prepare(cluster: Cluster, drifts: Sequence[Drift]) -> list[Drift]:
-    """Revert the drift that would block the update. Return the drift to revert after it."""
+    """Revert the drift that would block Pulumi's update. Return the drift to revert afterwards."""
     later = [drift for drift in drifts if _must_wait(drift)]
     restore(cluster, [drift for drift in drifts if drift not in later])
     for drift in later:
@@ -55,11 +60,15 @@ def _must_wait(drift: Drift) -> bool:
 
 
 def restore(cluster: Cluster, drifts: Sequence[Drift]) -> None:
-    """Apply the state's manifests, as the provider would. Delete objects that have none."""
+    """Reset drifted Kubernetes objects to their manifests in Pulumi's state.
+
+    Objects that are not in Pulumi's state are deleted.
+    """
     for drift in drifts:
         _restore(cluster, drift)
     if any(drift.kind in _PROTECTIONS for drift in drifts):
-        # Until Traefik has loaded them, requests for a protected path take a shorter route.
+        # Until Traefik has loaded the restored Middlewares and Secrets, requests for a protected
+        # path match the route of a shorter path, such as `/`.
         time.sleep(TRAEFIK_SECONDS)
 
 
@@ -69,7 +78,10 @@ def generations(cluster: Cluster) -> Generations:
 
 
 def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
-    """Stop before an update overwrites a manual change that the summary did not list."""
+    """Raise OpsError if a workload's `metadata.generation` has changed since `earlier` was read.
+
+    This keeps a deploy from overwriting a manual change that was made after the deploy started.
+    """
     now = generations(cluster) if earlier else {}
     for (kind, name), generation in earlier.items():
         if now.get((kind, name)) != generation:
@@ -80,7 +92,10 @@ def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
 def delete_left_over(
     cluster: Cluster, drifts: Sequence[Drift], declared: Collection[tuple[str, str]]
 ) -> None:
-    """Delete what a killed run has left, unless this run declares that kind and name."""
+    """Delete the Kubernetes objects that a killed Pulumi run created but did not record.
+
+    Objects whose (kind, name) is in `declared` are kept.
+    """
     left_over = [drift for drift in drifts if not drift.manifest]
     restore(cluster, [one for one in left_over if (one.kind, name_in(one.live)) not in declared])
 

@@ -20,7 +20,10 @@ from honeydue.release.release import Release
 
 
 def choose_target(history: History, wanted: str | None = None) -> Revision:
-    """Return the revision to roll back to. `wanted`: a number or a commit. Raises OpsError."""
+    """Return the revision to roll back to. Raises OpsError.
+
+    `wanted` is the revision number or Git commit that the operator specified, if any.
+    """
     deployed = history.deployed
     if not deployed:
         raise OpsError(
@@ -74,14 +77,19 @@ def plan_rollback(stack: str, history: History, target: Revision, *, code_only: 
 def later_schema_changes(history: History, target: int, database: str) -> list[Revision]:
     """Return the revisions after `target` that may have migrated this database, oldest first.
 
-    Without a `preDeploy`, those are the ones whose new images needed a backup.
+    These are the revisions that ran a `preDeploy` job. If there are none, return the revisions that
+    took a backup, because their new images may have migrated the database on startup.
     """
     later = [one for one in _after(history, target) if one.database == database]
     return [one for one in later if one.migrations] or [one for one in later if one.backup]
 
 
 def _after(history: History, target: int) -> Iterator[Revision]:
-    """Return the later revisions. A rollback keeps the newer schema, so start at its target."""
+    """Return the revisions that follow revision number `target`.
+
+    If `target` was itself a rollback, start after the revision that it restored, because a rollback
+    does not undo the database migrations in between.
+    """
     for revision in reversed(history.revisions):
         if revision.number == target:
             target = revision.rollback_to or target
@@ -97,7 +105,10 @@ def failed_rollback(history: History, target: Revision) -> Revision | None:
 
 
 def recovery(history: History) -> str:
-    """Return the advice after an unfinished run. It never repeats a rollback that has failed."""
+    """Return advice on how to recover from a failed or interrupted deploy.
+
+    The advice never suggests a rollback that has already failed.
+    """
     if not (history.unfinished and history.deployed):
         return commands.ops("status")
     target = choose_target(history)
@@ -116,9 +127,10 @@ def recovery(history: History) -> str:
 def _restore_options(
     history: History, target: Revision, migrations: Sequence[Revision]
 ) -> Iterator[str]:
-    """Yield advice for restoring a backup from before a migration.
+    """Yield lines of advice on restoring a database backup from before a migration.
 
-    If the target was itself a rollback across a migration, there are two candidate backups.
+    `target` is the revision to roll back to. If it was itself a rollback that left a migration in
+    place, the backup from before that earlier migration is offered too.
     """
     oldest = migrations[0]
     nearest = next((one for one in migrations if one.number > target.number), oldest)
@@ -134,7 +146,8 @@ def _restore_advice(history: History, target: Revision, migrated: Revision) -> I
         return
     time = migrated.time[:16].replace("T", " ")
     yield f"or restore the backup before {migrated}, which loses all writes since {time} UTC:"
-    # With the new images still in the settings, the switch would migrate the restored database.
+    # Reset the images in the config first. Otherwise the deploy that switches to the restored
+    # database would migrate it again.
     old = history.release_of(target).settings
     images: dict[str, Any] = {}
     for release in history.releases_of([*history.live, *history.unfinished]):
@@ -152,9 +165,9 @@ def _restore_command(migrated: Revision) -> str:
 
 
 def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:
-    """Return the config with `emails` as the Cloudflare Access users, if it lists none.
+    """Return the config, using `emails` as the default list of Cloudflare Access users.
 
-    An empty list would disable Access.
+    Leaving that list empty would remove the login from the admin hosts.
     """
     people = changes.value(config, ADMIN_EMAILS) or [*emails] or None
     return changes.applied(config, {ADMIN_EMAILS: people})
@@ -178,7 +191,10 @@ def _settings(stack: str, history: History, target: Revision, *, code_only: bool
 
 
 def _with_images(stack: str, config: dict[str, Any], live: Release, old: Release) -> dict[str, Any]:
-    """Return the live settings with the old images. A newer service keeps its own image."""
+    """Return `config` with the images of the `old` release, for a `--code-only` rollback.
+
+    A service that did not exist in the old release keeps its current image.
+    """
     config[RELEASE] = old.settings.get(RELEASE) or config.get(RELEASE)
     for name, service in config[SERVICES].items():
         if old_service := old.settings[SERVICES].get(name):

@@ -49,9 +49,11 @@ _UNPREPARED: Final = (
 
 
 class ReleaseRun:
-    """One run of the program. Create it before the first resource.
+    """Coordinates the release steps of one Pulumi run. Create it before declaring any resource.
 
-    `parked`: the hosts that an old cluster still serves. `expected`: see drift.py.
+    Two arguments matter only during a migration from an old cluster. `parked` lists the hostnames
+    that the old cluster still serves, which the smoke test skips. `expected` adjusts each manifest
+    before it is checked for drift.
     """
 
     # Both are set by `enter_cluster`, on which every later step depends.
@@ -90,14 +92,21 @@ class ReleaseRun:
     # Start
 
     def start(self) -> pulumi.ResourceOptions:
-        """Append the pending revision. Return options that make a provider wait for that."""
+        """Record in the release history that this `pulumi up` has started.
+
+        Return resource options that make a Pulumi provider wait until the record is saved.
+        """
         nothing: Sequence[pulumi.Resource] = []
         return pulumi.ResourceOptions(depends_on=self._steps.add(self._recorder.start(), nothing))
 
     def enter_cluster(
         self, api: pulumi.Output[Cluster], nodes: pulumi.Input[Sequence[pulumi.Resource]]
     ) -> pulumi.Input[Sequence[pulumi.Resource]]:
-        """Save the infrastructure settings, and begin to revert drift. Return `nodes`."""
+        """Prepare for changes inside the cluster, once the cloud infrastructure is up to date.
+
+        This saves the infrastructure settings in Pulumi's state, and reverts the drift that would
+        block the update. Return an input that resolves to `nodes` afterwards.
+        """
         at_vendors = self._resources.of("hcloud", "cloudflare")
         settings = json.dumps(sides.infrastructure_of(self._plan.settings.config), sort_keys=True)
 
@@ -141,7 +150,11 @@ class ReleaseRun:
     # Build and backup
 
     def back_up(self, digests: Mapping[str, pulumi.Output[str]], last: pulumi.Resource) -> Done:
-        """Take the backup, after the build and every resource declared so far. Return `last`."""
+        """Back up the database if this deploy needs a backup.
+
+        The backup waits for the image builds and for the Kubernetes resources declared so far.
+        Return an input that resolves to `last` afterwards.
+        """
         resources = self._resources.of("command", "kubernetes")
         earlier_steps = self._steps.so_far()
 
@@ -166,7 +179,7 @@ class ReleaseRun:
         return self._steps.add(step(), last)
 
     def _take_backup(self, report: Report) -> str:
-        """Return the backup's id, or "" if none is needed."""
+        """Back up the database and return the backup's ID. Return "" if no backup is needed."""
         plan = self._plan
         if not self._recorder.is_targeted:
             jobs.wait_for_pre_deploy(self._cluster, report)
@@ -197,13 +210,19 @@ class ReleaseRun:
     # Canary and rollout
 
     def is_urgent(self, name: str) -> bool:
-        """Return True for a service that is down, and that a rollback must restore at once."""
+        """Return True if this is a rollback and the service has no available pod.
+
+        Such a service is rolled out immediately, without waiting for other services.
+        """
         return name in self._inspection.unavailable
 
     def revision_annotation(
         self, name: str, spec_hash: pulumi.Input[str]
     ) -> Mapping[str, pulumi.Input[str]]:
-        """Return the annotation with the number of the last revision that changed a Deployment."""
+        """Return the annotation that records which deploy last changed this Deployment's spec.
+
+        Its value is a revision number from the release history.
+        """
         old = rollout.declared_metadata(name).get("annotations", {})
         if not self._plan.deploys:
             return {key: old[key] for key in old.keys() & {rollout.CHANGED_BY}}
@@ -216,7 +235,11 @@ class ReleaseRun:
         return {rollout.CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
 
     def prepare_rollout(self, service: Service, after: After) -> Done:
-        """Check for a new manual change, and stop a renamed service's predecessor."""
+        """Add the release step that runs just before a service's workload is updated.
+
+        The step fails if the workload was changed manually during this deploy. If a singleton or
+        scheduled service may have been renamed, the step stops the workload with the old name.
+        """
 
         def work(report: Report) -> None:
             own = {
@@ -234,7 +257,7 @@ class ReleaseRun:
         return self._steps.add_blocking(work, after)
 
     def roll_out(self, name: str, deployment: pulumi.Resource) -> Done:
-        """Wait until the Deployment's new pods are available. Return it."""
+        """Return an input that resolves to `deployment` once its new pods are available."""
 
         async def step() -> None:
             if not await self._resources.are_applied([deployment]):
@@ -265,7 +288,11 @@ class ReleaseRun:
     # Routes
 
     def route(self, ingress: pulumi.Resource) -> Done:
-        """Return the Ingress once it is in sync, so that shorter paths can wait for it."""
+        """Return an input that resolves to `ingress` once it is applied and its drift is reverted.
+
+        Ingresses for shorter URL paths on the same host depend on this input, so that they never
+        receive requests that are meant for this one.
+        """
 
         async def step() -> None:
             await value_of(ingress.urn)
@@ -276,7 +303,10 @@ class ReleaseRun:
     # Smoke test, observation, record and prune
 
     def finish(self) -> None:
-        """Record the result after every resource and every check. Call it last."""
+        """Add the final step, which verifies the release, records it and prunes old releases.
+
+        Call this after all resources are declared.
+        """
         earlier_steps = self._steps.so_far()
 
         async def step() -> None:
@@ -302,7 +332,10 @@ class ReleaseRun:
         self._steps.add(step(), None)
 
     async def _smoke_test(self, declared: set[tuple[str, str]]) -> dict[str, tuple[str, ...]]:
-        """Return results for the revision. Raises OpsError if this run has broken a URL."""
+        """Request the public URLs. Return the failing ones and any warnings, for the history.
+
+        Raises OpsError if this deploy has broken a URL.
+        """
         services = self._plan.settings.services
         old_routes = pruning.replaced_ingresses(state.objects(), declared, self._plan.settings)
         for name in old_routes:  # Pulumi would delete them after the test, and only if it passes.

@@ -34,7 +34,10 @@ _STATUSES: Final[Mapping[str, tuple[int, ...]]] = {
 
 
 def checks(declared: Services) -> list[UrlCheck]:
-    """Return each health check, each path in `smokeTest`, and each route with a password.
+    """Return the URL checks that the smoke test performs.
+
+    They cover each service's health check path, the paths in its `smokeTest` setting, and each
+    password-protected route.
 
     Other routes, such as `@/ingest`, are not requested, because their healthy response is unknown.
     """
@@ -119,7 +122,10 @@ def _timeout(result: UrlResult, new_hosts: Collection[str]) -> float:
 
 
 def judge(results: list[UrlResult], failing_before: Collection[str]) -> list[str]:
-    """Raise OpsError if this run broke a URL. Return warnings for all other failures."""
+    """Raise OpsError if this deploy broke a URL.
+
+    Return warnings for the URLs that were already failing or could not be checked.
+    """
     warnings = []
     for result in results:
         if result.blocked or not result.connected:

@@ -1,4 +1,4 @@
-"""The hosts and services that the old cluster still handles during a move (honeydue/moving)."""
+"""The hosts and services that stay on an old cluster while `ops move` migrates to this one."""
 
 from __future__ import annotations
 
@@ -13,14 +13,21 @@ from honeydue.release.drift import Expected, as_declared
 @dataclass(frozen=True)
 class Standby:
     hosts: Mapping[str, str] = field(default_factory=dict)
-    """Maps each host that the old cluster serves to the temporary name of our DNS records."""
+    """Maps each hostname that the old cluster still serves to a temporary DNS name.
+
+    This cluster's records use that name, such as `standby-api.…`, until traffic is switched over.
+    """
     stopped: Sequence[str] = ()
     """The services that must not run pods or scheduled jobs in this cluster yet."""
     expected: Expected = as_declared
 
 
 def read(settings: Settings) -> Standby:
-    """Return an empty Standby. Used once honeydue/moving is deleted (docs/moving-in.md)."""
+    """Return an empty Standby, meaning that no host or service remains on an old cluster.
+
+    This replaces `honeydue.moving.standby.read` once the operator has finished migrating and has
+    deleted that package (docs/moving-in.md).
+    """
     if settings.move:
         what = "honeydue:move is set, but honeydue/moving was deleted"
         raise OpsError(what, "restore that package, or finish the move: docs/moving-in.md")

@@ -1,4 +1,4 @@
-"""Keeps the history in Pulumi's state.
+"""Keeps the release history in Pulumi's state.
 
 A resource can be written once per run, and a run can be killed at any moment. So a run saves its
 changes at three checkpoints, each in a Stash, and the complete history when it ends:
@@ -32,7 +32,7 @@ Checkpoint = Literal["revision-started", "revision-prepared", "revision-finished
 _EMPTY: Final[Mapping[str, Any]] = {"sequence": 0, "revisions": [], "releases": "{}"}
 
 Entries = Iterable[Mapping[str, Any]]
-"""Resources of the state, with their secrets in plaintext."""
+"""Resources of Pulumi's state, with their secrets in plaintext."""
 
 
 def read_history(resources: Entries) -> History:
@@ -51,7 +51,7 @@ def next_sequence(resources: Entries) -> int:
 
 
 def _stored(resources: Entries) -> dict[str, Any]:
-    """Return the contents of the archive and of each Stash, by resource name."""
+    """Return the data in the `history` component and in each `pulumi.Stash`, by resource name."""
     stored = {}
     for entry in resources:
         if entry["type"] == STASH:
@@ -77,7 +77,9 @@ def _merged(history: History, part: Mapping[str, Any]) -> History:
 
 
 def encode(history: History, sequence: int, archived: History | None = None) -> dict[str, Any]:
-    """Serialize the history, minus `archived`. The caller must mark `releases` as a secret.
+    """Serialize the release history for Pulumi's state, omitting what `archived` already contains.
+
+    The caller must mark the result's `releases` value as a Pulumi secret.
 
     The values are JSON text, because Pulumi drops nulls, turns integers into floats, and is slow
     with thousands of objects.
@@ -102,7 +104,11 @@ def encode(history: History, sequence: int, archived: History | None = None) -> 
 
 
 class Store(pulumi.ComponentResource):
-    """Writes the history during one run. A successful run must save or keep each checkpoint."""
+    """Writes the release history to Pulumi's state during one Pulumi run.
+
+    Progress is saved in three `pulumi.Stash` resources, called checkpoints. A successful run must
+    declare all three, with `save` or `keep_checkpoints`, or Pulumi would delete them.
+    """
 
     def __init__(self, resources: Entries) -> None:
         super().__init__(ARCHIVE, "history")
@@ -110,18 +116,21 @@ class Store(pulumi.ComponentResource):
         self._sequence = next_sequence(resources)
 
     def keep_checkpoints(self) -> None:
-        """Declare all checkpoints with their current contents."""
+        """Declare the history's Stash resources unchanged, so that Pulumi does not delete them."""
         for name in get_args(Checkpoint):
             pulumi.Stash(name, input=_encrypted(self._stored.get(name, _EMPTY)))
 
     async def save(self, checkpoint: Checkpoint, history: History) -> bool:
-        """Write a checkpoint and wait for it. Return False if a targeted run skipped it."""
+        """Write the recent history to the Stash named `checkpoint`, and wait until it is saved.
+
+        Return False if Pulumi skipped that Stash because of `--target` or `--exclude`.
+        """
         part = self._encode(history, _merged(History(), self._stored.get("history", _EMPTY)))
         saved = await value_of(pulumi.Stash(checkpoint, input=part).input)
         return bool(saved and saved["sequence"] == part["sequence"])
 
     def archive(self, history: History) -> None:
-        """Write the complete history. Call it at most once."""
+        """Save the complete release history as this component's outputs. Call this at most once."""
         self.register_outputs(self._encode(history, None))
 
     def _encode(self, history: History, archived: History | None) -> dict[str, Any]:

@@ -1,11 +1,11 @@
 """Stops workloads that have been renamed or removed.
 
-Pulumi deletes them after the program exits. That is too late for a singleton, whose replacement is
-already running by then, and too early for the NetworkPolicies and Services that their last pods
-still use.
+Pulumi deletes old workloads only after the program exits, which causes two problems. A renamed
+singleton (a service that must never run twice) would overlap with its replacement. And
+NetworkPolicies and Services would be deleted while the old pods still use them.
 
-This module stops them without deleting them, because after a failure the next run would recreate a
-missing workload.
+This module stops the workloads without deleting them, because after a failure the next Pulumi run
+would recreate a missing workload.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from honeydue.config.services import RUN, Service, Services
 from honeydue.errors import OpsError
 
 JOB_SECONDS: Final = 600
-"""How long a run waits for an old pod, beyond that pod's grace period."""
+"""How long a deploy waits for an old pod to exit, in addition to the pod's grace period."""
 _OURS: Final[LabelSelector] = {
     "app.kubernetes.io/part-of": "honeydue",
     "app.kubernetes.io/managed-by": "pulumi",
@@ -60,21 +60,30 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
 
 
 def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return the CronJobs that run, and those that a new one may replace."""
+    """Return the names of the active CronJobs, and of those that a renamed one may replace.
+
+    The two sets are equal. They are returned as a pair to match `_singletons`.
+    """
     live = cluster.all(CronJob, labels=_OURS)
     running = {name_of(item) for item in live if not filled(item.spec).suspend}
     return running, running
 
 
 def _singletons(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return the Deployments that run, and those that a new singleton may replace."""
+    """Return the names of the running Deployments, and the names of the singleton Deployments.
+
+    A singleton never runs two pods at once. A new one may be an existing one that was renamed.
+    """
     live = cluster.all(Deployment, labels=_OURS)
     running = {name_of(item) for item in live if filled(item.spec).replicas}
     return running, {name_of(item) for item in live if rollout.is_singleton(item)}
 
 
 def make_room(cluster: Cluster, service: Service, old: Iterable[str], report: Report) -> None:
-    """Stop the `old` workloads, so that the service's work never runs twice. Raises OpsError."""
+    """Stop the `old` workloads, which may be this service under a previous name.
+
+    This keeps two copies of the service from running at once. Raises OpsError.
+    """
     for name in old:
         if service.schedule:
             _suspend(cluster, name)
@@ -91,7 +100,11 @@ def make_room(cluster: Cluster, service: Service, old: Iterable[str], report: Re
 def retire(
     cluster: Cluster, removed: Sequence[Manifest], old_services: Services, report: Report
 ) -> None:
-    """Stop removed workloads, and wait until no pod needs the removed objects. Raises OpsError."""
+    """Prepare for Pulumi's deletion of the `removed` Kubernetes objects.
+
+    Stop the workloads among them, and wait for the pods that may still use the others, such as
+    Services and NetworkPolicies. Raises OpsError.
+    """
     removed = [item for item in removed if item.get("metadata", {}).get("namespace") == NAMESPACE]
     if not any(item["kind"] in _USED_BY_PODS for item in removed):
         return

@@ -1,4 +1,4 @@
-"""Summarizes what a run will change. The summary never contains secret values."""
+"""Summarizes what a Pulumi run will change. The summary never contains secret values."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from honeydue.release.plan import Plan
 from honeydue.release.rollback import later_schema_changes
 
 Line = tuple[str, str]
-"""A label and a text."""
+"""One line of the summary of planned changes: a label, such as `backup`, and its text."""
 
 _LONGEST_VALUE: Final = 60  # characters
 _SECRET_SETTINGS: Final = (
@@ -40,7 +40,10 @@ class Label(StrEnum):
 
 
 def summarize(plan: Plan) -> list[Line]:
-    """List every change, compared with the deployed release and with later unfinished ones."""
+    """Return the summary of what this Pulumi run will change, as (label, text) lines.
+
+    The plan is compared with the last successful deploy, and with any unfinished deploys since.
+    """
     lines: list[Line] = []
     if not plan.history.current:
         lines.append((Label.RELEASE, f"{plan.release.commit or 'this'} will be the first release"))
@@ -62,7 +65,7 @@ def render(lines: list[Line]) -> str:
 
 
 def describe_changes(changed: dict[str, tuple[Any, Any]]) -> Iterator[Line]:
-    """Describe each setting, given its old and its new value."""
+    """Yield a summary line per changed setting. `changed` maps config paths to (old, new)."""
     if commits := changed.get(RELEASE):
         yield "commit", " → ".join(str(commit or "none")[:12] for commit in commits)
     for path, (old, new) in changed.items():
@@ -75,7 +78,7 @@ def describe_changes(changed: dict[str, tuple[Any, Any]]) -> Iterator[Line]:
 
 
 def _transition(old: Any, new: Any) -> str:
-    """Show both values, unless they are too long for a line."""
+    """Format a setting's change as `old → new`. If a value is too long, omit both values."""
     texts = [
         "not set" if value is None else json.dumps(value, ensure_ascii=False)
         for value in (old, new)

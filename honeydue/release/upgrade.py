@@ -1,4 +1,4 @@
-"""Reads the state of earlier versions of this program."""
+"""Reads Pulumi state that was written by earlier versions of this program."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ _OLD_DIRECT_HOST: Final = "honeydue:database.backups.host"
 
 
 def old_history(stashes: Mapping[str, Any]) -> History:
-    """Convert the Stashes `releases` and `attempt` of commit 6228cac8. Numbers are preserved."""
+    """Convert a release history from its old storage format, preserving revision numbers.
+
+    At commit 6228cac8, this program stored it in two Stash resources, `releases` and `attempt`.
+    """
     stored = stashes.get("releases", {})
     records = [*filter(None, [stored.get("unverified")]), *stored.get("records", ())]
     releases = [Release.model_validate_json(record["release"]) for record in records]
@@ -53,14 +56,19 @@ def _revision(old: Mapping[str, Any], number: int) -> Revision:
 
 
 def infrastructure(stored: changes.Config) -> dict[str, Any]:
-    """Return the stored infrastructure settings, without one that has moved into the release."""
+    """Return the stored infrastructure settings without the obsolete `database.backups.host`.
+
+    That setting is now `database.directHost`, and is stored with each release.
+    """
     return changes.applied(stored, {_OLD_DIRECT_HOST: None})
 
 
 def require_declared_egress(settings: Settings, policies: Iterable[Mapping[str, Any]]) -> None:
-    """Raise OpsError if this run would close an egress port that version 2.0 opened implicitly.
+    """Raise OpsError if upgrading this program would close an outbound port of a service.
 
-    `policies` are the NetworkPolicies in the state.
+    Version 2.0 opened some ports implicitly. They must now be listed in the service's `egress`.
+
+    `policies` are the NetworkPolicies in Pulumi's state.
     """
     closing = _closing_ports(settings, policies)
     if not closing:

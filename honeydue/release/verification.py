@@ -1,4 +1,4 @@
-"""Verifies the new pods of a release: the canary, and the observation of each changed service.
+"""Verifies a release by testing a canary pod, and by watching new pods for crashes and errors.
 
 The rules are in honeydue/health.py. This module collects their inputs, and times the observation.
 """
@@ -38,7 +38,7 @@ POLL_SECONDS: Final = 1
 
 @dataclass
 class _Observation:
-    """The current pods of one service."""
+    """The pods of one service that are being watched for crashes and errors during a deploy."""
 
     template: PodSpec | None
     has_new_pods: bool = True
@@ -47,11 +47,11 @@ class _Observation:
     since: float | None = None
     """The monotonic time at which the first pod was seen ready."""
     exits: dict[str, int] = field(default_factory=dict)
-    """Pod UID → its number of exits when it was first seen ready."""
+    """Maps each pod's UID to how often its containers had exited when it was first seen ready."""
 
 
 class Verification:
-    """The verification of one run. Methods raise OpsError when the release is bad."""
+    """Watches a deploy's new pods. Methods raise OpsError if pods fail or HTTP errors rise."""
 
     def __init__(self, cluster: Cluster, plan: Plan) -> None:
         self.baseline: Mapping[str, Counts] = {}
@@ -67,9 +67,13 @@ class Verification:
         self._checked_at = 0.0
 
     def start(self, report: Report) -> None:
-        """Abort the canary of an interrupted run, and measure the baseline. Call this first."""
+        """Prepare to verify a deploy. Call this before the other methods.
+
+        Remove any canary pod that an interrupted deploy left behind, and measure each public
+        service's current error rate, with which its new pods will be compared.
+        """
         plan = self._plan
-        # A run that recorded its own failure has saved its evidence already.
+        # A deploy that recorded its own failure has already saved its pods' logs and events.
         is_saved = plan.history.unfinished and plan.history.revisions[-1].status == "failed"
         is_suspect = plan.rollback_to or plan.history.unfinished
         reason = f"Saved before revision {plan.history.next_number} replaced these pods."
@@ -95,7 +99,10 @@ class Verification:
     # During the rollouts
 
     def roll_out(self, name: str, report: Report) -> Deployment:
-        """Return the Deployment when it is rolled out. Its observation continues."""
+        """Wait for a Deployment's rollout, including any canary, and return the Deployment.
+
+        Its new pods continue to be watched for failures until `finish` returns.
+        """
         self._changed.add(name)
         if self._period and name in self._plan.settings.services:
             self._observations[name] = _Observation(self._template(name))
@@ -120,7 +127,7 @@ class Verification:
         return filled(self._cluster.get(Deployment, name).spec).template.spec
 
     def _check_regularly(self) -> None:
-        """Check all observed services. The concurrent rollouts share this work."""
+        """Check all watched pods for failures, at most once per POLL_SECONDS across all threads."""
         with self._lock, suppress(UnreachableError):
             if time.monotonic() - self._checked_at >= POLL_SECONDS:
                 self._check_pods()
@@ -143,7 +150,10 @@ class Verification:
     # After the smoke test
 
     def finish(self, report: Report) -> str:
-        """Observe each service for the rest of its period. Return what was verified."""
+        """Keep watching each service's new pods until the verification period has elapsed.
+
+        Return a one-line description of the result, for the release history.
+        """
         if not self._period:
             return "Verification was skipped" if self._plan.deploys else ""
         self._choose_services()
@@ -159,7 +169,10 @@ class Verification:
         return f"Observed for {self._period} s: {results}"
 
     def _choose_services(self) -> None:
-        """Observe the services that have new pods and, after a migration, all public ones."""
+        """Select the services to watch for failures.
+
+        These are the services with new pods and, after a database migration, all public services.
+        """
         self._check_pods()
         self._observations = {n: one for n, one in self._observations.items() if self._is_new(one)}
         if self._plan.affects_the_schema:
@@ -175,7 +188,11 @@ class Verification:
         return [name for name, service in self._plan.settings.services.items() if service.hosts]
 
     def _is_new(self, observation: _Observation) -> bool:
-        """Return False if there is no pod, or if the deployed release has kept its pods."""
+        """Return True if the service has pods that need to be verified.
+
+        If the release is the same as the last successful one, only pods that were created during
+        this Pulumi run count.
+        """
         kept = set() if self._plan.changes_the_release else self._earlier_pods
         return any(uid_of(pod) not in kept for pod in observation.pods)
 
