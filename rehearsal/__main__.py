@@ -1,4 +1,4 @@
-"""`python -m rehearsal`: see `rehearsal.cli`."""
+"""The entry point of `python -m rehearsal`. The commands are defined in `rehearsal.cli`."""
 
 import sys
 from pathlib import Path

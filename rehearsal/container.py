@@ -25,12 +25,12 @@ from rehearsal.home import REPOSITORY, RehearsalError, replace_file
 NAME: Final = f"honeydue-rehearsal-{hashlib.sha256(str(REPOSITORY).encode()).hexdigest()[:8]}"
 IMAGE: Final = "debian:bookworm-slim"
 SCRIPTS: Final = REPOSITORY / ".rehearsal" / "container"
-"""The directory of wrapper scripts on the host."""
+"""The host directory of the scripts that run `pulumi`, `kubectl` and `ops` in the container."""
 PYTHON: Final = str(REPOSITORY / ".venv" / "bin" / "python")
 """The interpreter path, which is the same in the host's and the container's virtualenv."""
 REHEARSAL: Final = (PYTHON, "-m", "rehearsal")
 INSTALLED: Final = Path("/installed")
-"""Only the container has this file."""
+"""A marker file that exists only inside the container, once its base packages are installed."""
 
 # Installs the base packages if necessary, then runs "$@". `make` installs everything else.
 RUN: Final = """\
@@ -88,17 +88,24 @@ def run(command: Sequence[str]) -> int:
 
 
 def _checkouts(command: Sequence[str]) -> list[Path]:
-    """Return the source checkouts to mount for `make rehearse STACK=...`."""
+    """Return the application source directories to mount into the container.
+
+    If `command` includes `STACK=<name>`, these are the directories that stack builds images from.
+    """
     for stack in (word.removeprefix("STACK=") for word in command if word.startswith("STACK=")):
         from rehearsal.own_stack import checkouts  # noqa: PLC0415 - it needs the virtualenv
 
-        with suppress(RehearsalError):  # The container reports it.
+        with suppress(RehearsalError):  # The command in the container reports the error.
             return sorted(checkouts(stack) - {REPOSITORY})
     return []
 
 
 def env() -> int:
-    """Print the container's rehearsal variables, with the wrapper scripts first on PATH."""
+    """Print `export` lines that point the host's shell at the rehearsal in the container.
+
+    Also write scripts that run `pulumi`, `kubectl` and `ops` inside the container, and put them
+    first on the exported PATH.
+    """
     start()
     command = ["docker", "exec", NAME, "sh", "-c", RUN, "sh", *REHEARSAL, "env"]
     result = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
@@ -133,7 +140,7 @@ def down() -> int:
 
 
 def reset() -> int:
-    """Delete the container, its private volumes and the wrapper scripts."""
+    """Delete the Docker container, its anonymous volumes, and the host scripts that call it."""
     shutil.rmtree(SCRIPTS, ignore_errors=True)
     if state() and (code := docker("rm", "--force", "--volumes", NAME)):
         return code

@@ -123,7 +123,10 @@ class Postgres:
 
 
 def programs(server: Postgres, s3: str) -> Mapping[str, Start]:
-    """Return local substitutes for the backup images. `s3` is the object store's URL."""
+    """Return functions that run the backup Jobs' containers as local processes, by image name.
+
+    The processes connect to the local PostgreSQL `server` and to the object store at the URL `s3`.
+    """
 
     def start(container: Container, _: Kubelets) -> Program:
         credentials = {**server.address, "PGUSER": NAME, "PATH": path()}

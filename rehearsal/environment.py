@@ -44,9 +44,10 @@ def environment(home: Home) -> dict[str, str]:
 
 
 def _begin_with_the_first_release(home: Home) -> None:
-    """Reset the settings to this rehearsal's checkout and commit.
+    """Point Pulumi.rehearsal.yaml at the sample application's checkout and its current commit.
 
-    They may refer to another rehearsal's checkout, or to a commit that `reset` deleted.
+    The file may still refer to another rehearsal's checkout, or to a commit that `make reset`
+    deleted.
     """
     settings = REPOSITORY / f"Pulumi.{STACK}.yaml"
     text = settings.read_text()

@@ -37,7 +37,9 @@ ZONES: Final = {"0123456789abcdef0123456789abcdef": "honeydue.test"}
 
 
 def serve(home: Home) -> None:
-    """Serve until SIGTERM or Ctrl-C, then shut down all nodes. Call from the main thread.
+    """Run the fake cloud APIs and simulated nodes until SIGTERM or Ctrl-C.
+
+    Must be called from the main thread.
 
     Raises RehearsalError if this rehearsal is already running or one of its ports is in use.
     """
@@ -104,7 +106,7 @@ def _s3_vendor(home: Home, at: Place) -> Supervised:
 
 
 def start_plugins(home: Home, at: Place) -> Supervised:
-    """Start the fake providers, for packages whose official provider is unavailable."""
+    """Start the fake Pulumi providers, which are used where an official one is unavailable."""
     ports = {package: at.plugins + number for number, package in enumerate(PACKAGES)}
     write(home, {"plugins": {name: ports[name] for name in without_official_plugin(home)}})
     plugins = Supervised(
@@ -118,7 +120,10 @@ def start_plugins(home: Home, at: Place) -> Supervised:
 
 
 def _declare_registry(hetzner: FakeHetzner, forge: Forge) -> None:
-    """Add the control endpoint that starts the registry to the fake Hetzner API."""
+    """Add `POST /_rehearsal/registry` to the fake Hetzner API.
+
+    The rehearsal's CLI calls this endpoint to start the image registry (Gitea) and BuildKit.
+    """
 
     @hetzner.app.operator("POST", "/registry")
     def _start(call: Call) -> Reply:
@@ -148,7 +153,7 @@ def _declare_old(hetzner: FakeHetzner, old: OldProduction, server: database.Post
 
 
 def _started(forge: Forge) -> dict[str, str]:
-    """Start the registry and builder. Return a response body with the error, if any."""
+    """Start the image registry and BuildKit. Return {}, or {"error": message} on failure."""
     try:
         forge.start()
         return {}

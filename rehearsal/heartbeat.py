@@ -1,6 +1,7 @@
-"""Runs the heartbeat's container as a process, with the files and the service account of its pod.
+"""Runs the heartbeat, the pod that reports cluster health to Healthchecks, as a local process.
 
-It uses this machine's Python without any installed package, as the official image has none.
+The process gets the pod's mounted files and service account. It uses this machine's Python without
+third-party packages, because the official Python image has none.
 """
 
 import json
@@ -33,7 +34,7 @@ runpy.run_module(sys.argv[0], run_name="__main__")
 def install(
     home: Home, edge: int, datacenter: LocalDatacenter, redis: RedisPods, running: ExitStack
 ) -> None:
-    """Register the local process that replaces the heartbeat's container.
+    """Make simulated nodes run the heartbeat (health monitoring) container as a local process.
 
     `edge` is the port of the fake Cloudflare proxy, which also serves Healthchecks.
     """

@@ -30,19 +30,22 @@ class RehearsalError(Exception):
 
 
 class Home:
-    """The paths of one rehearsal. Directories are created on demand."""
+    """The file paths of one rehearsal (a local copy of production), all under `root`.
+
+    Directories are created on demand.
+    """
 
     def __init__(self, root: Path) -> None:
         self.root = root
         self.programs = root / "bin"
         self.pulumi = root / "pulumi"
-        """PULUMI_HOME: the operator's own login and selected stack are left alone."""
+        """A separate PULUMI_HOME, so that the user's Pulumi login and selected stack are kept."""
         self.state = root / "state"
         self.kubeconfig = root / "kubeconfig"
         self.clouds = root / "clouds"
         self.nodes = root / "nodes"
         self.edge_ca = root / "edge" / "ca.pem"
-        """The CA certificate (PEM) for the rehearsal's hosts."""
+        """The PEM file of the CA that signs the fake Cloudflare proxy's TLS certificate."""
         self.serve_file = root / "serve.json"
         self.lock_file = root / "serve.lock"
         self.registry = root / "registry"

@@ -78,7 +78,10 @@ BUILDX_CONFIG={configuration} exec {buildx} "$@"
 
 
 def prepare(home: Home) -> None:
-    """Create the sample checkout and the fake `docker` and `trivy`, unless they exist."""
+    """Create the sample application's git checkout and fake `docker` and `trivy` scripts.
+
+    Those that already exist are kept.
+    """
     make_checkout(EXAMPLE, app_folder(home))
     for name in PROGRAMS:
         if not (home.programs / name).exists():
@@ -87,7 +90,10 @@ def prepare(home: Home) -> None:
 
 
 def turn_on(home: Home) -> None:
-    """Enable real images until `reset`: start the registry and builder and wait for them."""
+    """Switch the rehearsal from simulated to real container images, until `make reset`.
+
+    Start the local image registry and BuildKit, and wait until both are ready.
+    """
     states = (home.state / ".pulumi" / "stacks").rglob("*.json")
     if not is_on(home) and any("command:local:Command" in file.read_text() for file in states):
         raise RehearsalError(

@@ -7,7 +7,11 @@ from rehearsal.serve import control, place, serving
 
 
 def lose(home: Home, what: str, name: str | None = None) -> str:
-    """Simulate the loss, and return a one-line summary with the next step."""
+    """Simulate a disaster, and return a one-line summary with the command to recover from it.
+
+    `what` selects what is lost, such as a server, a Hetzner location or Pulumi's state. `name`
+    identifies the server or location.
+    """
     if what == "old":
         if not (home.root / "old").exists():
             raise RehearsalError("there is no old production\n  fix: python -m rehearsal old")
@@ -25,7 +29,10 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
 
 
 def lose_location(home: Home, location: str) -> list[str]:
-    """Delete the location's servers, and make new ones unavailable there."""
+    """Delete all fake servers in a Hetzner location, and return their names.
+
+    Also mark the location as sold out, so that no server can be created there.
+    """
     hetzner = place(home).hcloud
     control(hetzner, "PUT", f"/sold-out/all/{location}")
     servers = control(hetzner, "GET", "/state")["servers"].values()

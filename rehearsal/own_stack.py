@@ -67,7 +67,10 @@ def checkouts(stack: str) -> set[Path]:
 
 
 def choose(home: Home, stack: str) -> None:
-    """Bind the rehearsal to this stack, and remove credentials from the environment.
+    """Record that this rehearsal runs a copy of the Pulumi stack `stack`.
+
+    Also remove all but an allowlist of environment variables from this process, so that real
+    credentials cannot reach the rehearsal.
 
     Raises RehearsalError if the rehearsal belongs to another stack or domain.
     """
@@ -85,12 +88,18 @@ def choose(home: Home, stack: str) -> None:
 
 
 class Copy:
-    """The settings of `stack`, adapted for the rehearsal. Raises RehearsalError."""
+    """A copy of a Pulumi stack's config, with fake accounts and secrets, for deploying locally.
+
+    Raises RehearsalError if the stack's config file or a required git checkout cannot be read.
+    """
 
     def __init__(self, home: Home, stack: str, *, with_images: bool) -> None:
         self.replaced: dict[str, str] = {}
         self.untried: dict[str, str] = {}
-        """`replaced` and `untried` are reported to the operator: subject → explanation."""
+        """What this rehearsal does not test, as subject → explanation, for the final report.
+
+        `replaced` lists the settings that were replaced, in the same format.
+        """
         self._home = home
         self._document = read("rehearsal")
         self._sample = self._document["config"]
@@ -107,7 +116,11 @@ class Copy:
             self._replace_checkouts()
 
     def write(self) -> None:
-        """Write the copy's settings file. Encrypting secrets needs the rehearsal's environment."""
+        """Write the copied config to Pulumi.rehearsal-<stack>.yaml.
+
+        The rehearsal's environment variables must already be set, because `pulumi config` needs
+        them to encrypt the dummy secrets.
+        """
         file = REPOSITORY / f"Pulumi.{serve.stack(self._home)}.yaml"
         _yaml().dump({**self._document, "config": self._config}, file)
         secrets = [f"--secret={path}={value}" for path, value in self._secrets.items()]
@@ -119,7 +132,7 @@ class Copy:
     def _replace_accounts(self, stack: str) -> None:
         config = self._config
         for section in _sections(config):
-            if "secure" in section:  # It would need the original's passphrase.
+            if "secure" in section:  # Decrypting it would need the real stack's passphrase.
                 section.update(self._sample["honeydue:hcloudToken"])
         config.update({name: self._sample[name] for name in _ACCOUNTS})
         if isinstance(config.get("honeydue:alerts"), dict):
@@ -201,7 +214,11 @@ class Copy:
             self.replaced["Secrets"] = f"dummy values for {', '.join(sorted(kinds))}"
 
     def _disconnect_services(self, *, with_images: bool) -> None:
-        """Remove middlewares and images that could reach real systems over the host network."""
+        """Edit the copied services config so that no service can contact a real system.
+
+        Remove Traefik middlewares that may call external servers. Rename images, such as postgres,
+        that would otherwise run as local processes with access to the host's network.
+        """
         for name, service in _services(self._config).items():
             entries = service.get("middlewares")
             for entry in list(entries) if isinstance(entries, list) else ():
@@ -216,7 +233,11 @@ class Copy:
             self.untried["Third-party images"] = f"the pods of {', '.join(foreign)} are simulated"
 
     def _sources(self) -> Iterator[tuple[Section, Section, str]]:
-        """Yield each checkout's `path` section, and the section and key of its commit."""
+        """Yield the config locations of each git checkout that images are built from.
+
+        Each tuple holds the mapping with the checkout's `path`, the mapping with its commit hash,
+        and the key of that hash.
+        """
         builds = _builds(self._config)
         yield from [(build, build, "commit") for build in builds if build.get("path")]
         if not all(build.get("path") for build in builds):
@@ -266,7 +287,11 @@ def _add_stage(folder: Path, build: Section) -> None:
 
 
 def _named_secrets(service: Section, extended: Section) -> dict[str, str]:
-    """Map each secret that a service uses to its field, omitting generated secrets."""
+    """Map the name of each secret that a service uses to the config key that references it.
+
+    Omit the database and Redis credentials that the Pulumi program supplies. `extended` is the
+    config of the service that this one `extends`.
+    """
     named: dict[str, str] = {}
     fields = {name: service.get(name) for name in ("secrets", "build", "files", "middlewares")}
     for section in _sections(fields):

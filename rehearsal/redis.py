@@ -35,7 +35,11 @@ DNS_SECONDS: Final = 5
 
 
 class RedisPods:
-    """Runs Redis pods in the upper part of 127.<block>.0.0/16. Servers use the lower part."""
+    """Runs each Redis pod as a local process with its own loopback address.
+
+    Addresses come from the upper part of 127.<block>.0.0/16, because simulated nodes use the lower
+    part.
+    """
 
     def __init__(self, folder: Path, block: int, datacenter: LocalDatacenter) -> None:
         self._folder, self._datacenter = folder, datacenter
@@ -48,7 +52,7 @@ class RedisPods:
         self._address: Callable[[Kubelets, str], str] = cache(new_address)
         self._dns: Callable[[Kubelets], str] = cache(self._new_dns)
         self.way: Callable[[Kubelets, str], str] = cache(self._new_way)
-        """The `host:port` at which a client reaches a Service, such as `redis.honeydue`."""
+        """Returns a local `host:port` that forwards to a Redis Service (`<name>.<namespace>`)."""
         self._dns_cache: dict[tuple[Kubelets, str], tuple[float, list[str]]] = {}
         self._stops: list[Callable[[], None]] = []
         self._blackhole = f"127.{block}.199.1"
@@ -80,7 +84,10 @@ class RedisPods:
         return Program(command, variables, {PORT: (address, PORT)})
 
     def _resolve(self, kubelets: Kubelets, host: str) -> list[str]:
-        """Return a Service's ready addresses, shuffled. Use the cache if the API server is down."""
+        """Simulate cluster DNS: return the local addresses of a Service's ready pods, shuffled.
+
+        Results are cached for DNS_SECONDS, or longer while the API server is down.
+        """
         name, namespace, *_ = host.split(".")
         since, addresses = self._dns_cache.get((kubelets, f"{name}.{namespace}"), (0.0, []))
         if time.monotonic() - since > DNS_SECONDS:

@@ -27,29 +27,35 @@ from rehearsal.home import REPOSITORY, Home, RehearsalError, replace_file
 FORMAT: Final = 9
 """The version of the rehearsal directory's format. Increase it on incompatible changes."""
 REGISTRY_PORT: Final = 5443
-"""Fixed by Pulumi.rehearsal.yaml, so only one rehearsal at a time can use real images."""
+"""The port of the local Gitea image registry.
+
+Pulumi.rehearsal.yaml hardcodes it, so only one rehearsal at a time can use real images.
+"""
 DATABASE_PORT: Final = 15432  # This machine may have its own PostgreSQL on the default port.
 FIRST_PORT: Final = 20_000
 PORTS: Final = 10
-"""Ports per rehearsal: the two cloud APIs, the edge proxy, and one per provider."""
+"""The number of ports per rehearsal: two cloud APIs, the Cloudflare proxy and each provider."""
 FIRST_BLOCK: Final = 64
 PLACES: Final = 187
 GO_RUNTIME: Final = {"GOGC": "400"}
-"""Pulumi, Kubernetes and etcd collect garbage less often. A rehearsal then takes a tenth less
-processor time, and 700 MB more memory."""
+"""Environment variables that make Pulumi, Kubernetes and etcd collect garbage less often.
+
+A rehearsal then uses 10% less CPU time and 700 MB more memory.
+"""
 START_SECONDS: Final = 120.0
 END_SECONDS: Final = 60.0
 """How long the nodes may take to stop their API servers, before they are killed."""
 RUNS, READY = 0, 1
-"""The bytes of serve.lock that the daemon locks when it starts and when it becomes ready."""
+"""Byte offsets in serve.lock. The daemon locks RUNS at startup and READY once it is ready."""
 
 
 @dataclass(frozen=True)
 class Place:
-    """A rehearsal's addresses: servers in 127.<block>.0.0/16, and PORTS ports on 127.0.0.1.
+    """The loopback addresses and ports that are assigned to one rehearsal.
 
-    They derive from the rehearsal's path, so a shell's variables stay valid after `down` or
-    `reset`.
+    Simulated servers get IPs in 127.<block>.0.0/16. The fake APIs listen on consecutive ports of
+    127.0.0.1, starting at `hcloud`. Both derive from the path of the rehearsal's directory, so
+    exported environment variables stay valid after `make down` or `make reset`.
     """
 
     hcloud: int  # the first port
@@ -66,7 +72,7 @@ class Place:
 
     @property
     def plugins(self) -> int:
-        """The port of the first fake provider."""
+        """The first of the consecutive ports on which the fake Pulumi providers listen."""
         return self.hcloud + 3
 
     @property
@@ -80,14 +86,20 @@ class Place:
 
     @property
     def browser(self) -> tuple[str, int]:
-        """The address and port for browsers. A container gets those that Docker publishes."""
+        """The listen address and port of the gateway that serves the application to browsers.
+
+        Inside a Docker container, this is the published port on all interfaces.
+        """
         if published := os.environ.get("HONEYDUE_REHEARSAL_PORT"):
             return "0.0.0.0", int(published)
         return "127.0.0.1", FIRST_PORT + PLACES * PORTS + self.block
 
     @property
     def s3(self) -> str:
-        """The S3 server's address: the last in the block, since servers start at the first."""
+        """The local S3 server's `host:port`.
+
+        It uses the last IP of the rehearsal's range, because nodes get IPs from the start of it.
+        """
         return f"127.{self.block}.255.254:9000"
 
 
@@ -95,7 +107,10 @@ class Place:
 
 
 def place(home: Home) -> Place:
-    """Return the addresses saved in serve.json, or choose free ones and save them."""
+    """Return the rehearsal's loopback IP range and ports.
+
+    The first call chooses free ones and saves them in serve.json.
+    """
     if saved := read(home).get("place"):
         return Place(**saved)
     listening = set(_listening())
@@ -124,7 +139,10 @@ def _listening() -> Iterator[tuple[int, int]]:
 
 
 def stack(home: Home) -> str:
-    """Return the stack name: `rehearsal`, or `rehearsal-prod` for a copy (own_stack.py)."""
+    """Return the name of the Pulumi stack that the rehearsal deploys.
+
+    This is `rehearsal`, or `rehearsal-<stack>` when rehearsing a copy of a real stack's config.
+    """
     return "-".join(filter(None, ("rehearsal", read(home).get("original"))))
 
 
@@ -138,7 +156,7 @@ def refuse_older(home: Home) -> None:
 
 
 def addresses(home: Home) -> dict[str, str]:
-    """Return environment variables with the addresses of the fake APIs, edge and providers."""
+    """Return the environment variables that point Pulumi and `ops` at the local fake services."""
     at = place(home)
     variables = {
         "HCLOUD_ENDPOINT": f"http://127.0.0.1:{at.hcloud}/v1",
@@ -159,7 +177,7 @@ def addresses(home: Home) -> dict[str, str]:
 
 
 def read(home: Home) -> dict[str, Any]:
-    """Return the content of serve.json, or {} if it is missing or invalid."""
+    """Return the rehearsal's saved settings (serve.json), or {} if missing or invalid."""
     try:
         content = json.loads(home.serve_file.read_text())
         return content if isinstance(content, dict) else {}
@@ -175,10 +193,12 @@ def write(home: Home, changed: dict[str, Any]) -> None:
 
 
 def serving(home: Home, how: int = READY) -> int | None:
-    """Return the daemon's PID if it is ready or, with `how=RUNS`, has at least started.
+    """Return the PID of the rehearsal's background daemon, or None if it is not ready.
 
-    The kernel reports who holds the lock, and releases it however that process exits. The daemon
-    must not call this itself, because closing the file would release its lock.
+    With `how=RUNS`, also return the PID of a daemon that is starting or stopping.
+
+    The daemon is identified by its lock on serve.lock, which the kernel releases when it exits. The
+    daemon must not call this itself, because closing the file would release that lock.
     """
     query = struct.pack("hhqqi", fcntl.F_WRLCK, os.SEEK_SET, how, 1, 0)  # C's `struct flock`
     with contextlib.suppress(FileNotFoundError), home.lock_file.open("rb") as lock:
@@ -207,7 +227,7 @@ def control(port: int, method: str, path: str, seconds: float = 30) -> Any:
 
 
 def ensure_serving(home: Home) -> int:
-    """Start the daemon if necessary, wait until it is ready, and return its PID."""
+    """Start the daemon that runs the fake clouds, if needed, and return its PID once ready."""
     if running := serving(home):
         return running
     home.logs.mkdir(parents=True, exist_ok=True)
@@ -239,7 +259,7 @@ def ensure_serving(home: Home) -> int:
 
 
 def ensure_registry(home: Home) -> None:
-    """Make the daemon run the registry and builder, now and on later starts."""
+    """Make the rehearsal daemon run the image registry and BuildKit, now and after restarts."""
     at = replace(place(home), registry=REGISTRY_PORT)
     write(home, {"place": asdict(at)})
     ensure_serving(home)
@@ -248,7 +268,10 @@ def ensure_registry(home: Home) -> None:
 
 
 def down(home: Home) -> bool:
-    """Stop the daemon and all nodes, keeping the state. Return False if nothing was running."""
+    """Stop the rehearsal's daemon and simulated nodes, keeping their data on disk.
+
+    Return False if nothing was running.
+    """
     ran = False
     for number in (signal.SIGTERM, signal.SIGKILL):
         limit = time.monotonic() + END_SECONDS

@@ -1,4 +1,4 @@
-"""Shows the progress of long work: in a terminal's last line, and elsewhere as plain lines."""
+"""Shows progress as a live status line on a terminal, or as plain lines if output is redirected."""
 
 import sys
 import threading
@@ -49,7 +49,11 @@ class Progress:
 
 @contextmanager
 def waiting(what: str) -> Iterator[None]:
-    """Announce the work after a second, and then show which tools are being installed."""
+    """Show progress while the `with` block runs.
+
+    If the block takes over a second, print `what`, then periodically show which tools are being
+    installed.
+    """
     done = threading.Event()
     progress = Progress()
     is_terminal = sys.stderr.isatty()

@@ -40,7 +40,10 @@ PARTS: Final = {
     "DNS and Cloudflare": "cloudflare:",
     "Builds and checks": "",
 }
-"""The summary's groups. A resource belongs to the first whose pattern matches its type."""
+"""The headings under which `make rehearse` groups Pulumi resources, each with a regex.
+
+A resource belongs to the first heading whose regex matches its type token.
+"""
 
 NEXT_STEPS: Final = """
 Next steps
@@ -67,7 +70,7 @@ Next steps
 
 
 def rehearse(home: Home, *, with_images: bool) -> int:
-    """Run the guided rehearsal and return the exit code of `ops status`."""
+    """Preview and deploy the local stack, then run `ops status` and return its exit code."""
     clock = Progress()
     try:
         return _rehearse(home, clock, with_images=with_images)
@@ -140,7 +143,10 @@ class Change:
 
     @classmethod
     def of(cls, event: Event) -> Self | None:
-        """Parse an engine event. Return None for no-ops, components and providers."""
+        """Return the resource change that a Pulumi engine event announces.
+
+        Return None for other events, unchanged resources, components and providers.
+        """
         step = event.get("resourcePreEvent", {}).get("metadata")
         if step is None or step["op"] in ("same", "read", "refresh"):
             return None
@@ -160,7 +166,7 @@ class Change:
 
     @property
     def name(self) -> str:
-        """The display name, or "" for kinds that the summary only counts."""
+        """The resource's name in the preview summary, or "" if its kind is only counted there."""
         match self.kind:
             case "Server" | "DnsRecord":
                 return str(self.inputs["name"])
@@ -175,7 +181,7 @@ class Change:
 
 
 def preview(home: Home, clock: Progress) -> Mapping[str, Change]:
-    """Print the plan and return its changes by URN."""
+    """Run `pulumi preview`, print a summary, and return the planned changes by URN."""
     plan: dict[str, Change] = {}
     messages = []
     for event in pulumi(home, "preview"):
@@ -197,7 +203,11 @@ def preview(home: Home, clock: Progress) -> Mapping[str, Change]:
 
 
 def summary(changes: Sequence[Change]) -> str:
-    """Summarise changes, as in `honeydue-1, 3 Service, update SshKey nodes-operator`."""
+    """Summarise planned resource changes in one line.
+
+    New resources are listed by name or counted by kind, and other changes include their operation:
+    `honeydue-1, 3 Service, update SshKey nodes-operator`.
+    """
     new = [change for change in changes if change.operation == "create"]
     names = sorted({change.name for change in new if change.name})
     kinds = Counter(change.kind for change in new if not change.name)
@@ -238,7 +248,10 @@ def up(home: Home, clock: Progress, plan: Mapping[str, Change]) -> None:
 
 
 def boot_failures(home: Home) -> set[str]:
-    """Return boot errors from the node consoles. Pulumi cannot see them and waits for minutes."""
+    """Return the boot errors in the simulated nodes' console logs.
+
+    Pulumi cannot see these errors, and would wait minutes for a node that will never start.
+    """
     return {
         f"A node failed to start: {cause} ({readable(console)})"
         for console in home.nodes.glob("*/console.log")
@@ -284,7 +297,7 @@ def pulumi(home: Home, *command: str) -> Iterator[Event]:
 
 
 def follow(events: IO[str], process: subprocess.Popen[bytes]) -> Iterator[Event]:
-    """Yield events from the log file until the process exits."""
+    """Yield engine events from Pulumi's event log until `process` exits, and {} while idle."""
     line = ""
     while True:
         ended = process.poll() is not None
@@ -300,7 +313,7 @@ def follow(events: IO[str], process: subprocess.Popen[bytes]) -> Iterator[Event]
 
 
 def diagnostics(event: Event, *severities: str) -> list[str]:
-    """Return the event's message, if it has one of these severities."""
+    """Return [message] for a Pulumi diagnostic event with one of these severities, else []."""
     message = event.get("diagnosticEvent", {})
     if message.get("severity") not in severities:
         return []

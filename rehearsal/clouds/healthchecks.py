@@ -28,7 +28,7 @@ class Ping(NamedTuple):
 
 
 class FakeHealthchecks:
-    """A WSGI application that keeps its pings in `directory`."""
+    """A fake healthchecks.io (WSGI) that records the pings it receives in `directory`."""
 
     def __init__(self, directory: Path) -> None:
         self._file = directory / "healthchecks.jsonl"

@@ -67,7 +67,7 @@ OPERATORS: Final = "/_rehearsal"
 
 @dataclass(eq=False)
 class Refusal(Exception):  # noqa: N818 - represents an HTTP response
-    """An error response, which the dialect renders in the vendor's format."""
+    """An API error. A handler raises it, and the client receives it in the vendor's format."""
 
     status: int
     code: str
@@ -79,9 +79,10 @@ UNKNOWN_FIELD: Final = "unknown field"
 
 
 class Store:
-    """A JSON document on disk, one writer at a time, replaced as a whole.
+    """The data of a fake cloud API, saved in one JSON file.
 
-    kill -9 leaves the old one or the new one; power loss may lose the last change (no fsync).
+    Writers take turns and replace the file atomically, so a killed process cannot corrupt it. A
+    power loss may lose the last change, because there is no fsync.
     """
 
     def __init__(self, path: Path, initial: Callable[[], State]) -> None:
@@ -95,7 +96,7 @@ class Store:
 
     @contextmanager
     def transaction(self) -> Iterator[State]:
-        """Yield the state. Commit changes when the block exits, or roll back if it raises."""
+        """Yield the fake API's data. Save changes on exit, or discard them on an exception."""
         with self._lock:
             try:
                 yield self._state
@@ -109,24 +110,24 @@ class Store:
                 self._saved = text
 
     def snapshot(self) -> State:
-        """Return a deep copy of the state."""
+        """Return a deep copy of the fake API's data."""
         with self._lock:
             copy: State = json.loads(json.dumps(self._state))
             return copy
 
 
 class Call(Request):
-    """One request as a handler sees it."""
+    """An HTTP request to a fake cloud API, with access to the API's stored data in `state`."""
 
     now: float
-    """Seconds since the epoch."""
+    """When the request arrived, in seconds since the epoch."""
     matched: Mapping[str, Any]
     """The route's path parameters."""
     state: State
     effects: list[Callable[[], None]]
 
     def after(self, effect: Callable[[], None]) -> None:
-        """Run `effect` after the change is stored and before the response is sent."""
+        """Schedule `effect` for after this request's changes are saved, before the response."""
         self.effects.append(effect)
 
 
@@ -150,12 +151,18 @@ class Dialect(Protocol):
         """The documented error responses, by name."""
 
     def token(self, call: Call) -> str | None:
-        """Return the request's token, or None for a public endpoint. Raises Refusal."""
+        """Return the request's API token, or None if the endpoint needs no authentication.
+
+        Raises Refusal if the token is missing or malformed.
+        """
 
     def invalid_token(self) -> Refusal: ...
 
     def invalid_inputs(self, inputs: Mapping[str, str]) -> Refusal:
-        """Return a validation error. `inputs` maps names, such as `rules[2].port`, to reasons."""
+        """Return the vendor's error for invalid request fields.
+
+        `inputs` maps each field's path, such as `rules[2].port`, to the reason it is invalid.
+        """
 
     def no_route(self, call: Call) -> Refusal: ...
 
@@ -176,7 +183,10 @@ class _Route:
 
 
 class RestApi:
-    """One vendor's API, served under `root`. If `token` is None, any token is accepted."""
+    """A fake REST API of one cloud vendor, served under the URL path `root`.
+
+    If `token` is None, any API token is accepted.
+    """
 
     def __init__(
         self,
@@ -213,7 +223,10 @@ class RestApi:
             return Reply({})
 
     def refuse(self, code: str, request: str = "*", times: int = 1) -> None:
-        """Reject the next requests that match a glob, such as `POST /servers*`."""
+        """Make the next `times` matching requests fail with the vendor's error `code`.
+
+        `request` is a glob for the method and path, such as `POST /servers*`.
+        """
         self._injected = [(request, self._dialect.REFUSALS[code])] * times
 
     def route(
@@ -225,7 +238,10 @@ class RestApi:
         ignored: Collection[str] = (),
         root: str | None = None,
     ) -> Callable[[_Handler], _Handler]:
-        """Register a handler for `path` under `root`. Body fields in `ignored` are discarded."""
+        """Return a decorator that registers a handler for `path` under the URL prefix `root`.
+
+        `query` lists the allowed query parameters. Body fields in `ignored` are discarded.
+        """
 
         def declare(handler: _Handler) -> _Handler:
             place = (self.root if root is None else root) + path
@@ -236,7 +252,10 @@ class RestApi:
         return declare
 
     def operator(self, method: str, path: str) -> Callable[[_Handler], _Handler]:
-        """Register an unauthenticated control endpoint under /_rehearsal."""
+        """Return a decorator that registers an unauthenticated endpoint under /_rehearsal.
+
+        Tests and the CLI use these endpoints to control the fake, for example to inject errors.
+        """
         return self.route(method, path, root=OPERATORS)
 
     def wsgi_app(self, environ: WSGIEnvironment, start_response: StartResponse) -> Iterable[bytes]:
@@ -253,7 +272,10 @@ class RestApi:
         return response(environ, start_response)
 
     def respond(self, call: Call) -> Reply:
-        """Handle a request in a transaction, then run its deferred effects. Raises Refusal."""
+        """Handle a request and save its changes, then run what it scheduled with `Call.after`.
+
+        Raises Refusal, and saves nothing, if the request is rejected.
+        """
         with self.store.transaction() as call.state:
             if not call.path.startswith(f"{OPERATORS}/"):
                 self._admit(call)

@@ -15,9 +15,9 @@ class Machine:
     name: str
     user_data: str
     public_ipv4: str | None
-    """A loopback address (127.x.y.z) that only this machine has: its primary IPv4."""
+    """The server's primary IPv4, simulated by a unique loopback address (127.x.y.z)."""
     private_ipv4: str | None
-    """None until the server is attached to a network, which real Hetzner does after the start."""
+    """The server's private IP, or None until it is attached to a network after powering on."""
     network_id: int | None
     cores: int
     memory_gb: float
@@ -25,10 +25,13 @@ class Machine:
 
 
 class Datacenter(Protocol):
-    """Runs servers. The API calls it after storing a change, and its methods must not block."""
+    """Runs the simulated servers behind the fake Hetzner API.
+
+    The API calls these methods after it has stored a change to a server. They must not block.
+    """
 
     def start(self, machine: Machine) -> None:
-        """Power on. A machine that was on before keeps its disk."""
+        """Power on the server, reusing its disk if it has run before."""
 
     def update(self, machine: Machine) -> None:
         """Apply a changed network attachment to a running server."""

@@ -1,6 +1,7 @@
-"""Simulates a `k3s agent` node: a kubelet that uses the managers' API servers.
+"""Simulates a `k3s agent` (worker) node, which runs a kubelet but no control plane.
 
-The agent waits for a manager to accept its token, then obtains its kubelet certificates.
+The agent waits for a manager (control plane node) to accept its join token, then obtains its
+kubelet certificates.
 """
 
 import ssl
@@ -18,7 +19,7 @@ from rehearsal.cluster.node import HOUSEKEEPING, K3sNode
 
 class AgentNode(K3sNode):
     _manager: K3sNode | None = None
-    """The manager whose API server this agent uses."""
+    """The control plane node whose API server this agent uses."""
 
     def api(self) -> Api | None:
         return self._manager.api() if self._manager else None
@@ -43,7 +44,11 @@ class AgentNode(K3sNode):
                 self._kubelet.fail_over_to(replace(self._kubelet.api, host=manager.address))
 
     def _find_manager(self) -> K3sNode:
-        """Wait for a ready manager. Once joined, an agent can use any manager, as in K3s."""
+        """Wait for a control plane node whose API server is ready, and return that node.
+
+        A new agent tries only its configured peers. Once joined, it can use any control plane node,
+        as in K3s.
+        """
         while True:
             for manager in self._managers():
                 if not self.pair("client-kubelet").crt.exists() and manager not in self._peers():
@@ -54,7 +59,7 @@ class AgentNode(K3sNode):
             self._pause()
 
     def _is_known_to(self, manager: K3sNode) -> bool:
-        """Return whether the manager accepts this agent's token.
+        """Return whether the control plane node `manager` accepts this agent's join token.
 
         K3s's supervisor authenticates it with the API server and accepts any bootstrap token
         (k3s-io/k3s, pkg/server/handlers/router.go).

@@ -35,7 +35,10 @@ KERNEL_DEFAULTS: Final = {
 
 
 class BootError(Exception):
-    """A permanent boot failure. The message goes to the console and contains no secrets."""
+    """A permanent boot failure of a simulated node.
+
+    The message is written to the node's console log, so it must not contain secrets.
+    """
 
 
 class WriteFile(BaseModel):
@@ -102,7 +105,7 @@ class ServerConfig(AgentConfig):
 
 @dataclass(frozen=True)
 class Disk:
-    """A node's file system: paths as the node sees them, under a folder of this machine."""
+    """A simulated node's file system, stored under the local directory `root`."""
 
     root: Path
 
@@ -129,7 +132,7 @@ def write_disk(disk: Disk, user_data: str) -> None:
 
 
 def node_env(disk: Disk) -> dict[str, str]:
-    """Return the settings of `node.sh`."""
+    """Return the variables in the node's node.env, which configures the boot script `node.sh`."""
     words = shlex.split(disk.path(NODE_ENV).read_text())
     return dict(word.split("=", 1) for word in words)
 

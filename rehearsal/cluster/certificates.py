@@ -31,7 +31,7 @@ EXTENDED_USES: Final = {
 
 @dataclass(frozen=True)
 class Pair:
-    """Files of a certificate and its key."""
+    """The file paths of a certificate and its private key."""
 
     crt: Path
     key: Path

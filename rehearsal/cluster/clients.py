@@ -22,7 +22,7 @@ import yaml
 from rehearsal.cluster.certificates import Pair
 
 APPLY: Final = "application/apply-patch+yaml"
-"""Server-side apply. (JSON is YAML.)"""
+"""The content type for server-side apply. It also accepts JSON, which is a subset of YAML."""
 WATCH_SECONDS: Final = 240
 
 
@@ -89,7 +89,10 @@ class Api(Https):
 
     @classmethod
     def of(cls, kubeconfig: str) -> Self:
-        """Create a client for the current context. Raises ValueError without quoting secrets."""
+        """Create a client for the current context of `kubeconfig` (YAML text).
+
+        Raises ValueError if the kubeconfig is unusable. The message never includes its content.
+        """
         try:
             config = yaml.safe_load(kubeconfig)
             context = _named(config["contexts"], config["current-context"])["context"]
@@ -126,7 +129,7 @@ class Api(Https):
         self._unless(404, "DELETE", path)
 
     def create(self, path: str, body: dict[str, Any]) -> bool:
-        """Create the object. Return False if it already exists."""
+        """Create the Kubernetes object. Return False if it already exists."""
         return self._unless(409, "POST", path, body) is not None
 
     def _unless(self, status: int, *request: Any) -> dict[str, Any] | None:
@@ -158,7 +161,10 @@ def _named(entries: list[dict[str, Any]], name: str) -> dict[str, Any]:
 
 
 class Watch:
-    """Streams events after `version` until the API server closes the watch, within minutes."""
+    """A Kubernetes watch that yields the events at an API path after resourceVersion `version`.
+
+    Iteration ends when the API server closes the watch, which happens within minutes.
+    """
 
     def __init__(self, api: Api, path: str, version: str) -> None:
         self._client = api.connect()
@@ -185,7 +191,7 @@ class Watch:
 
 
 class Etcd(Https):
-    """An etcd member's gateway: gRPC's messages as JSON, 64-bit numbers as strings."""
+    """A client for an etcd member's gRPC JSON gateway, which sends 64-bit numbers as strings."""
 
     def role(self) -> str:
         """Return `voter` or `learner`, or "" if the member is down or has no leader.
@@ -203,7 +209,7 @@ class Etcd(Https):
             return ""
 
     def members(self) -> list[dict[str, Any]]:
-        """List the members. Each has an ID and peerURLs, and a name once it has started."""
+        """List the etcd members. Each has an ID and peerURLs, and a name once it has started."""
         # linearizable=false: a member without quorum still responds.
         response = self.call("POST", "/v3/cluster/member/list", {"linearizable": False})
         return list(response["members"])

@@ -1,4 +1,4 @@
-"""Pure functions that build a manager's control plane command lines from its K3s config.
+"""Builds the command lines of etcd and the Kubernetes control plane from a node's K3s config.
 
 K3s runs these components in one process. The flags match K3s's (pkg/daemons/control/server.go,
 pkg/etcd/etcd.go), except for the commented changes that a node on loopback needs.
@@ -24,7 +24,7 @@ ETCD_DATA: Final = "/var/lib/rancher/k3s/server/db/etcd"
 
 @dataclass(frozen=True)
 class Layout:
-    """A manager's loopback address, disk and configuration."""
+    """The loopback address, disk and K3s configuration of a simulated control plane node."""
 
     address: str
     disk: Disk
@@ -156,7 +156,9 @@ def _kubeconfigs(at: Layout, client: str) -> dict[str, str]:
 def _command(
     program: str, flags: Mapping[str, str], extra: Sequence[str] = (), address: str = ""
 ) -> list[str]:
-    """Build a command line. As in K3s, `extra` from config.yaml overrides `flags`.
+    """Build the command line of a control plane component.
+
+    As in K3s, the `extra` arguments from the node's config.yaml override the default `flags`.
 
     The bind address comes last, so that components listen only on the node's loopback address.
     """
@@ -170,7 +172,7 @@ def _command(
 
 
 def encryption_config(config: ServerConfig) -> bytes:
-    """Return the secrets encryption configuration, which is identical on all managers.
+    """Return the API server's EncryptionConfiguration, the same on all control plane nodes.
 
     K3s shares a random key through bootstrap data encrypted with the token. Deriving the key from
     the token has the same effect.

@@ -15,7 +15,9 @@ from rehearsal.kubelet.addresses import Kubelets, Start
 
 
 class LocalDatacenter:
-    """Implements `rehearsal.clouds.machines.Datacenter` with background threads.
+    """Runs each server of the fake Hetzner API as a simulated K3s node in background threads.
+
+    Implements `rehearsal.clouds.machines.Datacenter`.
 
     The fake API stores which servers are on. After a restart it starts them again with their
     existing disks.
@@ -24,7 +26,10 @@ class LocalDatacenter:
     def __init__(self, home: Home) -> None:
         self._home = home
         self.programs: dict[str, Start] = {}
-        """Local substitutes for containers, by short image name or by namespace/container."""
+        """Functions that return the local process to run in place of a container.
+
+        Each key is a short image name or `<namespace>/<container name>`.
+        """
         self._kubelets: dict[int, Kubelets] = {}
         self._lock = threading.RLock()
         self._nodes: dict[int, K3sNode] = {}
@@ -105,7 +110,10 @@ class LocalDatacenter:
         return [n for n in self.nodes() if n is not node and n.machine.network_id == network]
 
     def kubelets(self, node: K3sNode) -> Kubelets:
-        """Return the state shared by the node's private network. Clusters may reuse addresses."""
+        """Return the pod routing data that all kubelets in this node's cluster share.
+
+        It is kept per private network, because two clusters may use the same pod IPs.
+        """
         with self._lock:
             network = node.machine.network_id or 0
             if network not in self._kubelets:
@@ -113,12 +121,15 @@ class LocalDatacenter:
             return self._kubelets[network]
 
     def images_server(self) -> str:
-        """Return the real registry's address, or "" if all containers are simulated."""
+        """Return the local Gitea image registry's address, or "" if containers are simulated."""
         port = serve.place(self._home).registry
         return f"127.0.0.1:{port}" if port else ""
 
     def publish(self, node: K3sNode, kubeconfig: bytes) -> None:
-        """Write the operator's kubeconfig, like K3s's k3s.yaml. Only the first cluster does so."""
+        """Save `kubeconfig` as the file that the user's `kubectl` reads during a rehearsal.
+
+        If several clusters are running, only the one with the lowest network ID writes the file.
+        """
         file = self._home.kubeconfig
         with self._lock:
             first = min(other.machine.network_id or 0 for other in self._nodes.values())

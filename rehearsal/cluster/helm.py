@@ -14,7 +14,10 @@ IMAGE: Final = "rancher/klipper-helm"
 
 
 def reconcile(api: Api) -> None:
-    """Ensure a Job exists for the current HelmChartConfig. Raises Unreachable or Refused."""
+    """Ensure that a Helm install Job exists for the latest version of Traefik's HelmChartConfig.
+
+    Raises Unreachable or Refused if a Kubernetes API request fails.
+    """
     if config := api.get(CONFIG):
         generation = str(config["metadata"]["generation"])
         job = api.get(f"{JOBS}/{NAME}")

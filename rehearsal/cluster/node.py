@@ -43,7 +43,10 @@ class PoweredOff(Exception):  # noqa: N818 - control flow, not an error
 
 
 class Around(Protocol):
-    """The services that rehearsal/cluster/datacenter.py provides to a node."""
+    """The interface through which a simulated node finds other nodes and shared data.
+
+    LocalDatacenter in rehearsal/cluster/datacenter.py implements it.
+    """
 
     def neighbours(self, node: K3sNode) -> list[K3sNode]: ...
     def kubelets(self, node: K3sNode) -> Kubelets: ...
@@ -53,7 +56,11 @@ class Around(Protocol):
 
 
 class K3sNode:
-    """A powered-on server, which can be started only once. Set `machine` to change its hardware."""
+    """A simulated server that runs K3s, from power-on to power-off.
+
+    An instance can be started only once. Assign to `machine` when the server's properties change,
+    such as its private IP.
+    """
 
     def __init__(self, machine: Machine, folder: Path, logs: Path, around: Around) -> None:
         self.machine = machine
@@ -61,7 +68,10 @@ class K3sNode:
         self.disk = Disk(folder / "disk")
         self.config: AgentConfig | None = None
         self.layout: Layout | None = None
-        """Set only on managers. Like `config`, it is None until the configuration is validated."""
+        """The control plane's address, disk and configuration.
+
+        None on agent nodes, and until the node has validated its K3s configuration.
+        """
         self._logs = logs
         self._around = around
         self._logged: set[str] = set()
@@ -100,7 +110,7 @@ class K3sNode:
         return self.disk.path(f"{ETCD_DATA}/member").is_dir()
 
     def api(self) -> Api | None:
-        """Return a system:masters client for this node, or None until it has certificates."""
+        """Return an admin client for this node's API server, or None until certificates exist."""
         context = self._tls.get("api")
         return Api(self.address, API_PORT, context) if context else None
 
@@ -118,7 +128,7 @@ class K3sNode:
     # --- lifecycle ---
 
     def say(self, line: str) -> None:
-        """Write a line to the console, skipping duplicates from retry loops."""
+        """Append a line to the node's console.log, unless it was already logged in this boot."""
         if line not in self._logged:
             self._logged.add(line)
             with (self.folder / "console.log").open("a") as out:
@@ -255,7 +265,10 @@ class K3sNode:
             self._run_etcd(member, cluster)
 
     def _find_peer(self) -> K3sNode | None:
-        """Wait for a ready peer with this cluster's CA. Return None if this node must bootstrap."""
+        """Wait for another control plane node of this cluster to be ready, and return it.
+
+        Return None if there is no cluster to join and this node must create one.
+        """
         while True:
             neighbours = self._peers()
             for neighbour in neighbours:
@@ -274,7 +287,10 @@ class K3sNode:
             self._pause()
 
     def _peers(self) -> list[K3sNode]:
-        """Return the nodes listed in PEERS, the only ones that `node.sh` contacts."""
+        """Return the running nodes through which this node may join the cluster.
+
+        Like the real boot script (`node.sh`), consider only the IPs in the PEERS variable.
+        """
         # A manually installed node has no PEERS.
         addresses = boot.node_env(self.disk).get("PEERS", "").split()
         neighbours = self._around.neighbours(self)
@@ -327,7 +343,10 @@ class K3sNode:
             self._pause()
 
     def _request_promotion(self) -> None:
-        """Request promotion to voter through any peer. etcd rejects it until we are in sync."""
+        """Ask the other nodes to promote this node's etcd member from learner to voter.
+
+        etcd rejects the request until the learner has caught up with the leader.
+        """
         for neighbour in self._around.neighbours(self):
             etcd = self.etcd(neighbour.address)
             with contextlib.suppress(Unreachable, Refused):
@@ -347,7 +366,7 @@ class K3sNode:
             self._pause()
 
     def _register(self) -> None:
-        """Create the Node and the packaged components, as K3s does before it reports ready."""
+        """Register the Node object and install missing K3s add-ons, such as CoreDNS."""
         api, config, agent = self.api(), self._k3s, self.layout is None
         assert api
         if not agent and api.get(objects.LAST_PACKAGED) is None:
@@ -370,10 +389,12 @@ class K3sNode:
         self._kubelet = kubelet.start(self.pair("serving-kubelet"), self.pair("client-ca").crt)
 
     def _run_controllers(self) -> None:
-        """Simulate K3s's built-in controllers.
+        """Simulate K3s's built-in controllers until the node is powered off.
 
-        K3s runs one instance of each per cluster, with failover. Here the first manager runs them,
-        except that every manager removes the etcd members of other, deleted Nodes.
+        Every control plane node removes the etcd members of other Nodes that were deleted. The
+        running control plane node with the lowest server ID also acts as the Helm controller and
+        writes the user's kubeconfig. Real K3s runs one instance of each controller per cluster,
+        with failover.
         """
         api = self.api()
         assert api

@@ -1,4 +1,4 @@
-"""The objects that K3s creates: Nodes and packaged components.
+"""The Kubernetes objects that K3s creates itself: Nodes and bundled add-ons such as CoreDNS.
 
 All functions except `install_packaged` are pure.
 """
@@ -22,7 +22,7 @@ Object = dict[str, Any]
 
 
 def node(config: AgentConfig, *, agent: bool) -> Object:
-    """Return the Node that K3s registers for a manager with embedded etcd or for an agent.
+    """Return the Node object that K3s registers for a control plane node or an agent.
 
     K3s no longer sets `node-role.kubernetes.io/master` (k3s-io/k3s issue 11117), and its cloud
     controller sets no region or zone.
@@ -107,14 +107,17 @@ LAST_PACKAGED: Final = f"{_DEPLOYMENTS}/coredns"
 
 
 def install_packaged(api: Api) -> None:
-    """Install the K3s components that the program uses: the HelmChartConfig CRD and CoreDNS."""
+    """Install the K3s add-ons that the Pulumi program needs: HelmChartConfig's CRD and CoreDNS."""
     api.create("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", _helm_chart_config())
     api.create("/api/v1/namespaces/kube-system/services", _dns_service())
     api.create(_DEPLOYMENTS, _coredns())
 
 
 def _helm_chart_config() -> Object:
-    """Return the CRD, with only the fields that the program uses (docs.k3s.io/add-ons/helm)."""
+    """Return the HelmChartConfig CRD, with only the fields that the Pulumi program uses.
+
+    See docs.k3s.io/add-ons/helm.
+    """
     policy = {"type": "string", "enum": ["abort", "reinstall", "retry"], "default": "reinstall"}
     fields = {"valuesContent": {"type": "string"}, "failurePolicy": policy}
     schema = {"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}}

@@ -65,7 +65,10 @@ class Supervised:
         return self._ended
 
     def wait_until(self, ready: Callable[[], bool]) -> Self:
-        """Wait until `ready()` is true. Raises RehearsalError on exit or timeout."""
+        """Wait until `ready()` is true.
+
+        Raises RehearsalError if the process exits first or is not ready within START_SECONDS.
+        """
         limit = time.monotonic() + START_SECONDS
         while not ready():
             if self.reason() or time.monotonic() > limit:

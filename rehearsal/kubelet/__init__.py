@@ -3,8 +3,8 @@
 agent.py       one node's kubelet: it watches, and keeps a thread per pod
 pod.py         a simulated pod's lifecycle and status
 failures.py    the faults that can be injected into an image
-invocation.py  the command, environment and volumes of a container's local substitute
-addresses.py   the local substitutes and their addresses
+invocation.py  the command, environment and volumes of a container run as a local process
+addresses.py   the local processes that replace containers, and their addresses
 logs.py        the kubelet's containerLogs endpoint
 
 With IMAGES=1 the application, Redis and CoreDNS containers are real:

@@ -1,4 +1,4 @@
-"""State shared by a cluster's kubelets: pod addresses and local substitutes for images."""
+"""Data that simulated kubelets share: pod IPs, and local processes that replace containers."""
 
 import re
 import socket
@@ -20,7 +20,7 @@ class Known:
     """
 
     name: str
-    image: str  # its digest
+    image: str  # the image's digest
     answers: int = 0
     ports: Mapping[int, Address] = field(default_factory=dict)
 
@@ -32,7 +32,7 @@ class Container:
     command: list[str]  # empty for the image's entrypoint, which is unknown here
     arguments: list[str]
     environment: dict[str, str]
-    address: str  # the pod's
+    address: str  # the pod's IP
     namespace: str
     paths: Mapping[str, str]
     """Paths in the container → those on this machine."""
@@ -56,7 +56,11 @@ Start = Callable[[Container, "Kubelets"], Program]
 
 @dataclass(eq=False)
 class Kubelets:
-    """State shared by the nodes of one private network. `programs` is keyed by `image_name`."""
+    """Data shared by all simulated kubelets of one cluster, mainly for routing traffic to pods.
+
+    `programs` maps a short image name, or `<namespace>/<container name>`, to a function that
+    returns the local process to run in place of that container.
+    """
 
     home: Home
     programs: Mapping[str, Start] = field(default_factory=dict)
@@ -74,7 +78,10 @@ class Kubelets:
         return pod.ports.get(port) if pod else None
 
     def connect(self, node: str, address: str, port: int) -> socket.socket | None:
-        """Connect to a pod from the node with this private IP. Return None if there is no route."""
+        """Open a TCP connection to the pod at `address` and `port`, or return None if unroutable.
+
+        `node` is the private IP of the node that the connection comes from.
+        """
         if at := self.at(address, port):
             return socket.create_connection(at)
         network = self.router.nodes.get(node)
@@ -82,5 +89,8 @@ class Kubelets:
 
 
 def image_name(image: str) -> str:
-    """`registry.test/admin/honeydue-redis:8@sha256:…` → `honeydue-redis`"""
+    """Return an image's short name, without its registry, owner, tag or digest.
+
+    `registry.test/admin/honeydue-redis:8@sha256:…` → `honeydue-redis`
+    """
     return re.split("[:@]", image.rpartition("/")[2])[0]

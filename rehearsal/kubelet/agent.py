@@ -31,10 +31,11 @@ BEAT_SECONDS: Final = 10.0  # lease renewal interval; the node is NotReady after
 
 
 class Kubelet:
-    """Runs one node's pods.
+    """A simulated kubelet that runs the pods of one node.
 
-    `registry` returns the address of the real registry, or "". `admin` returns a client that may
-    label pods.
+    `registry` returns the image registry's address, or "" if real containers are disabled. With
+    real containers, a real kubelet runs alongside this one. `admin` returns the Kubernetes client
+    that labels pods to hand them over to the real kubelet.
     """
 
     def __init__(
@@ -140,7 +141,10 @@ class Kubelet:
             self._off.wait(RETRY_SECONDS)
 
     def _begin(self) -> None:
-        """Publish the kubelet's port and read the pod CIDR. Raises Unreachable until it is set."""
+        """Write the kubelet's port to the Node status, and set up pod IP allocation.
+
+        Raises Unreachable, so that the caller retries, if the Node has no podCIDR yet.
+        """
         assert self._logs
         port = self._containers.port if self._containers else self._logs.port
         self._patch_status({"daemonEndpoints": {"kubeletEndpoint": {"Port": port}}})
@@ -198,13 +202,16 @@ class Kubelet:
             self._pods[uid] = Pod(pod, address, self._node).start()
 
     def _can_run(self, pod: Json) -> bool:
-        """Return True if the real kubelet has all of the pod's images."""
+        """Return whether the pod can run in real containers, pulling its images if necessary."""
         containers = (*pod["spec"]["containers"], *pod["spec"].get("initContainers", ()))
         real, namespace = self._containers, pod["metadata"]["namespace"]
         return real is not None and all(real.provide(one["image"], namespace) for one in containers)
 
     def _hand_over(self, pod: Json) -> None:
-        """Label the pod for the real kubelet. After an error, the caller lists the pods again."""
+        """Label the pod so that the node's real kubelet runs it instead of this simulated one.
+
+        If the request fails, the main loop lists the pods again and retries.
+        """
         admin, about = self._admin(), pod["metadata"]
         assert admin
         labels = {"metadata": {"labels": {REAL: "true"}}}

@@ -1,4 +1,4 @@
-"""Handles the standard streams of a container's local substitute, as containerd would.
+"""Handles stdin, stdout and stderr of a local process that runs in place of a container.
 
 The log receives complete, timestamped lines. Attached clients receive new output immediately,
 without any history.
@@ -41,7 +41,10 @@ class Console:
         self._thread = threading.Thread(target=self._copy, daemon=True)
 
     def begin(self) -> None:
-        """Start copying output. Call this after the process has started."""
+        """Start copying the process's output to its log file and to `kubectl attach` clients.
+
+        Call this after the process has started.
+        """
         for descriptor in {*self.streams.values()}:
             os.close(descriptor)
         self._thread.start()
@@ -53,7 +56,7 @@ class Console:
         self.input.close()
 
     def attach(self) -> int:
-        """Return a file descriptor that receives all further output."""
+        """Return a file descriptor from which the container's future output can be read."""
         reader, writer = os.pipe()
         with self._lock:
             if self._log.closed:

@@ -58,7 +58,10 @@ def _connect(
     outputs: dict[Any, str],
     exit_code: Callable[[], int],
 ) -> None:
-    """Relay the streams over SPDY. Only one thread may use the OpenSSL connection."""
+    """Relay a process's stdin, output and exit code over the SPDY connection `client`.
+
+    All socket I/O happens in this thread, because an OpenSSL connection is not thread-safe.
+    """
     client.sendall(UPGRADE)
     typed: SimpleQueue[bytes] = SimpleQueue()
     threading.Thread(target=_type, args=(stdin, typed), daemon=True).start()
@@ -66,7 +69,7 @@ def _connect(
     headers = zlib.compressobj()
 
     def read_frame() -> None:
-        """Read and handle one frame."""
+        """Read one SPDY frame from the client and handle it."""
         first, second = struct.unpack("!II", _receive(client, 8))
         data = _receive(client, second & 0xFFFFFF)
         if first == 0x80030000 | PING:

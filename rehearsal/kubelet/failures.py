@@ -1,4 +1,6 @@
-"""Faults of simulated images. A fault belongs to a commit, so a rollback removes it.
+"""Faults, such as crashes, that can be injected into simulated pods.
+
+A fault is declared in the application's source, so rolling back to an earlier commit removes it.
 
 A service crashes if its source contains `panic(`. A line such as `// rehearsal: slow 90` selects
 one of KINDS. The fake `docker` in rehearsal/images.py records the fault by image digest.

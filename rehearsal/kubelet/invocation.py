@@ -13,10 +13,11 @@ Data = Callable[[str, str], dict[str, bytes]]
 
 
 def given(pod: Json, spec: Json, address: str, data: Data, folder: Path) -> Container:
-    """Resolve the container `spec` and write its volumes to the pod's `folder`.
+    """Resolve a container's command and environment so that it can run as a local process.
 
-    The termination log is a file there, named after the container. Raises LookupError if a
-    referenced object or key is missing.
+    `spec` is the container's entry in the pod spec. Its volumes are written under `folder`, and its
+    termination log maps to a file there that is named after the container. Raises LookupError if a
+    referenced ConfigMap, Secret or key is missing.
     """
     # Kubernetes adds such variables for each Service, and the runtime the pod's name.
     known = {"KUBERNETES_PORT": "tcp://10.43.0.1:443", "HOSTNAME": pod["metadata"]["name"]}

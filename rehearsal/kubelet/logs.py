@@ -27,7 +27,10 @@ KNOWN: Final = {
 
 
 def serving(find: Callable[[str, str], Pod | None]) -> Any:
-    """Return the WSGI application. `find` looks up a pod by namespace and name."""
+    """Return a WSGI application that serves the kubelet's logs, exec and attach endpoints.
+
+    `find` looks up a simulated pod by namespace and name.
+    """
 
     @Request.application
     def respond(request: Request) -> Response:

@@ -40,7 +40,10 @@ class NetworkNamespace:
         return f"/proc/{os.getpid()}/fd/{self._file}"
 
     def inside(self, work: Callable[[], Result]) -> Result:
-        """Call `work` in the namespace and return its result. New sockets stay there."""
+        """Call `work` inside this network namespace and return its result.
+
+        Sockets that `work` creates remain in the namespace afterwards.
+        """
 
         def go() -> Result:
             _check(_LIBC.setns(self._file, _CLONE_NEWNET))
@@ -49,7 +52,7 @@ class NetworkNamespace:
         return _in_new_thread(go)
 
     def run(self, script: str) -> None:
-        """Run shell commands in this network. Raises CalledProcessError."""
+        """Run a shell script in this network namespace. Raises CalledProcessError if it fails."""
         command = ["nsenter", f"--net={self.path}", "sh", "-ec", script]
         subprocess.run(command, env={"PATH": path()}, capture_output=True, check=True)
 
@@ -78,7 +81,11 @@ def forwarding(
     connect: Callable[[], socket.socket],
     network: NetworkNamespace | None = None,
 ) -> Iterator[int]:
-    """Listen at the address, and forward each connection. Yields the port."""
+    """Run a TCP proxy on `address`, and yield the port that it listens on.
+
+    Each incoming connection is forwarded to a new socket from `connect`. If `network` is given, the
+    proxy listens inside that network namespace.
+    """
 
     class Connection(BaseRequestHandler):
         def handle(self) -> None:

@@ -1,8 +1,9 @@
 """Simulates one pod in its own thread.
 
-The pod runs nothing and is Ready immediately, unless its image has a fault (failures.py) or a local
-substitute (`Kubelets.programs`). Init containers run in order, then the main container. Sidecars
-only appear in the status.
+By default the pod runs nothing and is Ready immediately. The exceptions are images with an injected
+fault (failures.py) and containers that are replaced by a local process (`Kubelets.programs`).
+
+Init containers run in order, then the main container. Sidecars only appear in the pod's status.
 """
 
 import base64
@@ -46,7 +47,10 @@ class _Terminates(Exception):  # noqa: N818 - control flow, not an error
 
 @dataclass
 class NodeFacts:
-    """The node properties that pods need. `api` changes when a manager is lost."""
+    """What a simulated pod needs to know about its node.
+
+    `api` is replaced when the kubelet fails over to another API server.
+    """
 
     name: str
     address: str  # on this machine
@@ -110,7 +114,7 @@ class Pod:
         self._process: subprocess.Popen[bytes] | None = None
         self.console: Console | None = None
         self.environment = {"PATH": os.environ.get("PATH", os.defpath)}
-        """The environment of the container's local substitute."""
+        """The environment variables of the local process that runs in place of the container."""
         self._paths: Mapping[str, str] = {}
         name = f"pod {about['name']}"
         self._thread = threading.Thread(target=self._main_loop, name=name, daemon=True)
@@ -135,7 +139,7 @@ class Pod:
 
     def command(self, words: list[str]) -> list[str]:
         """Rewrite the paths in a `kubectl exec` command to local paths."""
-        if not self._paths:  # The container has no local substitute.
+        if not self._paths:  # No local process runs for this container.
             self._paths = given(
                 self.pod, self._main.spec, self.address, self._data, self.folder
             ).paths
@@ -205,7 +209,7 @@ class Pod:
         by_name = programs.get(f"{self.pod['metadata']['namespace']}/{container.spec['name']}")
         start = by_name or programs.get(image_name(container.spec["image"]))
         is_helper = container is not self._main and image_name(container.spec["image"]) == "redis"
-        if is_helper:  # Its work needs a pod network.
+        if is_helper:  # Skip Redis init containers, which need a real pod network.
             self._log(container, container.restarts).touch()
             return 0
         program = self._started(container, start) if start else None
@@ -278,7 +282,10 @@ class Pod:
         return 0
 
     def _started(self, container: _Container, start: Start) -> Program:
-        """Start the container's local substitute, retrying until its configuration is available."""
+        """Start the local process that runs in place of the container.
+
+        Retry until the ConfigMaps and Secrets that the container references can be read.
+        """
         while True:
             try:
                 resolved = given(self.pod, container.spec, self.address, self._data, self.folder)
@@ -339,7 +346,10 @@ class Pod:
             self._changed.wait(RETRY)
 
     def _wait(self, seconds: float = math.inf) -> None:
-        """Report the status and sleep. Raises _Terminates when the pod must stop."""
+        """Sleep for `seconds` while keeping the pod's status up to date in the API server.
+
+        Raises _Terminates if the pod is deleted or its node is powered off.
+        """
         until = time.monotonic() + seconds
         while True:
             self._changed.clear()
@@ -354,7 +364,7 @@ class Pod:
     # --- status and events ---
 
     def _report(self) -> bool:
-        """Update the PodStatus if it differs. Return False if the request fails.
+        """Send the pod's status to the API server if it has changed. Return False on failure.
 
         Also checks the live status, because the node controller marks pods on an unreachable node
         as not ready.

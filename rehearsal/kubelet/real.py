@@ -38,10 +38,13 @@ REAL: Final = "honeydue.test/real"
 """The label of the pods that the real kubelet runs."""
 Admin = Callable[[], Api | None]
 Others = Callable[[str, str], int]
-"""Returns the log server's port for a pod's namespace and name, or 0 if the pod is real."""
+"""A function that maps a pod's namespace and name to the simulated kubelet's port.
+
+It returns 0 if the pod is not simulated.
+"""
 API_PORT: Final = 6443
 KUBELET_PORT: Final = 10250
-_APPLICATION: Final = "honeydue"  # its namespace
+_APPLICATION: Final = "honeydue"  # the application's Kubernetes namespace
 _HERE: Final = "127.0.0.1"
 
 # Bind-mount the expected sysctl values, so that the kubelet need not change them on the host.
@@ -112,7 +115,7 @@ def _full_name(image: str) -> str:
 
 
 class RealKubelet:
-    """Runs a real kubelet that pulls from the address `registry`.
+    """Runs a real kubelet and containerd for one node. `registry` is the image registry's address.
 
     `tls` secures log requests from the API server. kube-proxy, the policy controller and CoreDNS
     use the credentials of `admin`.
@@ -196,7 +199,10 @@ class RealKubelet:
         ).start()
 
     def provide(self, image: str, namespace: str) -> bool:
-        """Make the image available if possible. Raises Unreachable until containerd is ready."""
+        """Try to make the image available to this node's containerd, and return whether it is.
+
+        Raises Unreachable if containerd is still starting.
+        """
         name = image_name(image)
         if image.startswith(self._registry) or image in self._provided:
             return True
@@ -252,9 +258,11 @@ class RealKubelet:
     # --- relay routes ---
 
     def _to_api(self, line: str) -> tuple[str, socket.socket, ssl.SSLContext]:
-        """Route a kubelet request to the API server, limiting pod lists to real pods.
+        """Rewrite the real kubelet's HTTP request line, and connect to the API server.
 
-        Node status updates become dry runs, so the Node keeps describing K3s on a Hetzner server.
+        Pod lists get a label selector that hides simulated pods from this kubelet. Node status
+        updates become dry runs, so that the Node describes the simulated Hetzner server instead of
+        this machine.
         """
         status = f" /api/v1/nodes/{self._node.name}/status"
         if line.startswith("PATCH"):

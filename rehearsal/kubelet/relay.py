@@ -17,7 +17,7 @@ PIECE: Final = 1 << 16
 
 
 class Relay:
-    """Relays requests in a background thread, which starts on construction."""
+    """An HTTP reverse proxy that runs in a background thread as soon as it is constructed."""
 
     def __init__(self, entrances: Sequence[Entrance]) -> None:
         self._runner = asyncio.Runner()

@@ -25,7 +25,7 @@ DNS: Final = "10.43.0.10"
 INTERNET: Final = "192.0.2.10"
 """Every host name outside the cluster resolves to this address."""
 API_SERVER: Final = "10.10.1.1"
-"""The endpoint of the Service `kubernetes`. It is not a node's address, so policies apply."""
+"""The endpoint IP of the `kubernetes` Service. It is not a node IP, so NetworkPolicies apply."""
 DATABASE_PORTS: Final = (5432, 6432)
 NODE_LOCAL: Final = "169.254.0.1"
 """Each node has this address, at which kube-proxy and CoreDNS find the API server."""
@@ -70,13 +70,17 @@ def missing_for_policies() -> str:
 
 
 class Router:
-    """Routes between nodes. Its namespace exists while at least one node is attached."""
+    """Routes packets between the network namespaces of the simulated nodes.
+
+    The router has its own Linux network namespace, which exists while at least one node is
+    attached.
+    """
 
     _network: NetworkNamespace
 
     def __init__(self) -> None:
         self.nodes: dict[str, NetworkNamespace] = {}
-        """The nodes' namespaces, by private IP address."""
+        """Each node's Linux network namespace, by the node's private IP."""
         self.apis: dict[str, Api] = {}
         """The API server that each node uses."""
         self._lock = threading.Lock()

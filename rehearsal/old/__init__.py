@@ -1,4 +1,6 @@
-"""Simulates a manually installed cluster, for practising the move in docs/moving-in.md.
+"""Simulates the "old" cluster: a manually installed production that Pulumi does not manage.
+
+Operators use it to practise migrating to a Pulumi-managed cluster (docs/moving-in.md).
 
 It has one node with a real API server and a real Traefik that serves only HTTP. Once it exists, the
 sample application runs as real processes in both clusters (processes.py).
@@ -66,7 +68,10 @@ class OldProduction:
             self.start()
 
     def run_the_application(self) -> None:
-        """Run the sample application in all pods that start from now on, in either cluster."""
+        """Make application pods that start from now on run the sample application's processes.
+
+        This applies to both the old, manually installed cluster and the Pulumi-managed one.
+        """
         self.folder.mkdir(parents=True, exist_ok=True)
         self._programs = self._programs or Programs(self.folder, self._cluster, self._redis)
 
@@ -94,7 +99,11 @@ class OldProduction:
             self._programs.stop()
 
     def wait(self) -> None:
-        """Wait until the old cluster serves requests, and schedule a reminder for tomorrow."""
+        """Deploy the old, manually installed cluster's workloads and wait until they respond.
+
+        Also schedule a reminder in the sample application, due in 24 hours, so that there is
+        pending work to migrate.
+        """
         while not self._has_all_objects():
             time.sleep(1)
         for method, host, path in (("GET", "admin", "/"), ("POST", "app", "/api/reminders?in=24h")):
@@ -111,7 +120,10 @@ class OldProduction:
             return 0
 
     def _has_all_objects(self) -> bool:
-        """Apply the manifests if the API server is ready, and return whether that succeeded."""
+        """Apply the old cluster's Kubernetes manifests, and return whether that succeeded.
+
+        Return False if its node is still booting.
+        """
         node = next((n for n in self._cluster.nodes() if n.machine.id == NETWORK), None)
         if not node or not node.runs() or not node.layout:
             return False
@@ -143,7 +155,10 @@ class OldProduction:
                 state["records"][id_] = normalise(given, ZONE) | about
 
     def _machine(self) -> Machine:
-        """Return the old server, whose user_data holds the files of a manual K3s installation."""
+        """Describe the only server of the simulated, manually installed cluster.
+
+        Its cloud-init user_data holds the K3s configuration and CAs, which are generated once.
+        """
         saved = self.folder / "user-data"
         address, private = self._address, "10.0.0.2"
         if not saved.exists():

@@ -1,4 +1,7 @@
-"""Local substitutes for the application's images, in both the old and the new cluster."""
+"""Runs the sample application's containers as local processes, to rehearse a cluster migration.
+
+Both the old, manually installed cluster and the new, Pulumi-managed cluster use these processes.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +32,10 @@ BINARIES: Final = {
 
 
 class Programs:
-    """Registers the application's processes. Workers and jobs log to `sent` in the folder."""
+    """Makes simulated nodes run the sample application's containers as local processes.
+
+    The worker and Jobs append their output to the file `<folder>/sent`.
+    """
 
     def __init__(self, folder: Path, datacenter: LocalDatacenter, redis: RedisPods) -> None:
         self._folder, self._datacenter, self._redis = folder, datacenter, redis
@@ -43,7 +49,11 @@ class Programs:
             listener.stop()
 
     def _service(self, name: str, container: Container, kubelets: Kubelets) -> Program:
-        """Return a service's process. Files in SECRETS_DIR become variables, as in honeyDue."""
+        """Return the local process to run in place of a container of the service `name`.
+
+        Each file in the container's SECRETS_DIR becomes an environment variable, as in the real
+        honeyDue application.
+        """
         port, sent = _free_port(), str(self._folder / "sent")
         folder = container.environment.get("SECRETS_DIR")
         files = {file.name: file.read_text() for file in Path(folder).glob("*")} if folder else {}
@@ -71,7 +81,10 @@ class Programs:
         return self._redis.way(kubelets, f"{address[1]}.{own}")
 
     def _new_proxy(self, kubelets: Kubelets, own: str) -> str:
-        """Start a proxy that forwards Service requests to a pod, and return its URL."""
+        """Start an HTTP proxy that routes Kubernetes Service names to pods, and return its URL.
+
+        `own` is the namespace to assume for a host name that does not include one.
+        """
 
         @Request.application
         def forward(request: Request) -> Response:

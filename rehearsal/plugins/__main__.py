@@ -1,4 +1,4 @@
-"""Serves every plugin until SIGTERM: `python -m rehearsal.plugins FIRST_PORT`.
+"""Serves all fake Pulumi providers until SIGTERM: `python -m rehearsal.plugins FIRST_PORT`.
 
 The engine attaches to them by PULUMI_DEBUG_PROVIDERS=hcloud:21234,cloudflare:21235,…
 """

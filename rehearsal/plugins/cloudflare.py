@@ -31,7 +31,7 @@ class CloudflareApi:
         self._client.api_email = self._client.api_key = None
 
     def request(self, method: str, path: str, body: Properties | None = None) -> Any:
-        """Send a request and return its result with Pulumi's property names."""
+        """Call the Cloudflare API, and return the result with keys in Pulumi's camelCase."""
         given = {} if body is None else {"body": snake(body)}
         try:
             response = getattr(self._client, method)(path, cast_to=httpx.Response, **given)
@@ -42,7 +42,10 @@ class CloudflareApi:
 
 @dataclass(frozen=True)
 class CloudflareObject(Resource):
-    """A resource in the API collection `path`. Inputs used in the path are omitted from bodies."""
+    """A Pulumi resource type that is managed through the Cloudflare REST collection at `path`.
+
+    Inputs that fill a placeholder in `path`, such as `{zoneId}`, are omitted from request bodies.
+    """
 
     path: str
 
@@ -121,7 +124,10 @@ class CloudflareProvider(Provider):
         self.api = CloudflareApi(inputs["apiToken"])
 
     def invoke(self, token: str, args: Mapping[str, Any]) -> Properties:
-        """Handle getIpRanges, which only older versions of the program call in upgrade tests."""
+        """Handle the provider function getIpRanges, and reject all others.
+
+        Only older versions of the Pulumi program call it, when the upgrade tests deploy them.
+        """
         if token != "cloudflare:index/getIpRanges:getIpRanges":
             return super().invoke(token, args)
         return dict(self.api.request("get", "/ips"))

@@ -17,10 +17,10 @@ from rehearsal.plugins.provider import Properties, Provider, ProviderError, Reso
 
 LAST_LINES: Final = 10
 LONGEST_SLEEP: Final = 3
-"""The limit for `sleep` commands, in seconds.
+"""The longest time, in seconds, that the fake provider lets a `sleep` command run.
 
-The program waits 30 s for changes to propagate through Cloudflare. Here the proxy sees them within
-0.3 s, and Traefik within 2 s.
+The Pulumi program sleeps 30 s while changes propagate through Cloudflare. In a rehearsal, the fake
+Cloudflare proxy sees them within 0.3 s, and Traefik within 2 s.
 """
 
 

@@ -44,7 +44,7 @@ class HetznerApi:
         self.wait(self.request("POST", f"{path}/actions/{action}", body))
 
     def wait(self, response: Record) -> None:
-        """Wait until every action in the response has finished."""
+        """Wait for all actions (asynchronous operations) in a Hetzner API response to finish."""
         started = (
             response.get("action"),
             *response.get("actions", ()),
@@ -56,7 +56,7 @@ class HetznerApi:
 
 @dataclass(frozen=True)
 class HetznerObject(Resource):
-    """A resource with an ID, a name and labels, in the API collection `path`."""
+    """A Pulumi resource type managed through a Hetzner REST collection, such as `servers`."""
 
     path: str
 
@@ -66,7 +66,11 @@ class HetznerObject(Resource):
         return dict(snake(fields))
 
     def finish(self, api: HetznerApi, at: str, old: Properties, new: Properties) -> None:
-        """Apply the changes that require API actions. `old` is empty for a new resource."""
+        """Apply the inputs that need a separate Hetzner action, such as delete protection.
+
+        `at` is the resource's API path. `old` and `new` are its previous and desired inputs, and
+        `old` is empty for a resource that was just created.
+        """
         guards = [name for name in self.changes if name.endswith("Protection")]
         if any(bool(old.get(name)) != bool(new.get(name)) for name in guards):
             body = {name.removesuffix("Protection"): bool(new.get(name)) for name in guards}

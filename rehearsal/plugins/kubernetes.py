@@ -41,9 +41,10 @@ CONTROLLER: Final = "its controller"
 
 
 class KubernetesProvider(Provider):
-    """Checks connectivity only once, when configured, as the official provider does.
+    """A fake of Pulumi's Kubernetes provider.
 
-    The program must therefore create its provider after the cluster is ready.
+    Like the official provider, it checks that the cluster is reachable only once, when it is
+    configured. The Pulumi program must therefore create it after the cluster is ready.
     """
 
     replaced_with = frozenset({"clusterIdentifier"})
@@ -63,7 +64,11 @@ class KubernetesProvider(Provider):
         return {}
 
     def replaces(self, step: Step) -> tuple[list[str], bool]:
-        """Decide on replacement from the inputs alone, into which `read` merges any drift."""
+        """Return the changed fields that force a replacement, and whether to delete first.
+
+        Compares the old and new inputs without querying the cluster. A refresh (`read`) has already
+        merged any drift that it found into the old inputs.
+        """
         kind = step.type.rpartition(":")[2]
         fields = REPLACES.get(kind, ())
         if kind == "Secret" and not step.new.get("immutable"):
@@ -133,7 +138,7 @@ class KubernetesProvider(Provider):
         return dict(self._reach().call("PATCH", f"{path}?{urlencode(query)}", inputs, APPLY))
 
     def _try(self, step: Step) -> None:
-        """Validate the object with a server-side dry run, if all its inputs are known."""
+        """Validate the Kubernetes object with a server-side dry run, if its inputs are known."""
         if self._api is None or UNKNOWN in json.dumps(step.new):
             return
         try:
@@ -145,7 +150,7 @@ class KubernetesProvider(Provider):
                 raise
 
     def _put(self, step: Step) -> Properties:
-        """Apply the object and wait until it is ready."""
+        """Apply the Kubernetes object, wait until it is ready, and return the live object."""
         path, live, began = path_of(step.type, id_of(step.new)), None, time.monotonic()
         while live is None:
             try:
@@ -186,7 +191,10 @@ class KubernetesProvider(Provider):
 
 
 def _with_inputs(live: Properties, inputs: Properties) -> Properties:
-    """Add the inputs to the outputs, as the official provider does. Any of them may be secret."""
+    """Return a resource's outputs: the live Kubernetes object, plus its inputs as `__inputs`.
+
+    The official provider does the same. `__inputs` is marked secret, because any input may be one.
+    """
     return {**live, "__inputs": secret(inputs)}
 
 
@@ -211,7 +219,7 @@ def id_of(inputs: Properties) -> str:
 
 
 def path_of(type_: str, id_: str) -> str:
-    """Return the object's API path."""
+    """Return the Kubernetes API path for a Pulumi type token and resource ID."""
     version, _, kind = type_.removeprefix("kubernetes:").removeprefix("core/").rpartition(":")
     plural = re.sub("y$", "ie", re.sub("s$", "se", kind.removesuffix("Patch").lower())) + "s"
     namespace, _, name = id_.rpartition("/")

@@ -1,4 +1,6 @@
-"""Base classes for fake providers. All except kubernetes list their resource types.
+"""Base classes for the fake Pulumi providers.
+
+Every provider except `kubernetes` lists the resource types that it supports in `resources`.
 
 To add a type, add a line to `resources` at the end of its package's module:
 
@@ -24,7 +26,7 @@ from pulumi.runtime import rpc
 Properties = dict[str, Any]
 
 UNKNOWN: Final = rpc.UNKNOWN
-"""Stands for a value that is not known until `up`."""
+"""Pulumi's placeholder for a value that is unknown during a preview."""
 
 
 def secret(value: Any) -> Properties:
@@ -41,7 +43,7 @@ class NotFoundError(ProviderError):
 
 
 class PartialCreateError(ProviderError):
-    """The resource was created but did not become ready. The engine keeps it in the state."""
+    """The resource was created but did not become ready. Pulumi still records it in its state."""
 
     def __init__(self, reason: object, id: str, outputs: Properties) -> None:
         super().__init__(str(reason))
@@ -51,9 +53,10 @@ class PartialCreateError(ProviderError):
 
 @dataclass(frozen=True, kw_only=True)
 class Step:
-    """An engine request for one resource.
+    """A request from the Pulumi engine to a provider about one resource.
 
-    `old` and `outputs` are its inputs and outputs in the state. `new` is its inputs in the program.
+    `old` and `outputs` are the resource's inputs and outputs in Pulumi's state. `new` holds the
+    inputs that the Pulumi program now declares.
     """
 
     type: str
@@ -64,7 +67,7 @@ class Step:
     new: Properties
     is_preview: bool
     timeout: float | None
-    """Seconds; None without `custom_timeouts`."""
+    """The operation's timeout in seconds, or None if the resource sets no `custom_timeouts`."""
     cancelled: Callable[[], bool]
     """Returns True after Ctrl-C, so that long waits can abort."""
     environment: Callable[[], Mapping[str, str]]
@@ -79,13 +82,17 @@ class Step:
 
 @dataclass(frozen=True, kw_only=True)
 class Resource:
-    """One resource type. Methods receive the provider's API client and may return extra fields."""
+    """The create, read, update and delete operations of one resource type in a fake provider.
+
+    Each method receives the provider's API client. Returned properties that are neither inputs nor
+    listed in `outputs` are discarded.
+    """
 
     changes: Set[str] = frozenset()
     replaces: Set[str] = frozenset()
     outputs: Set[str] = frozenset()
     deletes_first: bool = False
-    """Whether to delete before replacing under the same name, as the official provider does."""
+    """Whether to delete the old resource before creating a replacement with the same name."""
 
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
         """Create the resource and return its ID and outputs."""
@@ -102,12 +109,17 @@ class Resource:
         """Delete the resource. Does nothing by default, for resources that exist only in state."""
 
     def kept(self, inputs: Properties, actual: Properties) -> Properties:
-        """Keep only inputs and declared outputs, because many other API fields are volatile."""
+        """Filter the live properties `actual` to those named in `inputs` or `self.outputs`.
+
+        Many other API fields change on their own, so they are kept out of Pulumi's state.
+        """
         return {name: actual[name] for name in actual if name in inputs or name in self.outputs}
 
 
 class Provider:
-    """A configured provider instance. It receives no calls while its inputs are UNKNOWN.
+    """The base class of fake Pulumi providers. Each instance has one provider configuration.
+
+    The engine does not call a provider while its configuration contains unknown values.
 
     Methods run concurrently in threads, and raise ProviderError or the API client's exceptions.
     """
@@ -122,7 +134,10 @@ class Provider:
         """Configure the provider. Raise an exception if the configuration is invalid."""
 
     def connect(self, environment: Callable[[], Mapping[str, str]]) -> None:
-        """Prepare for the first request. `environment` returns the calling CLI's variables."""
+        """Run any setup that the provider needs after it is configured. Does nothing by default.
+
+        `environment` returns the environment variables of the calling `pulumi` process.
+        """
 
     def check(self, step: Step) -> dict[str, str]:
         """Return an error message for each invalid input, by name."""
@@ -144,7 +159,7 @@ class Provider:
         return id_, step.new | resource.kept(step.new, actual)
 
     def read(self, step: Step) -> tuple[Properties, Properties]:
-        """Return the live inputs and outputs. Raises NotFoundError."""
+        """Return the resource's live inputs and outputs. Raises NotFoundError if it is gone."""
         resource = self._resource(step.type)
         actual = resource.kept(step.old, resource.read(self.api, step))
         inputs = {name: actual.get(name, value) for name, value in step.old.items()}

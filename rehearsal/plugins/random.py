@@ -13,7 +13,7 @@ class Password(Resource):
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
         characters = string.ascii_letters + string.digits
         result = "".join(secrets.choice(characters) for _ in range(step.new["length"]))
-        return "none", {"result": result}  # the state does not encrypt an id
+        return "none", {"result": result}  # Pulumi stores IDs in plaintext, so use a dummy ID.
 
 
 class RandomProvider(Provider):

@@ -11,7 +11,9 @@ from rehearsal.plugins.provider import ProviderError
 
 
 def endpoint(variable: str) -> str:
-    """Return the fake API's URL from the variable. Raises ProviderError unless it is local.
+    """Return a fake cloud API's URL, read from the environment variable `variable`.
+
+    Raises ProviderError unless the URL's host is 127.0.0.1.
 
     A rehearsal must never reach the real API, even if its settings contain a real token.
     """
@@ -25,7 +27,7 @@ def endpoint(variable: str) -> str:
 
 
 LISTS: Final = {"includes": "include"}
-"""List properties with different names: Pulumi's name → the API's name."""
+"""The list-valued properties that Pulumi renames: Pulumi's name → the cloud API's name."""
 
 
 def snake(value: Any) -> Any:

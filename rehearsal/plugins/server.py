@@ -1,4 +1,4 @@
-"""Pulumi's plugin protocol (`pulumi/provider.proto`) over our providers.
+"""Serves the fake providers over Pulumi's gRPC plugin protocol (`pulumi/provider.proto`).
 
 The engine opens a connection of its own for each provider resource that it configures, also when it
 attaches to a running plugin (NewProvider in pkg/resource/plugin/provider_plugin.go). No later call
@@ -37,7 +37,7 @@ _Response = TypeVar("_Response")
 
 
 class Configured:
-    """One provider resource, as one run of the engine sees it."""
+    """The provider instance and cancellation flag for one connection from the Pulumi engine."""
 
     def __init__(self, engine: str) -> None:
         self.provider: Provider
@@ -47,7 +47,11 @@ class Configured:
     def step(
         self, request: Any, old: str = "old_inputs", outputs: str = "olds", new: str = "news"
     ) -> Step:
-        """Build a Step from the optional request fields named by `old`, `outputs` and `new`."""
+        """Convert a gRPC request from the Pulumi engine to the Step that fake providers accept.
+
+        Field names vary by request type, so `old`, `outputs` and `new` name the fields with the old
+        inputs, old outputs and new inputs. A missing field is treated as empty.
+        """
         return Step(
             type=request.type,
             urn=request.urn,
@@ -85,9 +89,10 @@ def environment_of(port: int) -> dict[str, str]:
 def _of_resource(
     handler: Callable[[Plugin, Any, Configured], _Response],
 ) -> Callable[[Plugin, Any, Any], _Response]:
-    """Wrap a handler to pass it the connection's provider and convert errors to gRPC statuses.
+    """Decorate a gRPC method so that it receives the provider configured on its connection.
 
-    A partial create reports the ID and outputs, so that the engine keeps the resource in the state.
+    Exceptions become gRPC errors. For a PartialCreateError, the error includes the resource's ID
+    and outputs, so that Pulumi records the partly created resource in its state.
     """
 
     @functools.wraps(handler)
@@ -212,7 +217,11 @@ def _checked(request: Any, errors: Mapping[str, str]) -> Any:
 
 
 def _diff(step: Step, replaces: list[str], deletes_first: bool = False) -> Any:
-    """Build a diff response. Without `detailedDiff`, the engine shows changed inputs in full."""
+    """Build the provider's response to a Pulumi Diff request.
+
+    It lists each changed property path in `detailedDiff`. Otherwise Pulumi would print each changed
+    input in full.
+    """
     some, none = provider_pb2.DiffResponse.DIFF_SOME, provider_pb2.DiffResponse.DIFF_NONE
     details = {}
     for path, kind in _differences(step.old, step.new):
@@ -251,7 +260,7 @@ def _properties(struct: Struct | None) -> Properties:
 
 def _plain(value: Any) -> Any:
     match value:
-        case {rpc._special_sig_key: rpc._special_secret_sig}:  # only Configure has them
+        case {rpc._special_sig_key: rpc._special_secret_sig}:  # only in Configure requests
             return _plain(value["value"])
         case dict():
             return {name: _plain(member) for name, member in value.items()}

@@ -52,7 +52,7 @@ class CertRequest(Resource):
 
 
 class SelfSignedCert(Resource):
-    """A certificate authority."""
+    """The fake `tls.SelfSignedCert` resource, which the Pulumi program uses for CAs."""
 
     def create(self, api: Any, step: Step) -> tuple[str, Properties]:
         key = _key(step.new["privateKeyPem"])

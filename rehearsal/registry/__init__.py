@@ -1,1 +1,1 @@
-"""A real registry and a real builder on loopback: Gitea, BuildKit and buildx."""
+"""Runs a real image registry (Gitea) and image builder (BuildKit with buildx) on loopback."""

@@ -104,12 +104,12 @@ def go_image(builder: BuildKit, server: str, scratch: Path) -> str:
 
 
 def node_images(home: Home) -> Path:
-    """Return the folder with the archives that each node imports."""
+    """Return the directory of the image tarballs that each node imports into containerd."""
     return home.registry / "node-images"
 
 
 def make_node_images(builder: BuildKit, home: Home) -> None:
-    """Build any missing image archives for the nodes."""
+    """Build the image tarballs that nodes import (pause, Redis, Python, CoreDNS), if missing."""
     folder = node_images(home)
     folder.mkdir(parents=True, exist_ok=True)
     redis = [binaries.SERVERS.bin / f"redis-{name}" for name in ("server", "cli", "check-aof")]

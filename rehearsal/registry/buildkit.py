@@ -26,7 +26,10 @@ from rehearsal.tools.binaries import BUILDKITD, REGISTRY
 
 BUILDER: Final = "honeydue-builder"
 APART: Final = ("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc")
-"""A command prefix that removes the command's children and mounts when it exits."""
+"""A prefix that runs a command in new PID and mount namespaces.
+
+When the command exits, the kernel kills its child processes and removes its mounts.
+"""
 _SYSTEM_PATHS: Final = ("/usr/local/sbin", "/usr/sbin", "/sbin")
 TOML: Final = """\
 root = {root}
@@ -57,7 +60,7 @@ class BuildKit:
         self._folder = folder
 
     def start(self, log: Path) -> Supervised:
-        """Start buildkitd, wait until it is ready, and register the builder."""
+        """Start buildkitd, wait until it is ready, and register it as a buildx builder."""
         root, socket_file = self._folder / "buildkit", socket_of(self._folder)
         socket_file.parent.mkdir(mode=0o700, exist_ok=True)
         root.mkdir(parents=True, exist_ok=True)
@@ -67,7 +70,7 @@ class BuildKit:
         )
         command = [*APART, str(BUILDKITD.path), "--config", str(configuration)]
         environment = {"HOME": str(root), "PATH": path()}
-        (self._folder / "buildx" / "instances" / BUILDER).unlink(missing_ok=True)  # an older one
+        (self._folder / "buildx" / "instances" / BUILDER).unlink(missing_ok=True)  # from a past run
         process = Supervised("buildkitd", command, log=log, environment=environment).start()
         process.wait_until(lambda: _listens(socket_file))
         try:
@@ -116,7 +119,7 @@ class BuildKit:
 
 
 def socket_of(folder: Path) -> Path:
-    """Return buildkitd's socket path. It must be stable, because the builder refers to it."""
+    """Return buildkitd's socket path, which must be stable because buildx's config stores it."""
     name = hashlib.sha256(str(folder.resolve()).encode()).hexdigest()[:12]
     return Path("/run") / f"honeydue-{name}" / "buildkitd.sock"
 

@@ -21,10 +21,14 @@ if TYPE_CHECKING:
 
 
 class FakeRegistry:
-    """Implements the subset of the OCI distribution API that the program uses."""
+    """Implements the subset of the OCI distribution API that the Pulumi program uses."""
 
     def __init__(self, folder: Path, *, takes_passwords: bool = False) -> None:
-        """With `takes_passwords`, also accept basic auth, as Gitea does and most others do not."""
+        """Serve the image digests that are stored in `folder`.
+
+        Like most registries, require a bearer token by default. With `takes_passwords`, also accept
+        basic auth, as Gitea does.
+        """
         self._takes_passwords = takes_passwords
         self._folder = folder
 

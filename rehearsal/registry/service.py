@@ -1,4 +1,4 @@
-"""A rehearsal's registry and builder. Their files are in <home>/registry."""
+"""Starts and stops the local image registry and builder. Their files are in <home>/registry."""
 
 import os
 import shutil
@@ -14,7 +14,7 @@ from rehearsal.tools import system
 
 
 class Forge:
-    """Gitea on 127.0.0.1:<port>, and buildkitd."""
+    """Runs the local image registry (Gitea, on 127.0.0.1:<port>) and image builder (buildkitd)."""
 
     def __init__(self, home: Home, port: int) -> None:
         self.server = f"127.0.0.1:{port}"
@@ -42,7 +42,10 @@ class Forge:
 
     @cached_property
     def build_args(self) -> dict[str, str]:
-        """The build arguments that select the sample's base images, which are built if missing."""
+        """The Docker build arguments that make the sample application use local base images.
+
+        The first access builds any of those images that are missing.
+        """
         base.make_node_images(self.builder, self._home)
         image = base.go_image(self.builder, self.server, self._home.registry / "scratch")
         return {"GO_IMAGE": image, "RUNTIME_IMAGE": "scratch"}

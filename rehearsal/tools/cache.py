@@ -28,19 +28,19 @@ STEPS: Final[dict[str, str]] = {}
 
 @dataclass(frozen=True)
 class Part:
-    """One entry in the tool cache."""
+    """A tool, or set of tools, that is downloaded or built once and then cached."""
 
     name: str
 
     @property
     def folder(self) -> Path:
-        """The entry's directory, which may not exist yet."""
+        """This tool's directory in the cache, which may not exist yet."""
         key = hashlib.sha256(f"{self.recipe()} {platform.machine()}".encode()).hexdigest()
         return cache_folder() / f"{self.name}-{key[:12]}"
 
     @property
     def bin(self) -> Path:
-        """The directory that contains only the entry's executables."""
+        """The directory that contains only this cached tool's executables."""
         return self.folder / "bin"
 
     @property
@@ -52,12 +52,12 @@ class Part:
         return repr(self)
 
     def fill(self) -> None:
-        """Download or build the entry. Its directory initially contains only an empty `bin`."""
+        """Download or build the tool into `self.folder`, which starts with only an empty `bin`."""
         raise NotImplementedError
 
 
 def make(*parts: Part) -> None:
-    """Install missing entries concurrently, so that one compiles while another downloads."""
+    """Install the tools that are not yet cached, in parallel so downloads and builds overlap."""
     try:
         with ThreadPoolExecutor(len(parts) or 1) as pool:
             list(pool.map(_make, [part for part in parts if not part.is_made]))
@@ -80,7 +80,7 @@ def _make(part: Part) -> None:
 
 
 def progress() -> str:
-    """Describe the entries that are currently being installed, with their progress."""
+    """Return a line that lists the tools being installed into the cache, with their progress."""
     making = []
     for file in sorted(cache_folder().glob("*.lock")):
         with file.open() as lock:

@@ -31,14 +31,20 @@ class Packages(Part):
     specs: tuple[str, ...]
     programs: tuple[str, ...]
     releases: tuple[Download, ...] = ()
-    """Upstream releases, which are preferred to conda. On Arm they have no fallback."""
+    """Official release archives, which are used instead of conda packages when reachable.
+
+    On Arm, installation fails if they are unreachable.
+    """
 
     def recipe(self) -> str:
         return repr(self) + "".join(self._locked())
 
     @property
     def is_made(self) -> bool:
-        """Whether the entry is complete. Moving or partly deleting the cache breaks its links."""
+        """Whether the tools are fully installed in the cache and their symlinks still resolve.
+
+        Moving or partly deleting the cache breaks the symlinks.
+        """
         return super().is_made and all((self.bin / name).exists() for name in self.programs)
 
     def fill(self) -> None:
@@ -73,7 +79,7 @@ class Packages(Part):
             (self.bin / program).symlink_to(min(files, key=lambda file: file.parent.name != "bin"))
 
     def version(self, package: str) -> str:
-        """Return the installed package's version, or "" if the upstream release is used."""
+        """Return a conda package's installed version, or "" if it was not installed by conda."""
         files = (self.folder / "packages" / "conda-meta").glob(f"{package}-[0-9]*.json")
         return next((file.name.split("-")[-2] for file in files), "")
 
@@ -100,7 +106,7 @@ def write_lock(parts: Sequence[Packages]) -> None:
     LOCK.write_text(text)
 
 
-# The library takes a moment to import, and most runs install nothing.
+# rattler is imported lazily, because the import is slow and most runs install nothing.
 
 
 def _solve(specs: Sequence[str], system: str) -> list["RepoDataRecord"]:

@@ -34,7 +34,7 @@ class Download:
         return self.archive.format(arch=arch), self.checksums.format(arch=arch)
 
     def published_checksum(self, machine: str) -> str | None:
-        """Return the archive's upstream checksum, or "" if the list does not include it.
+        """Return the archive's SHA-256 from its publisher's checksum list, or "" if not listed.
 
         Return None if the list is unreachable or a proxy returns another page instead.
         """
@@ -51,7 +51,10 @@ class Download:
         return self.published_checksum(platform.machine()) is not None
 
     def fetch(self, folder: Path) -> None:
-        """Extract `members` into the folder. Raises RehearsalError if the download is invalid."""
+        """Download the archive, verify its checksum, and extract `self.members` into `folder`.
+
+        Raises RehearsalError if the download fails or the checksum does not match.
+        """
         url, _ = self.urls(platform.machine())
         pin = pinned().get(url)
         expected = pin or self.published_checksum(platform.machine())
@@ -94,7 +97,11 @@ def pinned() -> dict[str, str]:
 
 
 def _curl(url: str, *options: str) -> subprocess.CompletedProcess[bytes]:
-    """Run curl. The timeout allows for slow DNS, since a failure costs minutes of compiling."""
+    """Fetch a URL with curl.
+
+    The connect timeout is long enough for slow DNS, because a tool whose site seems unreachable may
+    be compiled from source instead, which takes minutes.
+    """
     if not shutil.which("curl"):
         raise RehearsalError("curl is not installed\n  fix: sudo apt-get install curl")
     command = ["curl", "--fail", "--silent", "--show-error", "--location", *options, url]

@@ -37,7 +37,11 @@ FIXES: Final = {
 
 @dataclass(frozen=True)
 class GoProgram(Part):
-    """A tool built from `package` in the `wrapper` module, whose go.mod pins every version."""
+    """A Go tool that is compiled from source, unless its official `release` can be downloaded.
+
+    `package` is the Go package to build. `wrapper` is the directory of a local Go module whose
+    go.mod pins the versions of all dependencies.
+    """
 
     wrapper: Path = field(repr=False)  # The cache key uses its content, not its path.
     package: str = "."
@@ -94,7 +98,10 @@ class GoProgram(Part):
         return output.strip()
 
     def _follow(self, lines: Iterable[str]) -> list[str]:
-        """Count Go's progress lines for modules and packages, and return all other lines."""
+        """Update the progress display from the stderr lines of a `go` command.
+
+        Count the downloaded modules and compiled packages. Return all other lines, such as errors.
+        """
         counts: Counter[str] = Counter()
         others = []
         for line in lines:

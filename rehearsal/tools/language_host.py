@@ -1,7 +1,7 @@
 """Pulumi's language host for Python, for a CLI that was built from its Go module.
 
-The official release brings its own, a small server that runs each program by Pulumi's script
-`pulumi-language-python-exec`. So does this one, with the same script.
+Only official releases include the real language host. Like that host, this gRPC server runs each
+Pulumi program through the script `pulumi-language-python-exec`.
 
     language_host.py <pulumi-language-python-exec> … <the engine's address>
 """
@@ -28,7 +28,10 @@ ALREADY_EXPLAINED: Final = 32  # the script's exit code for an error that it alr
 
 
 def choose_python(info: Any) -> str:
-    """Choose Python as the official host does (pulumi/pulumi, sdk/python/toolchain/pip.go)."""
+    """Return the Python interpreter that will run the Pulumi program.
+
+    Follows the official language host (pulumi/pulumi, sdk/python/toolchain/pip.go).
+    """
     if "virtualenv" in info.options:
         return os.path.join(info.root_directory, info.options["virtualenv"], "bin", "python")
     return os.environ.get("PULUMI_PYTHON_CMD") or "python3"

@@ -23,7 +23,7 @@ from rehearsal.tools.binaries import (
 from rehearsal.tools.cache import Part, make
 
 BUILT_FROM: Final = "built-from"
-"""The file beside a plugin that was built here, with the version of its Go module."""
+"""The name of the file that marks a Pulumi plugin as locally built and holds its version."""
 
 
 def install(home: Home, *beside: Part) -> None:
@@ -58,7 +58,7 @@ def _place(program: Path, folder: Path) -> None:
 
 
 def without_official_plugin(home: Home) -> list[str]:
-    """Return the packages that use a fake provider.
+    """Return the Pulumi packages, such as `hcloud`, for which a fake provider is used.
 
     A rehearsal keeps using a fake until it is reset, because the official provider would replace
     the fake's resources. Docker is always faked, because the official provider would query a
@@ -69,9 +69,10 @@ def without_official_plugin(home: Home) -> list[str]:
 
 
 def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool = False) -> None:
-    """Download the official plugins into the cache, where that is possible.
+    """Download the official Pulumi provider plugins into the tool cache, if they are reachable.
 
-    Otherwise reuse an earlier build of the Kubernetes plugin, or build it if `build` is set.
+    If the Kubernetes plugin cannot be downloaded, reuse an earlier build from source, or build it
+    now if `build` is set.
     """
     shared = cache_folder() / "plugins"
     shared.mkdir(parents=True, exist_ok=True)
@@ -95,7 +96,7 @@ def install_plugins(home: Home, environment: Mapping[str, str], *, build: bool =
 
 
 def describe(home: Home) -> dict[str, str]:
-    """List which Pulumi components are official, with their versions, and which are fake."""
+    """Report which parts of Pulumi (CLI, providers, language host) are official or fake."""
     official = [f"CLI {PULUMI_VERSION}"]
     faked = without_official_plugin(home)
     for package in PACKAGES:

@@ -27,7 +27,7 @@ PACKAGES: Final = {
         "busybox": "busybox-static",
     },
     "tests": {"shellcheck": "shellcheck", "pgbouncer": "pgbouncer"},
-    # The first six run build steps and containers, and a test runs the book's metrics agent.
+    # The first six run build steps and containers, and a test runs the metrics agent vmagent.
     "images": {
         "runc": "runc",
         "containerd": "containerd",
@@ -37,7 +37,7 @@ PACKAGES: Final = {
         "/usr/lib/cni/bridge": "containernetworking-plugins",
         "vmagent": "victoria-metrics",
         "debootstrap": "debootstrap",  # for the test of the Mac's container
-        "/lib/systemd/systemd-networkd": "systemd",  # for the test of a late interface
+        "/lib/systemd/systemd-networkd": "systemd",  # tests a late network interface
     },
     "browser": {"chromium": "chromium"},
 }

@@ -25,7 +25,10 @@ def local_urls(state: State, port: int) -> dict[str, str]:
 
 
 class BrowserGateway:
-    """A WSGI application. `state` returns the fake Cloudflare's store."""
+    """A WSGI application that forwards `*.localhost` requests to the fake Cloudflare proxy.
+
+    `state` returns the fake Cloudflare's data, whose DNS records determine the available hosts.
+    """
 
     def __init__(self, edge: CloudflareProxy, state: Callable[[], State], port: int) -> None:
         self._edge = edge
@@ -62,5 +65,8 @@ def _translate(text: str, urls: dict[str, str]) -> str:
 
 
 def _cookie(header: str) -> str:
-    """Drop `Domain`. `Secure` can stay, because Chrome and Firefox trust localhost."""
+    """Remove the `Domain` attribute from a Set-Cookie header, so the cookie works on localhost.
+
+    `Secure` is kept, because Chrome and Firefox treat localhost as a secure origin.
+    """
     return re.sub(r"(?i);\s*domain=[^;]*", "", header)

@@ -33,7 +33,10 @@ PORT_OPTIONS: Final = (
     "transport.respondingTimeouts.idleTimeout",
     "transport.lifeCycle.graceTimeOut",
 )
-"""Per-port options: under `ports.NAME` in the values and `entryPoints.NAME` in the arguments."""
+"""The supported options of a Traefik port.
+
+Each Helm value `ports.NAME.<option>` becomes the argument `--entryPoints.NAME.<option>`.
+"""
 NEEDED: Final = {
     "deployment.kind": "DaemonSet",
     "hostNetwork": True,
@@ -42,14 +45,14 @@ NEEDED: Final = {
     "rbac.enabled": False,
     "service.enabled": False,
 }
-"""Required values. With any others, the chart would create objects that are not simulated."""
+"""Helm values that must be set this way, or the real chart would create unsimulated objects."""
 ARGUMENTS: Final = (
     *("--api.dashboard=true", "--ping=true", "--log.level=INFO"),
     *("--metrics.prometheus=true", "--metrics.prometheus.entrypoint=metrics"),
     *("--providers.kubernetesingress", "--providers.kubernetesingress.allowEmptyServices=true"),
     "--entryPoints.websecure.http.tls=true",
 )
-"""The arguments that result from the chart's default values."""
+"""The Traefik arguments that result from the Helm chart's default values."""
 
 
 class WrongValue(ValueError):  # noqa: N818 - named after the cause
@@ -83,7 +86,10 @@ def _leaves(values: Mapping[str, Any], above: str = "") -> Iterator[str]:
 
 
 def render(values: Mapping[str, Any]) -> dict[str, Object]:
-    """Return the chart's objects by API path. Raises WrongValue."""
+    """Render Traefik's Helm values to Kubernetes objects, keyed by API path.
+
+    Raises WrongValue if a value is invalid or unsupported.
+    """
     left = _Values(values)
     for path, needed in NEEDED.items():
         if (given := left.take(path)) != needed:
@@ -166,7 +172,7 @@ def _daemon_set(left: _Values, volumes: list[Object]) -> Object:
 
 
 def main() -> int:
-    """Apply the chart and return an exit code.
+    """Apply the simulated Traefik Helm chart to the cluster, and return an exit code.
 
     Like rancher/klipper-helm, uninstall it after a failure if the failure policy is `reinstall`.
     """

@@ -1,4 +1,6 @@
-"""The custom resources that K3s defines for Traefik. Its provider waits until it can list all.
+"""The CRDs that K3s installs for Traefik.
+
+All are needed, because Traefik's Kubernetes CRD provider waits until it can list every kind.
 
 Only Middleware has a schema here: the names and types of doc.traefik.io, reference/routing-
 configuration/http/middlewares, for 3.7. Unsimulated middlewares accept any fields.
@@ -25,10 +27,10 @@ _TYPES: Final[dict[str, Schema]] = {
 
 
 def _object(**fields: str | Schema) -> Schema:
-    """Build an object schema.
+    """Build the OpenAPI schema of an object in a CRD.
 
-    A keyword from _TYPES lists space-separated fields of that type. Any other keyword is a field
-    with its own schema.
+    A keyword from _TYPES lists fields of that type: `numbers="average burst"` declares two integer
+    fields. Any other keyword declares one field, and its value is that field's schema.
     """
     properties: Schema = {}
     for key, value in fields.items():

@@ -51,7 +51,7 @@ class ErrorPage(Exception):  # noqa: N818 - represents an HTTP response
 
 @dataclass(frozen=True)
 class Site:
-    """The proxy settings for one host.
+    """The settings with which the fake Cloudflare proxy connects to one host name's origins.
 
     `authorities` holds the CAs (PEM) trusted for the origin. `shows` is whether the proxy presents
     its client certificate.
@@ -95,7 +95,7 @@ def find(state: State, host: str) -> Site:
 
 
 class CloudflareProxy:
-    """The proxy as a WSGI application, served over HTTPS.
+    """A fake of Cloudflare's reverse proxy, as a WSGI application that is served over HTTPS.
 
     `reach` maps an origin's address and port to a local listener. The proxy connects to origins
     from the address `source` with the client certificate `pair`.
@@ -170,7 +170,7 @@ class CloudflareProxy:
     def _new_pool(
         self, _host: str = "", mode: str = "", authorities: str = "", shows: bool = False
     ) -> httpcore.ConnectionPool:
-        """Create a connection pool for an SSL mode.
+        """Create a pool of connections to origin servers for the Cloudflare SSL mode `mode`.
 
         `strict` requires an Origin CA certificate for the host (Cloudflare also accepts public CAs,
         which are not simulated). `full` accepts any certificate.

@@ -21,7 +21,10 @@ CONNECTED: Final = b"\x05\x00\x00\x01" + bytes(6)
 
 
 class Pods(ThreadingTCPServer):
-    """A SOCKS server for the node with the private IP `node`. It starts at once on a free port."""
+    """A SOCKS5 server through which one node's Traefik reaches pod IPs.
+
+    `node` is that node's private IP. The server starts on a free port when it is constructed.
+    """
 
     daemon_threads = True
 
@@ -69,7 +72,7 @@ class _Connection(BaseHTTPRequestHandler):
         return socket.inet_ntoa(address), port
 
     def respond(self) -> None:
-        """Respond on behalf of a simulated pod."""
+        """Respond to an HTTP request for a simulated pod with the pod's name and image as JSON."""
         self.rfile.read(int(self.headers.get("Content-Length") or 0))
         description = {"pretended": True, "pod": self.pod.name, "image": self.pod.image}
         body = json.dumps(description).encode() + b"\n"

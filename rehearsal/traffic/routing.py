@@ -1,4 +1,7 @@
-"""Sets up the request path in the rehearsal daemon. The nodes' kubelets start Traefik."""
+"""Connects the fake Cloudflare proxy, each node's Traefik and the pods, to carry HTTP traffic.
+
+This module defines how Traefik runs locally. The simulated kubelets start it.
+"""
 
 import json
 import re
@@ -30,9 +33,10 @@ CLOUDFLARE: Final = "173.245.48.0/20"
 
 
 class Routing:
-    """Starts the proxy and the browser gateway. Raises OSError if the proxy's port is in use.
+    """Starts the fake Cloudflare proxy on `port`, and the gateway through which browsers use it.
 
-    Servers are in 127.<block>.0.0/16. `store` is the fake Cloudflare's store.
+    Simulated servers have IPs in 127.<block>.0.0/16. `store` holds the fake Cloudflare's DNS
+    records and settings. Raises OSError if `port` is in use.
     """
 
     def __init__(
@@ -68,7 +72,7 @@ class Routing:
         self._gateway.stop()
 
     def reach(self, address: str, port: int) -> Address:
-        """Map a server's public address and port to the local listener."""
+        """Return the local address and port that serve `port` on a simulated node's public IP."""
         for node in self._cluster.nodes():
             if node.address == address:
                 target = self._cluster.kubelets(node).at(node.machine.private_ipv4 or "", port)
@@ -76,7 +80,7 @@ class Routing:
         return address, port
 
     def _manager(self, kubelets: Kubelets) -> K3sNode:
-        """Return a manager whose API server is ready."""
+        """Return a control plane node with a ready API server in the cluster of `kubelets`."""
         return next(
             node
             for node in self._cluster.nodes()
@@ -89,7 +93,10 @@ class Routing:
         return Program([sys.executable, "-m", "rehearsal.traffic.chart"], environment)
 
     def _traefik(self, container: Container, kubelets: Kubelets) -> Program:
-        """Return the Traefik process for a pod. With hostNetwork, its IP identifies the node."""
+        """Return the local Traefik process to run in place of a Traefik pod's container.
+
+        The pod uses hostNetwork, so its node is the one whose private IP equals the pod's IP.
+        """
         node = next(
             node
             for node in self._cluster.nodes()
@@ -120,7 +127,7 @@ def of_service_account(manager: K3sNode, name: str) -> bytes:
 
 
 def edge_pair(home: Home, zones: Iterable[str], address: str) -> Pair:
-    """Issue a new certificate for the proxy, creating the rehearsal's CA if necessary.
+    """Issue a TLS certificate for the fake Cloudflare proxy, creating its CA if necessary.
 
     Like Universal SSL, it covers each zone and one subdomain level. The proxy also uses it as its
     client certificate.
@@ -141,7 +148,11 @@ def edge_pair(home: Home, zones: Iterable[str], address: str) -> Pair:
 def listening(
     arguments: list[str], address: str, edge: str
 ) -> tuple[list[str], dict[int, Address]]:
-    """Rewrite Traefik's arguments to listen on `address`. Return them and the port mapping."""
+    """Rewrite Traefik's arguments so that it listens on the node's loopback `address`.
+
+    Also trust `edge`, the fake Cloudflare proxy's IP, in place of a real Cloudflare range. Return
+    the new arguments and a map from each configured port to its actual address and port.
+    """
     ports = {}
 
     def localize(match: re.Match[str]) -> str:

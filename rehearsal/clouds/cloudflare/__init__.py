@@ -21,9 +21,10 @@ from rehearsal.clouds.http import RestApi, State, Store
 
 
 class FakeCloudflare:
-    """One account. `zones` maps zone ids (32 hex digits) to names; a restart may add to them.
+    """A fake Cloudflare API for one account.
 
-    `token` None accepts any well-formed token.
+    `zones` maps zone IDs (32 hex digits) to domains. Zones that are not yet in the `store` file are
+    added to it. If `token` is None, any well-formed API token is accepted.
     """
 
     def __init__(self, store: Path, token: str | None, zones: Mapping[str, str]) -> None:

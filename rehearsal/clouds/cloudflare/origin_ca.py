@@ -1,4 +1,4 @@
-"""/certificates: the Origin CA, which signs the certificates that origins present to the proxy.
+"""Fakes Cloudflare's Origin CA, which signs the TLS certificates of origin servers.
 
 The fake generates and stores its own CA, which no real client trusts. Like Cloudflare, it ignores
 the CSR's subject and uses only the key and the requested hostnames. It supports only ECC keys

@@ -83,7 +83,10 @@ def declare(app: RestApi) -> None:
 
 
 def _with_destinations(body: AccessApplication) -> Record:
-    """Copy the domain into the two other fields in which Cloudflare returns it."""
+    """Return the Access application with `self_hosted_domains` and `destinations` filled in.
+
+    Cloudflare repeats the application's domain in both fields.
+    """
     domain = body["domain"]
     places = [{"type": "public", "uri": domain}]
     return {**body, "self_hosted_domains": [domain], "destinations": places}
@@ -119,7 +122,7 @@ def _declare_rulesets(app: RestApi) -> None:
 
 
 def _entrypoint(call: Call) -> Record | None:
-    """Return the zone's only ruleset, if it exists."""
+    """Return the zone's rate limit ruleset, or None. The fake stores at most one ruleset."""
     zone_of(call)
     return next(iter(call.state["rulesets"].values()), None)
 

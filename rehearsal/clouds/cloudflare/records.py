@@ -45,7 +45,10 @@ _SHADOW: Final = {"include_shadow_metadata"}
 
 
 def normalise(body: Mapping[str, Any], zone: str) -> Record:
-    """Convert a request body to the record that Cloudflare would store. Raises Refusal."""
+    """Convert a request body to the DNS record that Cloudflare would store.
+
+    Raises Refusal (an API error response) if the body is invalid.
+    """
     if missing := {"name", "type", "content"} - body.keys():
         raise invalid_inputs(dict.fromkeys(missing, "is required"))
     type_ = body["type"].upper()
@@ -78,7 +81,7 @@ def _address(type_: str, content: str) -> str:
 
 
 def _reject_conflict(new: Record, other: Record) -> None:
-    """Raise Refusal if two records with the same name conflict."""
+    """Raise Cloudflare's API error if two DNS records with the same name cannot coexist."""
     if new["type"] == "CNAME":
         raise Refusal(400, "81053", "An A, AAAA, or CNAME record with that host already exists.")
     if other["type"] == "CNAME":
@@ -88,7 +91,10 @@ def _reject_conflict(new: Record, other: Record) -> None:
 
 
 def full_name(name: str, zone: str) -> str:
-    """Qualify a name as Cloudflare does: even `www.other.org` becomes `www.other.org.<zone>`."""
+    """Append the zone's domain to a DNS record name, unless the name already ends with it.
+
+    As at Cloudflare, even `www.other.org` becomes `www.other.org.<zone>`.
+    """
     plain = name.lower()
     return plain if f".{plain}".endswith(f".{zone}") else f"{plain}.{zone}"
 

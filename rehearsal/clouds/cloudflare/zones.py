@@ -20,11 +20,11 @@ SETTINGS: Final[dict[str, tuple[str | int, ...]]] = {
     "ssl": ("full", "off", "flexible", "strict"),  # origin_pull needs an Enterprise zone
     "tls_client_auth": ("off", "on"),
 }
-"""The allowed values of each setting that the program changes. The first is the default."""
+"""The allowed values of each zone setting that Pulumi manages. The first is the default."""
 
 
 def seed(state: State, zone_id: str, name: str) -> None:
-    """Add a zone unless it already exists."""
+    """Add a DNS zone with default settings to the fake account, unless the zone exists."""
     zone: Record = {"id": zone_id, "name": name, "name_servers": [], "development_mode": 0}
     zone |= {part: {} for part in ("account", "meta", "owner", "plan")}
     zone |= dict.fromkeys(("created_on", "modified_on"), timestamp(0))
@@ -35,7 +35,10 @@ def seed(state: State, zone_id: str, name: str) -> None:
 
 
 def zone_of(call: Call, zone_id: str | None = None) -> Record:
-    """Return the zone with this ID, by default the one in the request path. Raises Refusal."""
+    """Return the DNS zone with this ID, which defaults to the zone ID in the request path.
+
+    Raises Refusal (an API error response) if the ID is malformed or unknown.
+    """
     id_ = call.matched["zone_id"] if zone_id is None else zone_id
     if not IDENTIFIER.fullmatch(id_):
         raise no_route(call)
@@ -53,7 +56,9 @@ def one_of(
     *missing: Any,
     query: Collection[str] = (),
 ) -> Callable[[Call], Record]:
-    """Register GET and DELETE for a kind, and return a function that finds a request's object.
+    """Register the GET and DELETE endpoints at `<path>/<id>` for one kind of resource.
+
+    Return a function that looks up the resource whose ID is in a request's path.
 
     `missing` is the status, code and message of the not-found error.
     """

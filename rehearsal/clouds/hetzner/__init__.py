@@ -1,5 +1,6 @@
-"""A fake of the Hetzner Cloud API: enough of it for hcloud-go, the Python client and Pulumi's
-plugin, and for a rehearsal's disasters.
+"""A fake of the Hetzner Cloud API, which can also simulate failures such as a lost server.
+
+It implements enough for hcloud-go, the Python client and the Pulumi provider.
 
     cloud = FakeHetzner(store=Path("hetzner.json"), token=None, datacenter=..., block=90)
     listener = Listener(cloud.wsgi_app); listener.start()
@@ -31,9 +32,11 @@ from rehearsal.clouds.machines import Datacenter
 
 
 class FakeHetzner:
-    """One project. `block` is the second number of its public IPv4 addresses, 127.<block>.0.0/16.
+    """A fake Hetzner Cloud API for one project.
 
-    `token` None accepts any token. `action_seconds` is the time that an action is "running".
+    Public IPv4 addresses come from 127.<block>.0.0/16. If `token` is None, any API token is
+    accepted. Each action (Hetzner's asynchronous operation) reports the status "running" for
+    `action_seconds`.
     """
 
     def __init__(
@@ -59,7 +62,7 @@ class FakeHetzner:
             part.declare(self._cloud)
 
     def resume(self) -> None:
-        """Power on every server that was running when the daemon last stopped."""
+        """Power on every fake server that was running when this fake API was last shut down."""
         state = self.app.store.snapshot()
         for server in state["servers"].values():
             if server["power"] == "on":

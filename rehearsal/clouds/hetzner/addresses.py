@@ -1,4 +1,7 @@
-"""Primary IPs. Addresses are never reused, so a stale reference cannot reach another server."""
+"""The fake Hetzner endpoints for primary IPs, the public addresses of servers.
+
+Addresses are never reused, so a stale reference cannot reach another server.
+"""
 
 from ipaddress import IPv4Address, IPv6Network
 from typing import Any, Literal
@@ -28,7 +31,7 @@ def create(cloud: Cloud, call: Call, version: Version, location: str, **about: A
 def shown(call: Call, address: Record) -> Record:
     servers = call.state["servers"].values()
     owner = next((s["id"] for s in servers if s[address["type"]] == address["id"]), None)
-    # "unassigned" since August 2026; until then it was always "server".
+    # Before August 2026, Hetzner's `assignee_type` was "server" even for an unassigned IP.
     return {**address, "assignee_id": owner, "assignee_type": "server" if owner else "unassigned"}
 
 
@@ -40,7 +43,7 @@ def assign(call: Call, address: Record, server: Record, version: str) -> None:
         raise refuse("primary_ip_assigned", "primary IP is already assigned to a server")
     of_address, of_server = address["location"]["name"], server["location"]["name"]
     if of_address != of_server:
-        # The code is older than the removal of datacenters; the vendor kept it.
+        # Hetzner kept this error code after it removed datacenters from its API.
         message = f"primary IP is in {of_address}, the server in {of_server}"
         raise refuse("primary_ip_datacenter_mismatch", message)
     server[version] = address["id"]
@@ -51,7 +54,7 @@ def declare(cloud: Cloud) -> None:
 
     def leave(call: Call, address: Record) -> None:
         if shown(call, address)["assignee_id"]:
-            # Until May 2026 the API unassigned it itself.
+            # Until May 2026, Hetzner unassigned the IP automatically.
             raise refuse("must_be_unassigned", "primary IP must be unassigned before deletion")
 
     cloud.collection("primary_ips", leave, shown)

@@ -64,7 +64,7 @@ def timestamp(seconds: float) -> str:
 
 
 def get(state: State, kind: str, id_: int) -> Record:
-    """Return an object by kind (such as `servers`) and ID, or raise not_found."""
+    """Return a Hetzner resource by kind (such as `servers`) and ID, or raise `not_found`."""
     record: Record | None = state[kind].get(str(id_))
     if record is None:
         raise refuse("not_found", f"{KINDS[kind]} with ID '{id_}' not found")
@@ -72,7 +72,7 @@ def get(state: State, kind: str, id_: int) -> Record:
 
 
 def listed(kind: str, records: Iterable[Record], call: Call) -> Reply:
-    """Return one page of the objects that match the query."""
+    """Respond with one page of the `records` that match the request's query parameters."""
     filters = {name: call.args.getlist(name) for name in call.args}
     fitting = [
         record
@@ -93,7 +93,10 @@ def listed(kind: str, records: Iterable[Record], call: Call) -> Reply:
 
 
 def actions(call: Call) -> list[Record]:
-    """Return all actions. Changes apply immediately, but their actions finish after a delay."""
+    """Return all stored actions (Hetzner's asynchronous operations) with their current status.
+
+    The fake applies each change immediately, but reports its action as running for a short time.
+    """
     return [_action(stored, call.now) for stored in call.state["actions"].values()]
 
 
@@ -129,7 +132,10 @@ class Cloud:
     def act(
         self, call: Call, command: str, resources: Mapping[str, Record], fails: bool = False
     ) -> Record:
-        """Start an action on these records (`{"server": …}`), and return its JSON."""
+        """Record a new action (Hetzner's asynchronous operation) and return its JSON.
+
+        `resources` holds the affected resources by type, such as `{"server": server}`.
+        """
         id_ = take_number(call.state, "next_action")
         action = {
             "id": id_,
@@ -146,11 +152,11 @@ class Cloud:
         return _action(action, call.now)
 
     def acted(self, call: Call, command: str, **resources: Record) -> Reply:
-        """Start an action and return the standard response to `POST …/actions/<command>`."""
+        """Record a Hetzner action and return the response to `POST …/actions/<command>`."""
         return Reply({"action": self.act(call, command, resources)}, 201)
 
     def add(self, call: Call, kind: str, name: str, labels: Labels, **more: Any) -> Record:
-        """Store a new object with an ID and a timestamp, validating its name and labels."""
+        """Store a new Hetzner resource with a fresh ID, after validating its name and labels."""
         id_ = take_number(call.state, "next_id")
         record = {"id": id_, "created": timestamp(call.now), **more}
         _describe(call.state, kind, record, name=name, labels=labels)
@@ -158,14 +164,17 @@ class Cloud:
         return record
 
     def unlocked(self, call: Call, kind: str) -> Record:
-        """Return the object in the request path, or raise `locked` while an action runs on it."""
+        """Return the Hetzner resource whose ID is in the request path.
+
+        Raises the API error `locked` if an operation on that resource is still running.
+        """
         record = get(call.state, kind, call.matched["id"])
         if is_busy(call, kind, record):
             raise refuse("locked", f"{KINDS[kind]} is locked (another action is running)")
         return record
 
     def readable(self, kind: str, records: Callable[[Call], list[Record]]) -> None:
-        """Register the list and get-by-ID endpoints for a kind."""
+        """Register the list and get-by-ID endpoints for a kind of resource, such as `images`."""
         singular = kind.removesuffix("s")
 
         @self.app.route("GET", f"/{kind}", query=LIST_QUERY)
@@ -185,9 +194,10 @@ class Cloud:
         leave: Callable[[Call, Record], Any] = lambda _call, _record: None,
         shown: Callable[[Call, Record], Record] = lambda _call, record: record,
     ) -> None:
-        """Register the read, update, delete and protection endpoints for a kind.
+        """Register the read, update, delete and protection endpoints for a kind of resource.
 
-        `leave` runs before a deletion. It returns the response body or raises Refusal.
+        `leave` is called before a resource is deleted. It returns the response body, or raises
+        Refusal to reject the deletion. `shown` converts a stored resource to its API format.
         """
         singular = KINDS[kind]
 
@@ -223,7 +233,7 @@ class Cloud:
             return self.acted(call, "change_protection", **{singular: record})
 
     def machine(self, state: State, server: Record) -> Machine:
-        """Convert a stored server to the Machine that the datacenter runs."""
+        """Convert a stored server to the Machine description needed to simulate it locally."""
         server_type = pick(server_types(()), server["server_type"], "server_type")
         address = state["primary_ips"].get(str(server["ipv4"]))
         private = server["private_net"][0] if server["private_net"] else None
@@ -240,7 +250,10 @@ class Cloud:
         )
 
     def after(self, call: Call, server: Record, notify: Callable[[Machine], None]) -> None:
-        """Notify the datacenter of the server's current state once the change is stored."""
+        """Call `notify` with the server's description once the request's changes are saved.
+
+        `notify` is a Datacenter method, such as `start`, that acts on the simulated server.
+        """
         machine = self.machine(call.state, server)
         call.after(lambda: notify(machine))
 
@@ -255,7 +268,7 @@ def _refuse_unknown(changes: Mapping[str, Any], known: Record) -> None:
 
 
 def _describe(state: State, kind: str, record: Record, **changes: Any) -> None:
-    """Validate and set an object's name, labels or other simple fields."""
+    """Validate and set a Hetzner resource's name, labels or other simple fields."""
     if "name" in changes:
         if not changes["name"]:
             raise invalid("name", "must not be empty")

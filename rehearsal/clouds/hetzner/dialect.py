@@ -33,7 +33,10 @@ REFUSALS: Final = {
 
 
 def refuse(code: str, message: str, details: Mapping[str, Any] | None = None) -> Refusal:
-    """Return the error for a code. Operation-specific codes (`server_not_stopped`) use 422."""
+    """Build the API error for a Hetzner error code, with the matching HTTP status.
+
+    Codes that are specific to one operation, such as `server_not_stopped`, get status 422.
+    """
     return Refusal(REFUSALS[code].status if code in REFUSALS else 422, code, message, details)
 
 

@@ -32,7 +32,7 @@ def members(state: State, network: Record) -> list[tuple[Record, Record]]:
 
 
 def attach(state: State, network: Record, server: Record, address: IPv4Address) -> None:
-    """Attach the server to the network at this address. Raises Refusal."""
+    """Attach the server to the private network with this IP, or raise Hetzner's API error."""
     there = members(state, network)
     if any(other is server for other, _ in there):
         raise refuse("server_already_attached", "server is already attached to network")
@@ -97,7 +97,7 @@ def declare(cloud: Cloud) -> None:
             raise invalid("ip_range", f"{ip_range} is not inside the network's {whole}")
         if any(ip_range.overlaps(IPv4Network(other["ip_range"])) for other in network["subnets"]):
             raise invalid("ip_range", f"{ip_range} overlaps another subnet of the network")
-        # The first address of the whole network serves every subnet.
+        # The first address of the whole network is the gateway of every subnet.
         subnet = {"type": type, "ip_range": str(ip_range), "network_zone": ZONE}
         network["subnets"].append({**subnet, "gateway": str(whole[1])})
         return cloud.acted(call, "add_subnet", network=network)
@@ -119,7 +119,7 @@ def declare(cloud: Cloud) -> None:
 
     # Server actions
 
-    # No server here has an alias.
+    # Our servers have no alias IPs, so that field is ignored.
     @app.route("POST", "/servers/<int:id>/actions/attach_to_network", ignored={"alias_ips"})
     def attach_to_network(call: Call, network: int, ip: Address) -> Reply:
         server, attached = cloud.unlocked(call, "servers"), get(call.state, "networks", network)

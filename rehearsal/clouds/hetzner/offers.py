@@ -99,7 +99,10 @@ def server_types(sold_out: Collection[str]) -> list[Record]:
 
 
 def pick(offers: Iterable[Record], wanted: int | str, field: str) -> Record:
-    """Return the entry with this ID or name, or raise invalid_input for `field`."""
+    """Return the item of `offers` whose ID or name is `wanted`.
+
+    If none matches, raise Hetzner's `invalid_input` error for the request field `field`.
+    """
     for offer in offers:
         if str(wanted) in {offer["name"], str(offer["id"])}:
             return offer

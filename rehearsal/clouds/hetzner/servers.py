@@ -81,7 +81,11 @@ def _orderable(state: State, wanted: IdOrName, location: str) -> Record:
 
 
 def _give_addresses(cloud: Cloud, call: Call, server: Record, wanted: PublicNet) -> None:
-    """Assign the requested primary IPs. Create auto-deleted ones if enabled but unspecified."""
+    """Assign a new server the primary IPs that its create request specifies.
+
+    If the request enables IPv4 or IPv6 without specifying an IP, create one that will be deleted
+    together with the server.
+    """
     versions: tuple[addresses.Version, ...] = ("ipv4", "ipv6")
     for version in versions:
         given = wanted.get(version)
@@ -199,7 +203,7 @@ def declare(cloud: Cloud) -> None:  # noqa: PLR0915 - a list of routes
             server["image"] = pick(IMAGES, image, "image")
             if user_data is not None:
                 server["user_data"] = user_data
-            # The contract does not promise that a server that is off will be powered on.
+            # Hetzner's API docs do not promise that a rebuild powers on a stopped server.
             is_on = server["power"] == "on"
             cloud.after(call, server, cloud.datacenter.rebuild if is_on else cloud.datacenter.erase)
         action = cloud.act(call, "rebuild_server", {"server": server}, fails)
