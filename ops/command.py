@@ -36,7 +36,11 @@ def prepare_this_process() -> None:
 
 
 def _require_running_rehearsal() -> None:
-    """Raise OpsError if the shell targets a stopped rehearsal, which would look like an outage."""
+    """Raise OpsError if this shell is set up for a rehearsal that is not running.
+
+    A rehearsal is a local simulation of production. Without this check, a stopped rehearsal would
+    look like a production outage.
+    """
     if edge := os.environ.get("HONEYDUE_EDGE", "").partition(",")[0]:
         host, _, port = edge.rpartition(":")
         try:
@@ -58,7 +62,7 @@ def check(stack: Stack) -> None:
 
 
 def check_this_machine(stack: Stack) -> None:
-    """Run `check`, but tolerate an unreachable state backend."""
+    """Check the stack file, Pulumi CLI and passphrase, but tolerate an unreachable backend."""
     with suppress(UnreachableError):
         check(stack)
 

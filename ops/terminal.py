@@ -82,8 +82,9 @@ def say(text: str, color: str = "") -> None:
 def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
     """Show what the command is waiting for. Inside the block, print only with `say`.
 
-    A terminal shows a spinner, whose text the yielded function updates. Other outputs get one plain
-    line after a delay, unless the yielded function is called first.
+    On a terminal, show a spinner, and yield a function that updates the spinner's text. If stdout
+    is not a terminal, print `what` once after a delay. Calling the yielded function then cancels
+    that line.
     """
     if not (sys.stdout.isatty() and _console.is_interactive):
         with hiding_waits(), _after(QUIET_SECONDS, partial(print_line, f"{what} …")) as timer:
@@ -112,7 +113,10 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
 
 
 def showing_slow_requests() -> AbstractContextManager[None]:
-    """Report slow API requests. Plain lines go to stderr, to keep piped output clean."""
+    """Return a context in which a slow API request shows what the command is waiting for.
+
+    Without a terminal, the message goes to stderr, to keep piped output clean.
+    """
     return showing_waits(partial(waiting, print_line=note))
 
 
@@ -130,7 +134,7 @@ def _after(seconds: float, action: Callable[[], None]) -> Iterator[Timer]:
 
 
 def _spinner_line(line: str) -> Table:
-    """Return a spinner and the line, with a bar if it has a count such as `2 of 3`."""
+    """Render a spinner next to `line`. Add a progress bar if `line` has a count like `2 of 3`."""
     grid = Table.grid(padding=(0, 1))
     text = Text(line, style="dim", no_wrap=True, overflow="ellipsis")
     count = re.search(r"\b(\d+) of (\d+)\b", line)
@@ -185,7 +189,10 @@ def ask(question: str, check: Check, default: str = "", *, hidden: bool = False)
 
 
 def choose(question: str, options: Collection[str], usual: str = "") -> str:
-    """Return `usual` if it is an option, or the only option. Otherwise prompt for one."""
+    """Return one of `options`, prompting the operator only if necessary.
+
+    There is no prompt if `usual` is among the options, or if there is only one option.
+    """
     if usual in options:
         return usual
     if len(options) == 1:

@@ -1,4 +1,4 @@
-"""Plans a run against the live cluster, and requires consent for dangerous changes."""
+"""Plans a Pulumi update against the live cluster, and gets consent for dangerous changes."""
 
 from __future__ import annotations
 
@@ -19,14 +19,20 @@ from ops.terminal import say
 
 @dataclass(frozen=True)
 class Live:
-    """The current release history and drift, as the Pulumi program will see them."""
+    """A stack's release history, and the Kubernetes objects that differ from Pulumi's state.
+
+    The Pulumi program reads the same data, so `ops` can use it to predict what an update will do.
+    """
 
     history: History
     drifts: Sequence[drift.Drift] = ()
 
     @staticmethod
     def of(stack: Stack) -> Live:
-        """Query the cluster. If it is unreachable, return only the history in the Pulumi state."""
+        """Read the stack's release history and drift from Pulumi's state and the live cluster.
+
+        If the cluster is unreachable, return the history from Pulumi's state, with no drift.
+        """
         history = stack.releases()
         if not history.revisions or "adminKubeconfig" not in stack.outputs():
             return Live(history)
@@ -41,11 +47,14 @@ class Live:
             return Live(history)
 
     def plan(self, stack: Stack, command: Action | None = None) -> Plan:
-        """Return the plan of a `pulumi up` with this stack's settings file."""
+        """Return what `pulumi up` would deploy, given this stack's settings file."""
         return Plan(self.history, stack.settings.checked(), self.drifts, command=command)
 
     def require_unchanged(self, stack: Stack) -> None:
-        """Raise OpsError if the history or the drift has changed since the plan was shown."""
+        """Raise OpsError if the release history or the drift has changed since it was read.
+
+        The plan that the operator confirmed would then be out of date.
+        """
         stack.forget()
         now = Live.of(stack)
         if now.history != self.history or now._drifted_fields != self._drifted_fields:
@@ -63,13 +72,16 @@ def show_dangers(dangers: Sequence[Danger]) -> None:
 
 
 def require_consent(dangers: Sequence[Danger], *, allowed: bool, fix: str) -> None:
-    """Print each danger, and raise OpsError unless the operator has allowed them."""
+    """Print each dangerous change. Raise OpsError if there is one and `allowed` is False."""
     show_dangers(dangers)
     if dangers and not allowed:
         raise OpsError("nothing was changed: --yes does not cover the lines marked DANGER", fix)
 
 
 def ways_to_proceed(dangers: Sequence[Danger], command: str) -> str:
-    """Return advice that lists the safe alternatives, then `command` with --allow-danger."""
+    """Return advice for an operator whose command was refused because of dangerous changes.
+
+    The advice lists the safe alternatives first, then `command` with --allow-danger added.
+    """
     alternatives = dict.fromkeys(danger.alternative for danger in dangers if danger.alternative)
     return "\n       ".join([*alternatives, f"to proceed anyway: {command} --allow-danger"])

@@ -1,10 +1,11 @@
-"""Serializes operations with a lock: a ConfigMap that only one command can create.
+"""Prevents concurrent `ops` commands with the cluster lock: a ConfigMap with a fixed name.
 
-Pulumi's own lock covers a single `pulumi up`. A deploy has several steps, and a second deploy
-running between them would undo the first.
+The command that creates the ConfigMap holds the lock. Pulumi's own lock is not enough, because it
+covers only a single `pulumi up`. A deploy has several steps, and a second deploy running between
+them would undo the first.
 
-Another command may acquire the lock while a prompt is open, so a lock is broken only if its holder
-has not changed.
+Another command may acquire a lock while the operator is being asked whether to break it, so a lock
+is broken only if its holder has not changed.
 """
 
 from __future__ import annotations
@@ -52,7 +53,9 @@ def acquire_lock(stack: Stack, title: str) -> Iterator[None]:
 
 
 def acquire_lock_if_possible(stack: Stack, title: str) -> AbstractContextManager[object]:
-    """Acquire the cluster lock if its namespace is reachable, and otherwise do nothing.
+    """Acquire the cluster lock, which keeps `ops` commands from running concurrently.
+
+    Do nothing if the cluster is unreachable, or the namespace for the lock's ConfigMap is missing.
 
     `repair`, `rebuild` and `move` must also work on an unreachable or empty cluster.
     """
@@ -74,7 +77,7 @@ def _held_by(other: Operation) -> OpsError:
 
 
 def break_locks(stack: Stack, *, force: bool) -> None:
-    """Remove stale cluster and Pulumi locks.
+    """Remove the locks that a killed command left: the cluster's lock ConfigMap and Pulumi's.
 
     Raises OpsError if a holder may still be running, unless `force` (--break-lock) is set.
     """
@@ -83,7 +86,10 @@ def break_locks(stack: Stack, *, force: bool) -> None:
 
 
 def break_cluster_lock(stack: Stack, *, force: bool) -> None:
-    """Remove a stale cluster lock. Raises OpsError if its holder may still be running."""
+    """Delete the lock ConfigMap that a killed `ops` command left in the cluster.
+
+    Raises OpsError if that command may still be running, unless `force` is set.
+    """
     try:
         other = current(stack.connect())
     except OpsError:  # The cluster does not exist, or is unreachable.
@@ -98,10 +104,13 @@ def break_cluster_lock(stack: Stack, *, force: bool) -> None:
 
 
 def break_pulumi_lock(stack: Stack, *, force: bool) -> None:
-    """Remove a stale Pulumi lock. If a local process holds it, wait for that to exit first."""
+    """Remove the lock that a killed Pulumi process left on the stack.
+
+    If the lock's holder is still running on this machine, first wait for that process to exit.
+    """
     dead = None
     while locked := stack.backend.locked():
-        # Pulumi Cloud reports only the user, so the start time distinguishes their runs.
+        # Pulumi Cloud reports only the user, so tell updates apart by their start time.
         holder = (locked.holders, [update.start_time for update in stack.backend.history(1)])
         if holder == dead:
             stack.backend.unlock()
@@ -122,12 +131,15 @@ def _wait_for_processes(processes: Sequence[str], locked: OpsError) -> None:
 
 
 def _was_killed(held: OpsError) -> bool:
-    """Prompt the operator to confirm that the lock is stale. --yes does not confirm this."""
+    """Ask the operator whether the lock's holder was killed. --yes does not skip this prompt."""
     question = f"{sanitize(held.what)}\nWas that command killed, or is its machine down?"
     return sys.stdin.isatty() and confirmed(question[0].upper() + question[1:], yes=False)
 
 
 def _local_pid(holder: str) -> str:
-    """Return the PID from a holder such as `anna@laptop (pid 123)`, or "" if it is not local."""
+    """Return the PID in the name of a Pulumi lock's holder, such as `anna@laptop (pid 123)`.
+
+    Return "" if the holder is on another machine.
+    """
     match = re.fullmatch(r".*@(.+) \(pid (\d+)\)", holder)
     return match[2] if match and match[1] == socket.gethostname() else ""

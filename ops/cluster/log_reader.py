@@ -41,7 +41,7 @@ Entry = tuple[Container, LogLine]
 
 
 class Reader:
-    """Reads and prints the logs of a service's containers. An empty name selects all services."""
+    """Reads and prints the container logs of `service`, or of all services if that is empty."""
 
     def __init__(
         self,
@@ -105,7 +105,7 @@ class Reader:
         return entries
 
     def show(self, entries: Iterable[Entry]) -> int:
-        """Print the entries that match the filter, and return how many were printed."""
+        """Print the log lines that match `--grep` (if given), and return how many were printed."""
         count = 0
         for container, line in entries:
             text = line.text.decode(errors="replace").rstrip("\n")
@@ -157,7 +157,11 @@ def _has_a_log(status: ContainerStatus, *, previous: bool) -> bool:
 
 
 def _names(pod: Pod) -> tuple[str, str]:
-    """Return the service names that select this pod. A service includes its `preDeploy` pods."""
+    """Return the values of SERVICE for which `ops logs SERVICE` includes this pod.
+
+    A pod that runs a service's `preDeploy` command, such as a migration, also matches that
+    service's name.
+    """
     name = label(pod)
     return name, name.removesuffix(PRE_DEPLOY)
 
@@ -173,7 +177,7 @@ def _as_request(text: str) -> str:
     """
     with suppress(ValueError, LookupError, TypeError):
         entry = json.loads(text)
-        client = entry["ClientHost"].rpartition(",")[2].strip()  # Cloudflare adds the last one.
+        client = entry["ClientHost"].rpartition(",")[2].strip()  # Cloudflare appends this IP.
         url = entry["RequestHost"] + entry.get("RequestPath", "")
         response = f"{entry['DownstreamStatus']} {entry['Duration'] / 1e6:5.0f} ms"
         return f"{response}  {client:<15}  {entry['RequestMethod']} {url}"

@@ -1,4 +1,4 @@
-"""Detects lost servers, for `status`, `rebuild`, `repair` and `nodes`."""
+"""Detects deleted or powered-off servers, for `ops status`, `rebuild`, `repair` and `nodes`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from honeydue.hetzner import outage
 from ops.pulumi.stack import Stack
 
 KEYS: Final = ("tls:", "random:")
-"""The prefixes of the resource types of the cluster's keys."""
+"""The type prefixes of the Pulumi resources that hold the cluster's keys and passwords."""
 
 
 @dataclass(frozen=True)
@@ -29,15 +29,18 @@ class Losses:
     lost: Sequence[str] = ()
     off: Sequence[str] = ()
     majority_lost: bool = False
-    """Too few managers remain for etcd quorum."""
+    """True if too few managers (control plane nodes) remain for etcd quorum."""
     keys_missing: bool = False
-    """The Pulumi state has no cluster keys: it is new, was lost, or is the wrong state."""
+    """True if Pulumi's state lacks the cluster's keys, as a new, lost or wrong state does."""
     discarded: bool = False
-    """A full rebuild has begun, and its nodes have not all joined."""
+    """True if `ops rebuild` has begun to recreate the cluster, and not all nodes have joined."""
 
     @staticmethod
     def of(stack: Stack) -> Losses:
-        """Compare the state with Hetzner's server list. Raises OpsError if that request fails."""
+        """Find lost servers by comparing the nodes in Pulumi's state with Hetzner's servers.
+
+        Raises OpsError if the request to Hetzner fails.
+        """
         hetzner = stack.settings.hetzner(optional=True)
         project = hetzner.servers()
         servers = _own_servers(stack, project)
@@ -73,9 +76,10 @@ class Losses:
 
 
 def _of_unfinished_cluster(resources: Sequence[Entry], servers: Sequence[str]) -> Losses:
-    """Return the losses of a cluster whose creation or rebuild is unfinished.
+    """Find the lost servers of a cluster whose creation or rebuild is unfinished.
 
-    Without stack outputs nothing can connect to it, so one lost server counts as a lost cluster.
+    The stack has no kubeconfig output yet, so `ops` cannot connect to the remaining nodes. A single
+    lost server therefore counts as the loss of the whole cluster.
     """
     lost = sorted(outage.joined_servers(resources).keys() - {*servers})
     return Losses(

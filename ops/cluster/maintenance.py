@@ -34,7 +34,8 @@ _ALLOWED_STEPS: Final = {
 class MaintenancePlan:
     """The remaining work of an `ops nodes` command.
 
-    `steps` maps each node to its action and its boot ID before that action: `reboot 3f2a…`.
+    `steps` maps a node's name to a string such as `reboot 3f2a…`: the action to perform, then the
+    node's boot ID from before the action. A different boot ID shows that the node has restarted.
     """
 
     command: str
@@ -44,7 +45,7 @@ class MaintenancePlan:
 
 
 class ForgedPlanError(OpsError):
-    """The ConfigMap has content that `ops nodes` never writes."""
+    """The ConfigMap that stores the maintenance plan has content that `ops nodes` never writes."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -65,7 +66,7 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
     if config_map is None:
         return None
     steps = dict(config_map.data or {})
-    # The key keeps its name from version 1.0.
+    # The command is stored under "verb", for compatibility with plans from version 1.0.
     command = steps.pop("verb", "")
     k3s = steps.pop("k3s", "")
     action, _, node = command.partition(" ")
@@ -81,7 +82,7 @@ def unfinished(cluster: Cluster) -> MaintenancePlan | None:
 
 
 def refuse_other_plan(plan: MaintenancePlan | None, command: str = "") -> None:
-    """Raise OpsError if an unfinished plan belongs to a command other than `command`."""
+    """Raise OpsError if an `ops nodes` command other than `command` is unfinished."""
     if plan and plan.command != command:
         raise OpsError(
             f"`ops nodes {plan.command}` started {ago(plan.began)} and has not finished",
@@ -92,8 +93,8 @@ def refuse_other_plan(plan: MaintenancePlan | None, command: str = "") -> None:
 def refuse_during_maintenance(stack: Stack) -> None:
     """Raise OpsError if node maintenance is unfinished.
 
-    `ops nodes` renames a node's DNS records before shutting it down. A repair would revert that,
-    and send traffic to the stopped node.
+    Before shutting a node down, `ops nodes` renames its DNS records so that it gets no traffic.
+    `ops repair` would restore the names, and send traffic to the stopped node.
     """
     plan = None
     with suppress(OpsError):  # The cluster may be unreachable.
@@ -104,7 +105,10 @@ def refuse_during_maintenance(stack: Stack) -> None:
 def create_plan(
     cluster: Cluster, command: str, steps: Mapping[str, str], k3s: str = ""
 ) -> MaintenancePlan:
-    """Store and return a new plan. Raises OpsError if another command has created one first."""
+    """Store a new node maintenance plan in a ConfigMap, and return the plan.
+
+    Raises OpsError if another command has stored a plan first.
+    """
     data = {"verb": command, "k3s": k3s, **steps}
     cluster.create(ConfigMap(metadata=ObjectMeta(name=PLAN), data=data), SYSTEM)
     plan = unfinished(cluster)

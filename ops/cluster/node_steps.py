@@ -33,7 +33,10 @@ RESUME: Final = "rerun the command to resume"
 
 
 class Maintenance:
-    """Performs maintenance on nodes. Completed steps are skipped, so that a run can resume."""
+    """Reboots, reinstalls and updates nodes for `ops nodes`.
+
+    Completed steps are skipped, so that an interrupted command can be resumed.
+    """
 
     def __init__(self, stack: Stack) -> None:
         self.cluster = stack.connect()
@@ -137,7 +140,9 @@ class Maintenance:
         return server
 
     def _is_requested(self, work: str, name: str) -> bool:
-        """Return whether this plan has already started the action at Hetzner.
+        """Return whether Hetzner was already asked to reboot or rebuild the server `name`.
+
+        Only actions since the start of the current maintenance count.
 
         An action that failed or is older than the boot timeout does not count, so it is retried.
         """
@@ -153,7 +158,10 @@ class Maintenance:
 
     @waiting_for("the nodes")
     def behind(self, nodes: Mapping[str, Node]) -> dict[str, tuple[str, str]]:
-        """Map each outdated node to the action it needs and the update it will get."""
+        """Map each outdated node's name to the action it needs and a description of the update.
+
+        An example value is `("reboot", "kernel 6.8.0-50")`.
+        """
         servers = self._hetzner.servers()
         images = {name: server.image.name for name, server in servers.items() if server.image}
         old_traefik = self._old_traefik()

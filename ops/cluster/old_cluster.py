@@ -1,6 +1,7 @@
-"""Hooks for moving from a manually built cluster. The defaults assume that there is none.
+"""Hooks that commands call while migrating from a manually built cluster (the old cluster).
 
-While the ops/moving package exists, cli.py replaces `current` with its implementation.
+The default hooks here assume that there is no old cluster. If the ops/moving package exists, cli.py
+replaces `current` with that package's implementation.
 """
 
 from __future__ import annotations
@@ -30,17 +31,21 @@ class OldCluster:
         return ""
 
     def unfinished_move(self, stack: Stack) -> str:
-        """Return the command that resumes an unfinished move, or "" if there is none."""
+        """Return the command line that resumes an unfinished `ops move`, or else ""."""
         return ""
 
     def expected(self, stack: Stack, cluster: Cluster) -> Expected:
-        """Return a function that adjusts manifests, so that a move is not reported as drift."""
+        """Return a function that adjusts declared manifests before they are checked for drift.
+
+        `ops move` starts and stops background workers outside Pulumi. The adjustment keeps those
+        changes from being reported as drift.
+        """
         return as_declared
 
     def check(
         self, stack: Stack, cluster: Cluster | None, services: Services
     ) -> Iterable[Fact | Finding]:
-        """Return the facts and findings about the move, for `ops status`."""
+        """Return what `ops status` should report about the migration from the old cluster."""
         return ()
 
 

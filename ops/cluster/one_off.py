@@ -165,7 +165,10 @@ class OneOff:
                 )
 
     def _copy_log(self, **options: str) -> bool:
-        """Copy new log lines to stdout. Return False on failure, so the command keeps running."""
+        """Copy the pod's new log lines to stdout, and return whether the log could be read.
+
+        A failure is not raised, because that would delete the pod while its command is running.
+        """
         try:
             for line in self._log.read(**options):
                 _write(line.text)
@@ -191,7 +194,7 @@ class OneOff:
                 self._cluster.delete(Pod, self._name)
 
     def attach_the_terminal(self) -> None:
-        """Print the log so far, and hand the terminal over to kubectl."""
+        """Print the pod's log so far, then connect the terminal to it with `kubectl attach`."""
         self._copy_log()
         errors = ""
         attached_by = datetime.now(UTC) + _ATTACH_TIME

@@ -173,7 +173,10 @@ def _show_how_to_switch(stack: Stack, server: str, name: str) -> None:
 
 
 def run(stack: Stack, action: str, **variables: str) -> str:
-    """Run a database Job, print its progress, and return the output of its steps."""
+    """Run the Kubernetes Job that performs `action`: "backup", "verify" or "restore".
+
+    Print the Job's progress, and return its output.
+    """
     return database_runs.run(
         stack.connect(), stack.settings.checked(), action, Clock().say_once, **variables
     )

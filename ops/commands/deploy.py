@@ -1,4 +1,4 @@
-"""`ops deploy [COMMIT]`: sets the commit, runs `pulumi up`, and rolls back after a failure."""
+"""`ops deploy [COMMIT]`: deploys a git commit with `pulumi up`, and rolls back on failure."""
 
 from __future__ import annotations
 
@@ -99,7 +99,10 @@ def _require_a_rollback_target(history: History, *, no_rollback: bool) -> None:
 
 
 def _release(draft: Stack, title: str, *, no_rollback: bool) -> Outcome:
-    """Run `up`, and roll back after a failure."""
+    """Run `pulumi up`, and roll back after a failure unless `no_rollback` is set.
+
+    `draft` is the stack with a temporary settings file that contains the commits to deploy.
+    """
     if pending_types(draft.backend.state()):
         complete_state(draft)
     before = draft.releases()
@@ -121,7 +124,10 @@ def _write_settings(stack: Stack, commits: Change, outcome: Outcome) -> None:
 
 
 def _roll_back(stack: Stack, error: UpdateError, clock: Clock) -> Outcome:
-    """Roll back to the last successful release. Raises OpsError if that needs consent or fails."""
+    """Roll back to the last successful release after a failed deploy.
+
+    Raises OpsError if the rollback fails, or has dangerous changes that the operator must approve.
+    """
     is_generic = error.fix == recovery(stack.releases())
     report(OpsError(error.what, "" if is_generic else error.fix))
     live = Live.of(stack)

@@ -91,7 +91,7 @@ def _create(stack: Stack) -> None:
 
 
 def _open(stack: Stack) -> None:
-    """Create the stack, and prompt until the passphrase decrypts its settings."""
+    """Create the stack if needed, and prompt for a passphrase until one decrypts its secrets."""
     while True:
         try:
             stack.backend.create_stack()

@@ -1,4 +1,4 @@
-"""`ops repair`: reverts drift, and resumes a run that was killed or lost an API response.
+"""`ops repair`: reverts drift, and resumes a Pulumi update that was interrupted or failed.
 
 It reconciles the Pulumi state with the existing resources (ops/vendors/state.py), then runs `pulumi
 up`.
@@ -60,7 +60,8 @@ def repair(
 def _refuse_another_release(stack: Stack) -> None:
     """Raise OpsError if `pulumi up` would undo an unfinished deploy or rollback.
 
-    Those commands write their commit to the stack file only after they succeed.
+    `ops deploy` and `ops rollback` write their commit to the stack file only after they succeed.
+    Until then, `pulumi up` would deploy the previous commit.
     """
     history = stack.releases()
     if not (history.deployed and history.unfinished):

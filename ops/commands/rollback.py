@@ -1,4 +1,4 @@
-"""`ops rollback [RELEASE]`: applies an earlier release. It neither builds nor migrates."""
+"""`ops rollback [RELEASE]`: redeploys an earlier release, without builds or migrations."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def rollback(
 
 
 def _show_plan(stack: Stack, live: Live, plan: Plan, target: Revision) -> str:
-    """Print the summary, and return its title."""
+    """Print what the rollback will change, and return a title for the confirmation prompt."""
     if plan.code_only and not plan.deploys:
         what = f"the images of {target} are already running"
         raise OpsError(what, code_only_option(stack, live, target))
@@ -104,7 +104,7 @@ def _require_cloudflare_for_hosts(stack: Stack, live: Live, plan: Plan, target: 
 
 
 def _write_settings(stack: Stack, plan: Plan) -> None:
-    """Write the release to the settings file, so that `pulumi up` will not undo the rollback."""
+    """Save the restored release's settings in the stack file, so that `pulumi up` keeps them."""
     file = stack.settings.file
     try:
         written = stack.settings.decrypted()

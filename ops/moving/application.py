@@ -24,19 +24,20 @@ from ops.moving.workloads import Workload, repository_of
 
 REDIS_PASSWORD: Final = "$(REDIS_PASSWORD)"
 REDIS_URL: Final = f"redis://:{REDIS_PASSWORD}@{REDIS}:6379/0"
-"""The URL that a service receives with `calls: [redis]`."""
+"""The Redis URL that the new cluster gives to a service configured with `calls: [redis]`."""
 _RUNTIME_KINDS: Final = ("Event", "Endpoints", "EndpointSlice", "PodMetrics", "Lease")
 """Kinds that Kubernetes generates at runtime, and that are never imported."""
 _REDIS_URL: Final = r"rediss?://(?:([^:@/]*)(?::(.*))?@)?([^/:?]+)(?::\d+)?(?:/(\d*))?"
 
 
 class OldApplication:
-    """The application's namespace in the old cluster. Methods raise OpsError."""
+    """The application's Kubernetes objects in the old cluster. Methods raise OpsError."""
 
     def __init__(self, cluster: Cluster, hosts: Sequence[str], *, tls: bool) -> None:
         """Find the application behind the first of `hosts` that the cluster serves.
 
-        That host identifies the primary workload. `tls` means that Cloudflare connects to port 443.
+        The workload that serves this host becomes `primary`, the application's main workload. `tls`
+        is True if Cloudflare connects to the cluster on port 443.
         """
         self.cluster, self.tls, self.rules = cluster, tls, routes.rules_of(cluster)
         served = (rule for host in hosts for rule in self.rules_for(host) if rule.service)
@@ -45,7 +46,7 @@ class OldApplication:
             raise OpsError(what, "compare honeydue:dns.zone with: kubectl get ingress -A")
         self.host, self.namespace = entrance.host, entrance.namespace
         self.unread: list[str] = []
-        """The API paths that could not be listed."""
+        """The Kubernetes API paths whose list requests failed."""
         self.objects = self._list_everything()
         self.workloads = [
             Workload(cluster, self.objects, manifest)
@@ -69,12 +70,12 @@ class OldApplication:
         return max(selected, key=lambda w: w.manifest["spec"].get("replicas", 1), default=None)
 
     def is_derived(self, item: Object) -> bool:
-        """Return whether the object is owned by another object in this namespace."""
+        """Return whether a Kubernetes object has an owner in the application's namespace."""
         owners = item["metadata"].get("ownerReferences") or ()
         return any(owner["name"] in self.objects.get(owner["kind"], ()) for owner in owners)
 
     def _list_everything(self) -> dict[str, dict[str, Object]]:
-        """Return all objects in the namespace by kind and name, using API discovery."""
+        """Return every Kubernetes object in the application's namespace, by kind and name."""
         groups = self.cluster.request("GET", "/apis").json["groups"]
         roots = ["/api/v1", *(f"/apis/{g['preferredVersion']['groupVersion']}" for g in groups)]
 
@@ -107,15 +108,22 @@ class OldApplication:
 
     @cached_property
     def prefix(self) -> str:
-        """Return the primary's image repository without its last suffix, such as `-api`."""
+        """Return the prefix of the application's image names, or "" if there is no such prefix.
+
+        If the main workload runs `ghcr.io/acme/shop-api`, the prefix is `ghcr.io/acme/shop`.
+        """
         parts = re.fullmatch(
             r"([^/]+[.:][^/]+/[^/]+/[^/]+)-[a-z0-9]+", repository_of(self.primary.image)
         )
         return parts[1] if parts else ""
 
     def stage_of(self, workload: Workload) -> str:
-        """Return the build stage, such as `worker` for `<prefix>-worker`, or "" for other
-        images."""
+        """Infer a workload's Dockerfile stage from the suffix of its image name.
+
+        If the application's images start with `ghcr.io/acme/shop`, the stage of
+        `ghcr.io/acme/shop-worker` is `worker`. Return "" for an image without the application's
+        prefix.
+        """
         start, repository = f"{self.prefix}-", repository_of(workload.image)
         return repository.removeprefix(start) if repository.startswith(start) else ""
 
@@ -144,10 +152,11 @@ class OldApplication:
 
     @cached_property
     def importable(self) -> dict[str, Workload]:
-        """Return the workloads to import, by service name, with the primary first.
+        """Return the old cluster's workloads that can be imported, by their new service names.
 
-        A service is named after its image's suffix, so that the image name does not change. Only
-        the latest Job of each migration is included.
+        The application's main workload comes first. Built images are named after their service, so
+        a workload that runs `shop-worker` becomes the service `worker` and keeps its image name. If
+        several Jobs ran the same database migration command, only the latest is included.
         """
         wanted = [w for w in self.workloads if w.kind != "Job" and not self.skip_reason(w)]
         jobs = [w for w in self.workloads if w.kind == "Job" and not self.skip_reason(w)]
@@ -180,7 +189,11 @@ class OldApplication:
         return workload.port_number(target) if workload else None
 
     def port_of(self, workload: Workload) -> int | None:
-        """Return the workload's main port: that of an Ingress, else a Service, else a probe."""
+        """Return a Deployment's main container port, or None if it has no known port.
+
+        Prefer the port that an Ingress routes to, then a Service's target port, then the port of an
+        HTTP probe.
+        """
         names = [name_of(service) for service in workload.services]
         rules = [r for r in self.rules if r.namespace == self.namespace and r.service in names]
         rules.sort(key=lambda rule: (rule.host != self.host, len(rule.path)))
@@ -203,9 +216,11 @@ class OldApplication:
         return is_its_password or bool(self._address(self.redis_service, variable).search(text))
 
     def translated(self, text: str, variable: str = "", *, domain: str = "") -> str:
-        """Rewrite the in-cluster addresses in `text` for the new cluster.
+        """Replace the old cluster's Service addresses in `text` with those of the new cluster.
 
-        If `variable` is given, rewrite Redis settings too. `domain` is appended to service names.
+        `variable` is the name of the environment variable whose value is `text`. If it is given,
+        Redis URLs, passwords and database numbers are replaced too. `domain` is appended to each
+        new Service name.
         """
         if variable and self.redis:
             if self.uses_redis(text, variable):
@@ -221,11 +236,14 @@ class OldApplication:
         return text
 
     def for_traefik(self, spec: Object) -> Object:
-        """Rewrite a middleware's addresses as qualified names, for Traefik's separate namespace."""
+        """Return a Traefik middleware's spec with Service addresses for the new cluster.
+
+        The addresses include the namespace, because Traefik runs in a different one.
+        """
         return json.loads(self.translated(json.dumps(spec), domain=f".{NAMESPACE}.svc"))
 
     def ports_in(self, text: str, variable: str, service: str) -> set[int | None]:
-        """Return the container ports that the addresses in `text` reach through this Service."""
+        """Find this Service's addresses in `text`, and return the container ports they reach."""
         matches = self._address(self.objects["Service"][service], variable).finditer(text)
         return {self.target_port(service, int(m["port"]) if m["port"] else None) for m in matches}
 
@@ -268,7 +286,11 @@ class OldApplication:
 
     @cached_property
     def redis_service(self) -> Object:
-        """Return the Redis Service that the primary references, one in its namespace, or None."""
+        """Return the Kubernetes Service of the application's Redis, or None if not found.
+
+        Prefer a Service whose address is in the main workload's configuration. If that workload
+        configures no Redis address, use any Redis Service in the application's namespace.
+        """
         services = [
             service
             for service in self.cluster.all("Service", "")
@@ -288,9 +310,10 @@ class OldApplication:
 
     @cached_property
     def redis(self) -> RedisServer | None:
-        """Connect to the application's Redis, or return None if it has none.
+        """Connect to the application's Redis server. Return None if there is no such server.
 
-        Try every credential in its variables, since their precedence is unknown.
+        Try every Redis password in the main workload's configuration, because it is unknown which
+        one the application uses.
         """
         if not self.redis_service:
             return None

@@ -1,7 +1,8 @@
-"""Requests every host and path from both clusters, and reports the differences.
+"""Sends the same HTTP requests to the old and the new cluster, and reports the differences.
 
-Before traffic moves, the new cluster is reached through its `standby-…` host names. It gets a
-temporary copy of its routes for those names, which match only requests with a random header.
+While the public host names still point to the old cluster, the new cluster is reached through
+alternative names that start with `standby`. Its ingress routes are temporarily copied for those
+names. The copies match only requests that have a secret header, so users cannot reach them.
 """
 
 from __future__ import annotations
@@ -59,7 +60,11 @@ Fetch = Callable[[str], Reply]
 class Difference:
     url: str
     key: str
-    """Stored in honeydue:move.accepted and hashed into the ID, so it must never be reworded."""
+    """A fixed description that identifies this difference between the clusters' responses.
+
+    Never reword it: accepted differences are saved with this text in the setting
+    honeydue:move.accepted, and `id` is derived from it.
+    """
     what: str
     """The description shown to the operator."""
 
@@ -79,7 +84,10 @@ def as_lines(differences: Iterable[Difference]) -> list[str]:
 def of_the_old_cluster(
     hosts: Iterable[str], rules: Sequence[IngressRule], settings: Settings
 ) -> dict[str, Reply]:
-    """Return the old cluster's response for each path of either cluster. Skip unused hosts."""
+    """Request each path that either cluster routes from the old one. Return responses by URL.
+
+    If a host is in neither cluster's routes, its unreachable URLs are omitted.
+    """
     declared, wanted = settings.services, []
     for host in hosts:
         paths = {"/", *(rule.path for rule in rules if rule.host in (host, ""))}
@@ -103,7 +111,10 @@ def of_the_old_cluster(
 def compare(
     old: Replies, fetch: Fetch, accepted: Sequence[str], *, seconds: float
 ) -> list[Difference]:
-    """Return the unaccepted differences that remain after retrying for up to `seconds`."""
+    """Request each URL with `fetch`, and return how the responses differ from those in `old`.
+
+    A URL that differs is retried for up to `seconds`. Differences listed in `accepted` are ignored.
+    """
     differences: dict[str, Difference | None] = dict.fromkeys(old)
 
     def remaining() -> list[str]:
@@ -134,7 +145,11 @@ def as_a_user(url: str) -> Reply:
 
 @contextmanager
 def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
-    """Yield a function that requests a URL from the standby cluster, through Cloudflare."""
+    """Yield a function that requests a URL from the new cluster before DNS points to it.
+
+    The requests go through Cloudflare to alternative host names, whose ingress routes exist only
+    during the block.
+    """
     rules = [
         rule
         for rule in routes.rules_of(cluster)

@@ -1,4 +1,4 @@
-"""The checks that `ops status` runs while both clusters exist."""
+"""The checks that `ops status` runs during a migration from an old cluster to this stack."""
 
 from __future__ import annotations
 

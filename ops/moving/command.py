@@ -124,7 +124,10 @@ class Mover:
     # Preflight checks
 
     def check(self, *, without_the_old_one: bool) -> None:
-        """Check both clusters. Problems block a move to the new one, but only warn with --back."""
+        """Check that the old and the new cluster are ready for traffic to be moved.
+
+        Problems block a move to the new cluster. When moving back, most only print a warning.
+        """
         services, old = self._settings.services, self._old.application
         if (
             not self._old.identity and not without_the_old_one
@@ -171,7 +174,11 @@ class Mover:
             )
 
     def _unreachable(self) -> list[str]:
-        """Return an error for each `old-…` host that Cloudflare cannot reach. A 404 is expected."""
+        """Before moving back, return an error for each old-cluster host that is unreachable.
+
+        At this point, the old cluster's DNS records have names such as `old-api.example.com`. It
+        has no routes for those names, so a 404 response counts as reachable.
+        """
         hosts = {
             r.name
             for r, _ in self._renames
@@ -185,7 +192,11 @@ class Mover:
         ]
 
     def compare(self, ids: Sequence[str]) -> None:
-        """Compare both clusters' responses. Raises OpsError for an unaccepted difference."""
+        """Compare the HTTP responses of the old and the new cluster.
+
+        Raises OpsError for any difference that the operator has not accepted, either earlier or now
+        by listing its ID in `ids`.
+        """
         old, settings = self._old.application, self._settings
         if not old or not self._old.identity:
             return
@@ -223,7 +234,10 @@ class Mover:
             print(f"The new cluster does not serve {', '.join(unserved)}.")
 
     def wait_for_a_quiet_minute(self) -> None:
-        """Delay the move if the workers would be stopped on the hour, when scheduled tasks run."""
+        """Wait until just after the full hour, if the move would otherwise overlap with it.
+
+        The move briefly stops the background workers, which run scheduled tasks on the hour.
+        """
         minute, minutes = datetime.now(UTC).minute, self._propagation_seconds() // 60
         is_quiet = all(
             m % 60 in QUIET_MINUTES for m in range(minute, minute + min(minutes, 30) + 1)
@@ -265,9 +279,10 @@ class Mover:
             time.sleep(seconds)
 
     def hand_over(self) -> None:
-        """Stop all workers, move the queued tasks, and start the target cluster's workers.
+        """Stop all background workers, move the queued tasks, and start the target's workers.
 
-        No worker runs while a task is in both queues, so no task runs twice.
+        Tasks briefly exist in the Redis queues of both clusters. No worker runs during that time,
+        so no task runs twice.
         """
         source, target = self.source, self.target
         self._write("none")
@@ -294,7 +309,10 @@ class Mover:
         progress.write(self._stack, cluster, self.target.name, worker, json.dumps(self._replies))
 
     def update_state(self) -> None:
-        """Run `pulumi up` to record the move in the state, unless it would apply other changes."""
+        """Run `pulumi up`, so that Pulumi's state has the moved DNS records and workers.
+
+        Skip the update if its preview shows any unrelated change.
+        """
         if self._new.problems:
             return
         workers = tuple(f"::workloads-{service}" for service in self._new.workers)

@@ -25,7 +25,11 @@ def filled(text: str, values: Mapping[str, str]) -> str:
 
 
 def named_ports(values: Mapping[str, str], more: Iterable[str] = ()) -> set[int]:
-    """Return the value of each NAME_PORT, and the port of each address in the values and texts."""
+    """Return the ports that a service's configuration suggests it connects to, except 443.
+
+    `values` are its environment variables, and `more` is other text, such as arguments and files.
+    Ports come from variables such as `SMTP_PORT`, and from URLs and `host:port` addresses.
+    """
     ports = []
     for name, value in values.items():
         if re.search("(_|^PG)PORT$", name) and filled(value, values).isdecimal():

@@ -36,5 +36,5 @@ class _OldCluster(old_cluster.OldCluster):
 
 
 def install() -> None:
-    """Install the old-cluster hooks that `init`, `repair` and `status` call."""
+    """Make `ops init`, `repair` and `status` aware of the cluster being migrated from."""
     old_cluster.current = _OldCluster()

@@ -25,20 +25,30 @@ class ImageSource:
     fields: dict[str, Any]
     """The service's `build`, `image` or `extends` setting."""
     digest: str = ""
-    """The running image's digest, if it is in the repository that this service will push to."""
+    """The digest of the image that the old cluster runs, which saves building it again.
+
+    Empty unless that image is in the repository that the imported service will push to.
+    """
     has_no_entrypoint: bool = False
     """True if the Dockerfile has no ENTRYPOINT, so a command replaces the whole command line."""
 
 
 class ImageSources:
-    """Finds the image source of each service, and prompts for checkouts that it cannot find."""
+    """Decides for each imported service whether to build its image or use the existing one.
+
+    Prompts for the path of an image's git checkout if it cannot be found.
+    """
 
     def __init__(self, old: OldApplication, folder: Path, checkout: str) -> None:
-        """`folder` is this repository. `checkout` is the application's path, if configured."""
+        """Determine where the image of each importable workload of the old cluster comes from.
+
+        `folder` is the Pulumi project's directory. `checkout` is the configured path of the
+        application's git checkout, or "".
+        """
         self._old, self._folder = old, folder
         self.checkout, self.release = self._find(checkout), INHERITED
         self.by_service: dict[str, ImageSource] = {}
-        """Omits services whose image digest is unknown."""
+        """Each service's image source. Omits services with a prebuilt image of unknown digest."""
         builders: dict[str, str] = {}  # image repository → the service that builds it
         prebuilt: set[str] = set()
         owner = repository_of(old.primary.image).rpartition("/")[0]
@@ -59,7 +69,7 @@ class ImageSources:
                     self.by_service[service] = ImageSource(fields={"image": image})
 
     def digest_of(self, workload: Workload) -> str:
-        """Return the image digest reported by a pod or a node, or "" if none reports it."""
+        """Return the digest of a workload's image from its spec, pods or nodes, or else ""."""
         names = [
             w.status.get("imageID", "")
             for w in (workload, *self._old.workloads)
@@ -73,7 +83,7 @@ class ImageSources:
         return digest[1] if digest else ""
 
     def credentials(self) -> tuple[str, str] | None:
-        """Return the user name and token from the primary's image pull secret, or None."""
+        """Return the registry user and token in the main workload's pull secret, or None."""
         primary, objects = self._old.primary, self._old.objects
         account = objects["ServiceAccount"].get(primary.spec.get("serviceAccountName", "default"))
         for named in primary.spec.get("imagePullSecrets") or dig(account, "imagePullSecrets") or ():
@@ -87,7 +97,10 @@ class ImageSources:
         return None
 
     def _find(self, configured: str) -> str:
-        """Return the configured or sibling checkout that builds the primary's image, or ""."""
+        """Return the path of the git checkout that builds the main workload's image, or "".
+
+        Try the `configured` path first, then the directories next to the Pulumi project.
+        """
         siblings = sorted(file.parent for file in self._folder.parent.glob("*/Dockerfile"))
         paths = [configured, *(os.path.relpath(folder, self._folder) for folder in siblings)]
         stage = self._old.stage_of(self._old.primary)

@@ -37,7 +37,7 @@ class Cluster:
         return list(self.request("GET", path(kind, "", namespace)).json["items"])
 
     def find(self, kind: str, name: str, namespace: str = NAMESPACE) -> Object:
-        """Return the object, or None if it does not exist."""
+        """Return the Kubernetes object as JSON, or None if it does not exist."""
         response = self.request("GET", path(kind, name, namespace), also_ok=(404,))
         return response.json if response.ok else None
 

@@ -68,10 +68,10 @@ class RunningContainer:
         return kubectl(self.cluster.client, "exec", "--stdin", *where, "--", *command, typed=typed)
 
     def variables(self, process: str = "self") -> dict[str, str]:
-        """Return the container's environment, or an empty dict if the image has no `cat`.
+        """Return a process's environment variables, or an empty dict if the image has no `cat`.
 
-        Process "self" has the variables that Kubernetes set. Process "1" also reflects a startup
-        script's changes.
+        This reads /proc/<process>/environ in the container. "self" gives the variables that
+        Kubernetes set. "1", the main process, also reflects a startup script's changes.
         """
         lines = self.run("cat", f"/proc/{process}/environ").stdout.decode(errors="replace")
         return dict(line.split("=", 1) for line in lines.split("\0") if "=" in line)

@@ -1,4 +1,4 @@
-"""Reads and records the progress of a move, so that other commands do not interfere with it."""
+"""Reads and records the progress of `ops move`, so that other commands do not interfere."""
 
 from __future__ import annotations
 
@@ -27,13 +27,17 @@ def of(stack: Stack) -> Move | None:
 
 
 def unfinished(stack: Stack) -> str:
-    """Return the command that resumes an unfinished move, or "" if there is none."""
+    """Return the command line that resumes an unfinished `ops move`, or else ""."""
     move = of(stack)
     return standby.command(move.users) if move and move.users != move.worker else ""
 
 
 def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replies: str) -> None:
-    """Record the move's progress in the stack file and, if it is reachable, in the new cluster."""
+    """Record which cluster serves the traffic (`users`) and runs background tasks (`worker`).
+
+    Both values are written to the stack file. If the new `cluster` is given, they are also stored
+    in a ConfigMap there, together with the old cluster's HTTP responses (`replies`).
+    """
     stack.settings.set(MOVE, {**stack.settings.written()[MOVE], "users": users, "worker": worker})
     if cluster:
         manifest = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": standby.PROGRESS}}

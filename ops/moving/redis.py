@@ -16,17 +16,20 @@ from ops.moving.pods import RunningContainer, pods_of
 _SCRIPTS: Final = {name: Path(__file__).with_name(f"{name}.lua") for name in ("keys", "queue")}
 _CLI: Final = 'IFS= read -r word; [ "$word" ] && export REDISCLI_AUTH="$word"; exec redis-cli "$@"'
 _QUEUES: Final = ("list", "zset", "stream")
-"""Key types that other queue libraries use for tasks. Copied only while no worker runs."""
+"""Redis data types in which task queue libraries other than Asynq may store tasks.
+
+Keys of these types are copied only while all background workers are stopped.
+"""
 
 Credentials = tuple[str, str]
 """A user and a password. Both may be empty."""
 
 
 class RedisServer:
-    """The Redis server of either cluster.
+    """The Redis server of the old or the new cluster.
 
-    Methods use the new cluster's database numbers. There the application uses database 0, so 0 is
-    swapped with the number that the application uses on this server.
+    In the new cluster, the application uses Redis database 0. In the old one, it may use another
+    database N. Methods take and return the new cluster's numbers, and swap 0 and N internally.
     """
 
     def __init__(
@@ -57,7 +60,11 @@ class RedisServer:
         return cls(RunningContainer(cluster, pods[-1], name), credentials, port)
 
     def find_the_main_database(self, of_the_url: Sequence[int], others: Sequence[int]) -> None:
-        """Select the application's database from the candidates: one with a queue, else keys."""
+        """Determine and remember which numbered Redis database the application uses.
+
+        The candidates come from its Redis URL (`of_the_url`) and from REDIS_DB (`others`). Prefer a
+        database that holds an Asynq task queue, then one that has any keys.
+        """
 
         def rank(number: int) -> tuple[bool, bool, bool]:
             return bool(self._cli("-n", str(number), "KEYS", "asynq:*")), number in used, number > 0
@@ -67,7 +74,10 @@ class RedisServer:
         self.ignores_its_url = self._main not in of_the_url
 
     def number_in_the_new_cluster(self, number: int) -> int:
-        """Map a database number to the new cluster's. The mapping is its own inverse."""
+        """Convert a Redis database number on this server to the new cluster's, or back.
+
+        The application's database and database 0 are swapped. Other numbers stay the same.
+        """
         return {self._main: 0, 0: self._main}.get(number, number)
 
     def databases(self) -> list[int]:
@@ -75,7 +85,10 @@ class RedisServer:
         return [self.number_in_the_new_cluster(number) for number in self._used()]
 
     def limits(self) -> tuple[int, str]:
-        """Return the memory limit in MiB (twice the usage if unlimited) and the eviction policy."""
+        """Return Redis's memory limit in MiB, and its eviction policy.
+
+        If Redis has no limit, return twice its current memory usage instead.
+        """
         info = dict(re.findall(r"(\w+):(\S+)", self._cli("INFO", "memory").decode()))
         size = int(info.get("maxmemory", 0)) or 2 * int(info.get("used_memory", 0))
         return -(-size // 2**20), info.get("maxmemory_policy", "noeviction")
@@ -84,7 +97,11 @@ class RedisServer:
         return sum(self.run("queue", "count", database)[0] for database in self.databases())
 
     def run(self, script: str, step: str, database: int, given: object = ()) -> Any:
-        """Run one step of keys.lua or queue.lua. Latin-1 lets JSON carry arbitrary bytes."""
+        """Run the Lua script keys.lua or queue.lua in Redis, and return its decoded result.
+
+        `step` selects the script's operation, such as "export", and `given` is its input. Data is
+        exchanged as Latin-1 JSON, which can carry arbitrary bytes.
+        """
         typed = json.dumps(given, ensure_ascii=False).encode("latin-1")
         number, text = str(self.number_in_the_new_cluster(database)), _SCRIPTS[script].read_text()
         response = self._cli("-n", number, "-x", "EVAL", text, "0", step, typed=typed)
@@ -111,24 +128,28 @@ class RedisServer:
 
 class Copied(NamedTuple):
     content: int
-    """A hash of the key's content in the source."""
+    """A hash of the key's value on the Redis server that it was copied from."""
     digest: str
-    """The key's digest when it was written to the target. Empty if the key already existed."""
+    """A digest of the value written to the target Redis. Empty if the key already existed there."""
 
 
 class RedisCopy:
-    """Copies keys without overwriting the target's own, and merges Asynq queues.
+    """Copies keys and Asynq task queues from one Redis server to another.
 
-    Keys are copied before traffic moves, and again afterwards. The second pass applies changes and
-    deletions from the source, unless the key also changed in the target, so ended sessions stay
-    ended.
+    Keys that the target server already had are not overwritten. Keys are copied before traffic
+    moves, and again afterwards. The later pass applies the source's changes and deletions, so that
+    a user who logged out in between stays logged out. It skips keys that have also changed on the
+    target.
     """
 
     def __init__(self, source: RedisServer, target: RedisServer) -> None:
         self._source, self._target = source, target
         self._copied: dict[tuple[int, str], Copied] = {}
         self.left_out: dict[str, str] = {}
-        """The types of skipped keys that may hold tasks or belong to Redis modules, by key."""
+        """Maps each Redis key that could not be copied to its data type.
+
+        Includes only types that may hold queued tasks, or that belong to Redis modules.
+        """
 
     def copy_keys(self, *, with_queues: bool) -> None:
         deleted = {*self._copied}
@@ -158,7 +179,10 @@ class RedisCopy:
                 self.left_out[entry["key"]] = entry["kind"]
 
     def move_tasks(self) -> None:
-        """Move Asynq tasks to the target. Stop all workers first: tasks are briefly duplicated."""
+        """Move the tasks in Asynq's queues from the source Redis to the target Redis.
+
+        The caller must stop all workers first, because each task briefly exists on both servers.
+        """
         for database in self._source.databases():
             if tasks := self._source.run("queue", "export", database):
                 self._target.run("queue", "import", database, tasks)

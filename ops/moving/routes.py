@@ -26,17 +26,17 @@ class IngressRule:
     """The object that defines the rule, such as `Ingress admin`."""
     namespace: str
     host: str = ""
-    """Empty if the rule matches every host."""
+    """The host name that the rule matches, or "" if it matches every host."""
     path: str = "/"
     is_exact: bool = False
     service: str = ""
-    """Empty if the backend is not a single Service."""
+    """The Kubernetes Service that the rule routes to, or "" if it has no single Service."""
     port: int | str | None = None
     middlewares: tuple[str, ...] = ()
-    """Qualified Traefik names: `<namespace>-<name>@kubernetescrd`."""
+    """The rule's Traefik middlewares, each as `<namespace>-<name>@kubernetescrd`."""
     entry_points: tuple[str, ...] = ()
     condition: str = ""
-    """Matchers other than host and path, which the services config cannot express."""
+    """The rule's Traefik matchers other than host and path. These cannot be imported."""
     options: tuple[str, ...] = ()
     """The names of the rule's other fields, such as `priority` or `sticky`."""
 
@@ -160,7 +160,9 @@ class MiddlewareObjects:
     def chain(
         self, names: Sequence[str], outer: Sequence[str] = ()
     ) -> Iterator[tuple[str, Object]]:
-        """Yield each middleware's name and object, flattening chains.
+        """Yield the name and Kubernetes object of each Traefik middleware in `names`.
+
+        A `chain` middleware is replaced by its members.
 
         The object is None if the middleware is not a custom resource.
         """

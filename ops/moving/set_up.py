@@ -132,9 +132,10 @@ def report(settings: Settings, kubeconfig: str) -> str:
 
 
 def _names(old: OldApplication, config: dict[str, Any], hetzner: Hetzner) -> dict[str, Any]:
-    """Return the settings for the cluster and node names.
+    """Return the settings that name the new cluster and its nodes.
 
-    The cluster is named after the existing images. Node names skip those of existing servers.
+    The cluster's name comes from the old cluster's images: `shop` for `shop-api`. Nodes are named
+    `shop-1`, `shop-2` and so on, skipping names that Hetzner servers already have.
     """
     name = old.prefix.rpartition("/")[2] or config["honeydue:cluster"]["name"]
     servers = list(hetzner.servers())

@@ -22,7 +22,10 @@ from ops.pulumi.stack import Stack
 
 
 class ClusterSide:
-    """One cluster in a move. Errors while inspecting it are collected in `problems`."""
+    """The old or the new cluster of `ops move`, with its background workers and its Redis.
+
+    Errors that occur while inspecting the cluster are collected in `problems` instead of raised.
+    """
 
     name: records.Side
     cluster: Cluster
@@ -84,9 +87,11 @@ class ClusterSide:
         return {service: dig(job, "status", "lastScheduleTime") for service, job in jobs.items()}
 
     def skip_runs(self, until: Mapping[str, str | None]) -> None:
-        """Advance each CronJob's `lastScheduleTime` past the runs of the other cluster.
+        """Keep this cluster's CronJobs from repeating runs that the other cluster performed.
 
-        Otherwise Kubernetes would repeat the last missed run when the CronJob is resumed.
+        When a suspended CronJob is resumed, Kubernetes starts its last missed run. To prevent that,
+        advance `lastScheduleTime` to the time in `until`: the service's last run in the other
+        cluster.
         """
         now, own = f"{datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}", self.last_runs()
         for name, service in self.workers.items():

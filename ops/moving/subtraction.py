@@ -1,7 +1,8 @@
-"""Reports everything in the old namespace that the settings do not reproduce.
+"""Reports the parts of the old cluster's application that the stack's settings do not cover.
 
-An object is reported unless it has a known counterpart, so unknown kinds, fields and annotations
-are reported too. The report never includes the values of variables or secrets.
+A Kubernetes object is reported unless it has a known equivalent in the new cluster, so unknown
+kinds, fields and annotations are reported too. The report never includes the values of variables or
+secrets.
 """
 
 from __future__ import annotations
@@ -34,13 +35,19 @@ _BOOKKEEPING: Final = (
     *("kubernetes.io/ingress.class", "meta.helm.sh/", "checksum/", "batch.kubernetes.io/"),
     *(routes.ANNOTATION + name for name in ("middlewares", "entrypoints", "tls")),
 )
-"""Annotations that have no effect, or that are compared separately."""
+"""Prefixes of annotations that are not reported as missing from the new cluster.
+
+They either have no effect, or are compared separately.
+"""
 _COMPARED: Final = {
     *("containers", "initContainers", "volumes", "volumeMounts", "env", "envFrom", "ports"),
     *("command", "args", "resources", "serviceAccount", "serviceAccountName", "restartPolicy"),
     *("readinessProbe", "livenessProbe", "startupProbe"),
 }
-"""Pod and container fields that are compared separately, or always have a counterpart."""
+"""Pod and container fields that the generic comparison of old and new pod specs skips.
+
+Each either has its own comparison, or always has an equivalent in the new cluster.
+"""
 _API_DEFAULTS: Final = {
     **{"dnsPolicy": "ClusterFirst", "schedulerName": "default-scheduler"},
     **{"terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File"},
@@ -53,13 +60,13 @@ Line = tuple[str, str]
 
 
 def as_text(lines: list[Line]) -> str:
-    """Format the report, or return "" if everything was imported."""
+    """Format the list of what was not imported from the old cluster. Return "" if it is empty."""
     body = aligned([(sanitize(title), sanitize(detail)) for title, detail in lines])
     return "\n    ".join(["Not imported from the old cluster:", *body]) if body else ""
 
 
 class Subtraction:
-    """Compares the old namespace with what the settings declare."""
+    """Finds the parts of the old cluster's application that the stack's settings do not cover."""
 
     def __init__(self, old: OldApplication, settings: Settings) -> None:
         self._old, self._settings, self._services = old, settings, settings.services
@@ -70,10 +77,13 @@ class Subtraction:
             if (declared := self._counterpart(name, workload))
         }
         self._used = {*_OF_EVERY_NAMESPACE}
-        """The kind and name of each object whose content was imported in another form."""
+        """The kind and name of old Kubernetes objects that the report need not mention.
+
+        An example is a Secret whose values were imported into the stack's settings.
+        """
 
     def lines(self) -> list[Line]:
-        """Return the report's lines.
+        """Return pairs of an old Kubernetes object and a part of it that was not imported.
 
         Workloads and routes are compared first, which marks the objects they reference as imported.
         """
@@ -409,9 +419,10 @@ class Subtraction:
             )
 
     def _ingress(self, item: Object) -> Iterator[str]:
-        """Report unsupported TLS options.
+        """Yield the TLS options of an old Ingress or IngressRoute that cannot be imported.
 
-        Rules are compared separately, and Cloudflare's certificate replaces the Ingress's own.
+        Its routing rules are compared elsewhere. Its certificate is not reported, because the new
+        cluster uses one from Cloudflare.
         """
         tls = item["spec"].get("tls") or []
         for entry in tls if isinstance(tls, list) else [tls]:
@@ -442,7 +453,10 @@ class Subtraction:
                 yield f"the port {port['port']}: a service has only one port"
 
     def _network_policy(self, policy: Object) -> Iterator[str]:
-        """Report differences in external egress. In-cluster calls are compared per workload."""
+        """Yield the external egress rules of an old NetworkPolicy that the new cluster lacks.
+
+        Traffic inside the cluster is compared elsewhere, for each workload.
+        """
         spec = policy["spec"]
         ports = {
             port.get("port")
@@ -506,7 +520,11 @@ def _missing(old: Mapping[str, Any], new: Mapping[str, Any]) -> Iterator[str]:
 
 
 def _in_snake_case(value: Any) -> Any:
-    """Convert keys to snake_case. A rendered pod uses snake_case, but its `patch` is camelCase."""
+    """Recursively convert dictionary keys to snake_case.
+
+    A generated pod spec mixes two styles: Pulumi's snake_case, and camelCase from the service's
+    `patch` setting.
+    """
     if isinstance(value, Mapping):
         return {to_snake(key).rstrip("_"): _in_snake_case(item) for key, item in value.items()}
     return [_in_snake_case(item) for item in value] if isinstance(value, list) else value

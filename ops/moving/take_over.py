@@ -46,7 +46,7 @@ _OF_THE_TEMPLATE: Final = (
     "startSeconds",
     "stopSeconds",
 )
-"""Fields that keep their value from the shipped stack file, unless the old cluster sets them."""
+"""Service settings that keep their value in the stack file, unless the old cluster sets them."""
 _DEFAULTS: Final = {field.alias: field.default for field in ServiceConfig.model_fields.values()}
 _INHERITED: Final = ("secrets", "calls", "egress", "user", "writable", "cpu", "memory", "disk")
 # Validated even if inherited: the old cluster is on a different network, and its admin panel did
@@ -55,7 +55,10 @@ _STILL_CHECKED: Final = {"DB_HOST", "NEXT_PUBLIC_API_URL"}
 
 
 class TakeOver:
-    """Computes `services`, `environment` and `secrets` from the old cluster, read-only."""
+    """Derives the `services`, `environment` and `secrets` settings from the old cluster.
+
+    It changes neither the cluster nor the stack file.
+    """
 
     def __init__(
         self,
@@ -89,7 +92,10 @@ class TakeOver:
             for service in self.services
             if self._is_a_worker(service)
         }
-        """Maps each service that must run in only one cluster to its old workload's name."""
+        """Maps each background worker's service name to its workload's name in the old cluster.
+
+        These services must run in only one cluster at a time.
+        """
         for service in [
             service for service in self.services if self._workloads[service].kind == "Job"
         ]:
@@ -104,7 +110,10 @@ class TakeOver:
 
     @property
     def digests(self) -> dict[str, str]:
-        """Return the value of honeydue:images, so that running images are not rebuilt."""
+        """Return the digests of the old cluster's images, for the setting honeydue:images.
+
+        The new cluster can then run these images without building them again.
+        """
         known = {}
         for service, fields in self.services.items():
             if digest := self._sources.by_service[service].digest:
@@ -115,9 +124,11 @@ class TakeOver:
 
     @property
     def fingerprints(self) -> str:
-        """Return the value of honeydue:inherited: fingerprints of the imported values.
+        """Return hashes of the imported variables and secrets, for honeydue:inherited.
 
-        A variable is recorded as absent only if all of the primary's configuration could be read.
+        That setting exempts values from validation because the old cluster already ran with them.
+        It also records which known variables were unset, but only if all of the main workload's
+        configuration could be read.
         """
         pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
         if self._old.primary.is_fully_read:
@@ -146,7 +157,7 @@ class TakeOver:
             **source,
             **{name: template[name] for name in _OF_THE_TEMPLATE if name in template},
         }
-        if dig(source, "build", "path"):  # Next.js compiles these in.
+        if dig(source, "build", "path"):  # Next.js needs its public variables at build time.
             public = {name: text for name, text in values.plain.items() if name.startswith(PUBLIC)}
             fields["build"] = source["build"] | ({"args": public} if public else {})
         fields |= {
@@ -182,7 +193,7 @@ class TakeOver:
         return fields
 
     def _without_defaults(self, fields: Fields) -> Fields:
-        """Return the fields that differ from their defaults, in the documented order."""
+        """Return a service's settings without those at their defaults, in the documented order."""
         base = self.services.get(fields.get("extends", ""), {})
         defaults = _DEFAULTS | {name: base[name] for name in _INHERITED if name in base}
         if not fields["port"]:
@@ -201,8 +212,9 @@ class TakeOver:
     def _is_a_worker(self, service: str) -> bool:
         """Return whether the service is a background worker, which no user request depends on.
 
-        A Kubernetes Service may exist only for metrics, so it rules out a worker only for
-        third-party images without access to the application's data.
+        A worker may have a Kubernetes Service just to expose metrics. A workload with a Service
+        therefore still qualifies if it runs one of the application's images, or has access to the
+        application's data.
         """
         workload, values = self._workloads[service], self._values[service]
         needed = [name for name in self._workloads if self._rules[name]]
@@ -225,10 +237,11 @@ class TakeOver:
         )
 
     def _migrate_before_a_release(self, service: str) -> None:
-        """Convert a migration Job into a `preDeploy` command.
+        """Convert a database migration Job into a `preDeploy` command, run before each rollout.
 
-        Attach it to the service with the same image if that can run it unchanged. Otherwise add a
-        service with zero replicas.
+        Add the command to the service that has the same image, if that service has the entrypoint,
+        secrets and files that the Job needs. Otherwise add a service with zero replicas to hold the
+        command.
         """
         job, source = self.services.pop(service), self._sources.by_service[service]
         image = job.get("image")
@@ -260,8 +273,11 @@ class TakeOver:
     # Variables
 
     def _share_variables(self, stack: str) -> dict[str, str]:
-        """Return the primary's variables for honeydue:environment, and set per-service
-        overrides."""
+        """Return the environment variables for all services to share (honeydue:environment).
+
+        They are the main service's non-secret variables. Also set each service's `environment` to
+        the variables that differ from the shared ones, and its `egress` to the ports that it uses.
+        """
         by_service = {
             service: {
                 key: fields[key]
@@ -309,8 +325,9 @@ class TakeOver:
     def _calls(self, service: str, workload: Workload) -> list[str]:
         """Return the services that this one calls, based on the addresses in its configuration.
 
-        An address may also be compiled in, so include the primary and all internal services, unless
-        a NetworkPolicy blocked them in the old cluster.
+        An address may also be hard-coded in the image. So also include the application's main
+        service and the non-worker services that have no public host, unless a NetworkPolicy blocked
+        access to them in the old cluster.
         """
         named = self._referenced_by(workload)
         calls = [
@@ -379,7 +396,10 @@ class TakeOver:
         return rules
 
     def _hosts(self, service: str) -> list[str]:
-        """Return the service's `hosts`, omitting paths whose parent routes to the same service."""
+        """Return a service's `hosts` setting: the hosts and paths that are routed to it.
+
+        An entry such as `api/v1` is omitted if its parent, `api`, routes to the same service.
+        """
         all_rules = [(rule, name) for name, rules in self._rules.items() for rule in rules]
         entries = []
         for rule in self._rules[service]:
@@ -392,7 +412,11 @@ class TakeOver:
         return host.removesuffix(self._zone).removesuffix(".") or "@"
 
     def _middlewares_of(self, service: str) -> list[Fields]:
-        """Return the service's middlewares, each at its widest scope: service, host or path."""
+        """Return a service's `middlewares` setting, from its old routes' Traefik middlewares.
+
+        A middleware that all of the service's routes use is listed once. Any other is restricted to
+        the hosts and paths that used it.
+        """
         chains = {rule: [*self._chain(rule)] for rule in self._rules[service]}
         has_one_host = len({rule.host for rule in chains}) == 1
         entries: list[Fields] = []
@@ -433,7 +457,7 @@ def texts_of(workload: Workload) -> Iterator[tuple[str, str]]:
 
 
 def users_of(old: OldApplication, middleware: Object) -> str:
-    """Return the htpasswd lines from a middleware's Secret, or "" if the Secret is missing."""
+    """Return the htpasswd lines of a Traefik auth middleware, or "" if its Secret is missing."""
     name = dig(next(iter(middleware["spec"].values())), "secret")
     secret = name and old.cluster.find("Secret", name, middleware["metadata"]["namespace"])
     data = {key: value.text for key, value in data_of(secret, is_secret=True).items()}
@@ -465,7 +489,10 @@ def rights_of(old: OldApplication, workload: Workload) -> list[Object]:
 
 
 def _container(workload: Workload, defaults: Mapping[str, Any]) -> Fields:
-    """Return a service's user, writable paths, resources and timeouts, given its `defaults`."""
+    """Derive a service's user, writable paths, resources and timeouts from an old workload.
+
+    The disk size and the timeouts are never lower than those in `defaults`.
+    """
     container, fields = workload.container, {}
     security = (workload.spec.get("securityContext") or {}) | (
         container.get("securityContext") or {}
@@ -502,5 +529,8 @@ def _bytes(quantity: str) -> float:
 
 
 def _size(quantity: str) -> str:
-    """Normalize a size to Mi if necessary. The API server reports 1.2Gi in millibytes."""
+    """Convert a Kubernetes quantity to Mi, unless it has a unit such as Gi or M already.
+
+    This is needed because the API server reports a fraction such as 1.2Gi in millibytes.
+    """
     return quantity if quantity[-1] in "iMG" else f"{math.ceil(_bytes(quantity) / 2**20)}Mi"

@@ -16,7 +16,10 @@ from ops.moving.workloads import Value, Workload, expand
 
 KNOWN_AS_PLAIN: Final = {variable.name for variable in ENVIRONMENT}
 OF_THE_NEW_REDIS: Final = {REDIS_PASSWORD: "REDIS_PASSWORD", REDIS_URL: "REDIS_URL"}
-"""Maps a Redis placeholder to the secret that the Pulumi program generates for it."""
+"""Maps the placeholders for the new Redis's password and URL to the names of their secrets.
+
+The Pulumi program generates these two secrets, so their values are not imported.
+"""
 _SECRET_NAME: Final = (
     r"(?i:pass|pwd|pw\b|pin\b|secret|token|key|credential|auth(?!or\b)|dsn|salt|pepper|hook"
     r"|private|licen[sc]e|login$|verify$|signature)"
@@ -59,8 +62,10 @@ def is_plain(name: str, value: Value, workload: Workload) -> bool:
 
 
 def holds_a_secret(kind: str, options: Mapping[str, Any]) -> bool:
-    """Return whether a middleware's options, which are stored in plaintext, may contain a
-    secret."""
+    """Return whether a Traefik middleware's options may contain a secret.
+
+    Importing such a middleware would write the secret to the stack file in plaintext.
+    """
     headers = options.get("customRequestHeaders") or {}
     texts = [f"{name}: {value}" for name, value in headers.items() if value]
     texts += [json.dumps(options[name]) for name in options if kind == "plugin" or name == "redis"]
@@ -81,10 +86,10 @@ class SecretNames:
         self.values: dict[str, str] = {}
 
     def add(self, name: str, text: str, service: str = "", *, is_shared: bool = True) -> str:
-        """Store a secret, and return its name.
+        """Store the secret value `text` under a unique name, and return that name.
 
-        Services with `secrets: all` receive every secret, so an unshared secret is prefixed with
-        its service's name.
+        Unless `is_shared` is set, a new secret's name is prefixed with `service`. Otherwise
+        services configured with `secrets: all` would receive it under its original name too.
         """
         if text in OF_THE_NEW_REDIS:
             return OF_THE_NEW_REDIS[text]
@@ -122,7 +127,10 @@ class ServiceValues:
         wanted = {value.text for value in of_the_primary if value.is_secret}
         shared = wanted & {value.text for value in given}
         self.has_all = workload is old.primary or 2 * len(shared) > len(wanted)
-        """Whether the service gets `secrets: all`, because it has most of the primary's secrets."""
+        """Whether the service will receive every secret of the stack (`secrets: all`).
+
+        True if, in the old cluster, it had more than half of the main workload's secrets.
+        """
         self.names: set[str] = set()
         """The names of the service's secrets."""
         self.plain: dict[str, str] = {}
@@ -141,7 +149,10 @@ class ServiceValues:
         return dict(sorted((escaped | self.references).items()))
 
     def environment(self, shared: Mapping[str, str]) -> dict[str, str]:
-        """Return the service's own variables, without those `shared` by honeydue:environment."""
+        """Return the variables that this service must set in its own `environment` setting.
+
+        Omit those that it receives anyway, as secrets or from the stack-wide variables in `shared`.
+        """
         in_files = {file.get("secret") for file in self.files.values()}
         has_a_folder = any("secrets" in file for file in self.files.values())
         given = {n: f"$({n})" for n in self.references if not has_a_folder and n not in in_files}

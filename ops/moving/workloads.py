@@ -119,7 +119,7 @@ class Workload:
 
     @cached_property
     def _declared(self) -> dict[str, Value]:
-        """Return the declared variables, with the values from a running pod if there is one.
+        """Return the main container's variables, preferring the values in a running pod.
 
         A Secret may have changed since the pod started.
         """
@@ -177,7 +177,11 @@ class Workload:
 
     @property
     def is_fully_read(self) -> bool:
-        """Return False if another container or a volume driver may supply more configuration."""
+        """Return whether all of the workload's configuration could be read from the API server.
+
+        False if a sidecar, an init container or a volume driver may supply more files, or if a
+        referenced Secret or ConfigMap was not found.
+        """
         is_alone = len(self.spec["containers"]) == 1 and not self.spec.get("initContainers")
         return all(
             volume.keys() - {"subPath"} <= _READABLE and (is_alone or "emptyDir" not in volume)

@@ -21,7 +21,10 @@ Update = automation.UpdateSummary  # version, kind, result, start_time, message,
 
 
 class Exported(dict[str, Any]):
-    """An editable state export. `text` is the original JSON, for detecting concurrent changes."""
+    """An editable copy of Pulumi's state, from `pulumi stack export`.
+
+    `text` is the original JSON, which is used to detect concurrent changes before an import.
+    """
 
     def __init__(self, text: str) -> None:
         # A run can be killed before it has written a resource.
@@ -30,7 +33,10 @@ class Exported(dict[str, Any]):
 
 
 class Backend:
-    """The backend of one stack. Caches the state until `forget`, because a read takes a second."""
+    """Reads and writes one stack's state in the Pulumi backend.
+
+    Reading the state takes a second, so it is cached until `forget()` is called.
+    """
 
     def __init__(self, cli: Cli) -> None:
         self._cli = cli
@@ -41,12 +47,12 @@ class Backend:
 
     @waiting_for("pulumi")
     def history(self, limit: int) -> list[Update]:
-        """Return past updates, newest first."""
+        """Return the stack's last `limit` Pulumi updates, newest first."""
         with explained(self._cli.stack):
             return self._cli.api.history(page_size=limit, show_secrets=False)
 
     def state(self) -> dict[str, Any]:
-        """Return the state with its secrets in plaintext. To edit the state, use `export`."""
+        """Return Pulumi's state with plaintext secrets. To edit the state, use `export`."""
         if self._state is None:
             self._state = parse(self._cli.run("stack", "export", "--show-secrets"))
         return self._state
@@ -56,12 +62,15 @@ class Backend:
         self._state = None
 
     def export(self) -> Exported:
-        """Return the deployment (`resources`, `pending_operations`) with its secrets encrypted."""
+        """Return an editable copy of Pulumi's state, with its secrets encrypted."""
         # Avoid the Automation API, which exports and imports every secret in plaintext.
         return Exported(self._cli.run("stack", "export"))
 
     def replace_state(self, edited: Exported) -> None:
-        """Import an edited export. Pulumi clears the list of pending operations."""
+        """Replace Pulumi's state with an edited copy, using `pulumi stack import`.
+
+        The import also clears the state's list of pending operations.
+        """
         self.require_no_lock()
         if self.export().text != edited.text:
             what = f"the state of the stack {self._cli.stack} has changed since it was read"
@@ -96,6 +105,6 @@ class Backend:
 
     @waiting_for("pulumi")
     def unlock(self) -> None:
-        """Remove the lock of a run that was killed, as `pulumi cancel` does."""
+        """Remove the stack lock that a killed Pulumi process left, as `pulumi cancel` does."""
         with explained(self._cli.stack):
             self._cli.api.cancel()

@@ -51,7 +51,10 @@ class _Workspace(automation.LocalWorkspace):
         """Leave the operator's selected stack unchanged. Every command passes `--stack`."""
 
     def stack_outputs(self, stack_name: str) -> automation.OutputMap:  # noqa: ARG002
-        """Return no outputs, which saves two seconds. `Stack` reads them from the state."""
+        """Skip the Automation API's query for stack outputs, which takes two seconds.
+
+        `ops` reads the outputs from the exported state instead.
+        """
         return {}
 
 

@@ -40,7 +40,7 @@ class Engine:
         self.changes = changes
         """The names of the resources that `up` has changed."""
         self.warnings: list[str] = []
-        """The warnings that quiet runs did not print."""
+        """Pulumi's warnings from operations that ran with `quiet`, and so did not print them."""
         self._cli = cli
         self._backend = backend
 
@@ -101,7 +101,10 @@ class Engine:
         self._run(self._cli.api.refresh, None, quiet=quiet, target=urns)
 
     def planned(self) -> list[dict[str, Any]]:
-        """Return what `up` would create, as entries of the state with encrypted secrets."""
+        """Return the resources that `pulumi up` would create, in the format of Pulumi's state.
+
+        Their secrets are encrypted.
+        """
         steps, plans = self._plan()
         # The steps omit secrets, so take the inputs from the plan file, which has them encrypted.
         return [
@@ -111,7 +114,10 @@ class Engine:
         ]
 
     def planned_outputs(self, component: str) -> dict[str, Any]:
-        """Return the outputs that this type of component would have, with encrypted secrets."""
+        """Preview the stack, and return the planned outputs of one component resource.
+
+        `component` is the resource's type token. Secret outputs stay encrypted.
+        """
         _, plans = self._plan()
         return next(p["state"] for urn, p in plans.items() if f"{component}::" in urn)
 

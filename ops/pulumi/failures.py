@@ -53,7 +53,7 @@ class UpdateError(OpsError):
 
     @property
     def has_specific_fix(self) -> bool:
-        """False if there is no fix, or if it is only the general diagnostic command."""
+        """True if the error suggests a fix other than the generic advice to run `ops status`."""
         return self.fix not in ("", commands.ops("status"))
 
 

@@ -56,7 +56,10 @@ def fix() -> str:
 
 
 def for_a_new_stack() -> None:
-    """Generate a 138-bit passphrase unless one is set. Raises OpsError if that one is weak."""
+    """Generate and save a 138-bit Pulumi passphrase, unless the operator has already set one.
+
+    Raises OpsError if the operator's passphrase is weak.
+    """
     if is_weak():
         path = (
             f"{PASSPHRASE_FILE}-2"

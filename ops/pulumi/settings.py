@@ -37,7 +37,7 @@ class StackSettings(SettingsFile):
     """
 
     def checked(self) -> Settings:
-        """Return all settings, or raise OpsError with every problem."""
+        """Validate and return all settings. Raises an OpsError that lists every invalid one."""
         try:
             return parse(self._cli.stack, self.decrypted())
         except SettingsError as error:
@@ -85,7 +85,7 @@ class StackSettings(SettingsFile):
         return self._secret("honeydue:cloudflareToken")
 
     def cloudflare(self, *, optional: bool = False) -> Cloudflare:
-        """Return a client for the zone. With `optional`, it uses a short timeout and no retries."""
+        """Return a Cloudflare client. With `optional`, it has a short timeout and no retries."""
         return Cloudflare(self.cloudflare_token, self.zone_id, optional=optional)
 
     @property
@@ -104,7 +104,10 @@ class StackSettings(SettingsFile):
     # The registry
 
     def registry(self, *, write: bool = False) -> Credentials | None:
-        """Return the pull credentials (or push, with `write`), or None if no registry is set."""
+        """Return the image registry's credentials, or None if no registry is configured.
+
+        They contain the push token if `write` is set, and otherwise the pull token.
+        """
         if not (auth := self.get("docker:registryAuth[0]")):
             return None
         token = self._secret(WRITING_TOKEN if write else READING_TOKEN)
@@ -127,7 +130,7 @@ class StackSettings(SettingsFile):
 
     @property
     def inherited(self) -> str:
-        """The fingerprints of the old cluster's environment variables."""
+        """Hashes of the variables that `ops init --from` imported from an existing cluster."""
         return self._secret(INHERITED_VALUES) if self.get(INHERITED_VALUES) else ""
 
     def database_path(self, part: str) -> str:
@@ -143,7 +146,10 @@ class StackSettings(SettingsFile):
 
     @property
     def redis(self) -> RedisSettings:
-        """The Redis settings, or the defaults if they are invalid (which a preview reports)."""
+        """The Redis settings, or the defaults if they are invalid.
+
+        No error is raised here, because `pulumi preview` reports invalid settings.
+        """
         with suppress(ValidationError):
             return RedisSettings.model_validate(self.get("honeydue:redis") or {})
         return RedisSettings()

@@ -31,7 +31,10 @@ _ENCRYPTED: Final = (*ENCRYPTED, INHERITED_VALUES)
 
 
 class SettingsFile:
-    """A stack's settings file. Caches decrypted values until `forget`, which saves a second."""
+    """A stack's settings file, Pulumi.<stack>.yaml.
+
+    Decrypting it takes a second, so the values are cached until `forget()` is called.
+    """
 
     def __init__(self, cli: Cli) -> None:
         self.file = cli.folder / f"Pulumi.{cli.stack}.yaml"
@@ -78,7 +81,10 @@ class SettingsFile:
         self._decrypted = None
 
     def reveal(self, secret: dict[str, str]) -> Any:
-        """Decrypt a secret of a plan or the state. Only `pulumi config get` can do that."""
+        """Decrypt a secret value from a Pulumi plan file or from Pulumi's state.
+
+        Only `pulumi config get` can decrypt a single value, so this uses a temporary config file.
+        """
         settings = yaml.safe_load(self.file.read_text())
         settings["config"] = {"honeydue:secret": {"secure": secret["ciphertext"]}}
         with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
@@ -105,7 +111,10 @@ class SettingsFile:
             self._decrypted |= {} if new is None else {path: copy.deepcopy(new)}
 
     def write(self, change: Change) -> None:
-        """Write the settings whose values have changed. Encrypting a secret takes a second."""
+        """Write `change`, a map from config paths to values, to the settings file.
+
+        Unchanged values are skipped, because encrypting each secret takes a second.
+        """
         has_secrets = any(path.startswith(_ENCRYPTED) for path in change)
         now = self.decrypted() if has_secrets else self.written()
         for path, new in change.items():
@@ -135,7 +144,10 @@ class SettingsFile:
 
 
 def _edit(file: Path, path: str, new: Any) -> None:
-    """Set one value, or remove it if `new` is None. Preserves comments and needs no passphrase."""
+    """Set the config value at `path` in a stack file, or remove it if `new` is None.
+
+    This preserves the file's comments, and needs no passphrase.
+    """
     editor = YAML()
     editor.preserve_quotes = True
     editor.width = 100_000

@@ -37,7 +37,10 @@ _connect: Final = cache(Cluster)  # A client remembers which manager is reachabl
 
 
 class Stack:
-    """A Pulumi stack. Caches its settings and state until `forget`. Methods raise OpsError."""
+    """A Pulumi stack, with its settings, its state and access to its cluster.
+
+    The settings and the state are cached until `forget()` is called. Methods raise OpsError.
+    """
 
     def __init__(self, name: str, folder: Path, *, named: bool = False) -> None:
         self.name = name
@@ -45,7 +48,10 @@ class Stack:
         """True if the operator specified the stack with `--stack`."""
         self.folder = folder
         self.changes: list[str] = []
-        """What this command has changed in production. Its drafts share the list."""
+        """The names of what the running `ops` command has changed in production so far.
+
+        The copies of this stack that `draft()` creates append to the same list.
+        """
         cli = Cli(name, folder)
         self.settings = StackSettings(cli)
         self.backend = Backend(cli)
@@ -61,7 +67,10 @@ class Stack:
         )
 
     def in_advice(self) -> AbstractContextManager[None]:
-        """Make the commands in advice refer to this stack and its directory."""
+        """Return a context in which the commands suggested in messages target this stack.
+
+        Where needed, those commands then include the stack's name and the project's directory.
+        """
         directory = "" if Path.cwd() == self.folder else str(self.folder)
         name = self.name if self.named else ""
         return variables(**{commands.STACK: name, commands.DIRECTORY: directory})
@@ -91,10 +100,11 @@ class Stack:
 
     @contextmanager
     def draft(self, *, empty: bool = False) -> Iterator[Stack]:
-        """Yield this stack with a temporary copy of its settings file.
+        """Yield a copy of this Stack object that uses a temporary copy of the settings file.
 
-        A failed or killed run therefore leaves the operator's file unchanged. With `empty`, the
-        copy contains only the secrets provider's configuration.
+        A command can edit and deploy those settings, and the operator's file stays unchanged if the
+        command fails or is killed. With `empty`, the temporary file contains only the secrets
+        provider's configuration.
         """
         with tempfile.TemporaryDirectory(prefix="honeydue-settings-") as folder:
             file = Path(folder, self.settings.file.name)

@@ -45,9 +45,10 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
 
 
 def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
-    """Update `rebuild.digests` to the images that exist in the registry.
+    """Update `rebuild.digests`, so that it lists only images that exist in the registry.
 
-    Anyone with the push token can move a tag, so tags are used only if the digests are lost.
+    Images are looked up by tag only if Pulumi's state has no deployed release to supply their
+    digests, because anyone with the push token can point a tag to another image.
     """
     options = rebuild.options
     uses_tags = not (rebuild.stack.releases().current or options.build or options.new_keys)
@@ -93,7 +94,10 @@ def _fails(*command: str) -> bool:
 
 
 def build_missing(rebuild: Rebuild) -> Digests:
-    """Build and push the missing images, and return the digests of all. Raises OpsError."""
+    """Build and push the images that the registry lacks, and return every image's digest.
+
+    Raises OpsError if a build fails.
+    """
     settings = rebuild.settings
     digests = dict(rebuild.digests)
     for builds in by_command(settings).values() if rebuild.to_build else ():

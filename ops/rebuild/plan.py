@@ -42,10 +42,10 @@ class Options:
 
 @dataclass
 class Rebuild:
-    """The plan of a rebuild.
+    """What `ops rebuild` will do to restore a stack after a disaster.
 
-    `draft` is the stack with the settings to apply. The preflight checks fill in the fields from
-    `losses` onward.
+    `draft` is the same stack as `stack`, but with a temporary settings file that holds the settings
+    to apply. The preflight checks fill in `losses` and the fields declared after it.
     """
 
     stack: Stack
@@ -62,9 +62,9 @@ class Rebuild:
     new_address: str = ""
     """This machine's address, if the firewall or the config file does not allow it yet."""
     digests: Digests = field(default_factory=dict)
-    """The images that need no build."""
+    """The digests of the container images that already exist, and so need no build."""
     tagged: Sequence[str] = ()
-    """The services whose images were found by their tags."""
+    """The services whose images were looked up by registry tag, as their digests were unknown."""
     knows_own_address: bool = False
     reaches_cloudflare: bool = False
     project_is_empty: bool = False
@@ -89,10 +89,11 @@ class Rebuild:
 
     @property
     def to_power_off_first(self) -> Collection[str]:
-        """The servers to power off before `pulumi up`.
+        """The servers to power off before `pulumi up`, so the old and new cluster cannot mix.
 
-        New keys already isolate the old cluster from the new one. In that case, configured nodes
-        keep serving until the missing servers have been created.
+        These are normally all servers that will be reinstalled. If the cluster gets new keys, those
+        already keep the two apart. The nodes listed in the settings can then keep serving users
+        while the missing servers are created.
         """
         if self.replaces_keys and self.to_order:
             return {*self.to_reinstall} - {node.name for node in self.settings.cluster.nodes}
@@ -105,7 +106,10 @@ class Rebuild:
 
     @property
     def dead_nodes(self) -> list[str]:
-        """The nodes to take out of DNS. Empty if no live node would remain."""
+        """The missing, powered-off or unready nodes, which should be taken out of DNS.
+
+        Empty if no working node would remain, or if Cloudflare's API is unreachable.
+        """
         dead = {*self.to_order, *self.losses.lost, *self.losses.off, *self.unready}
         return sorted(dead) if {*self.losses.servers} - dead and self.reaches_cloudflare else []
 
@@ -114,7 +118,7 @@ class Rebuild:
         return self.options.from_file or not self.stack.releases().current
 
     def command(self, **other: str | bool) -> str:
-        """Return the operator's command line, with some options changed."""
+        """Return the current `ops rebuild` command line, with the options in `other` changed."""
         words = ["ops rebuild"]
         for name, given in (asdict(self.options) | other).items():
             if given:
@@ -124,7 +128,10 @@ class Rebuild:
         return " ".join(words)
 
     def release_plan(self, live: Live) -> Plan:
-        """Return the program's plan. An image that must be built counts as a new one."""
+        """Return the application release that `pulumi up` will deploy, as a plan of changes.
+
+        An image that is not built yet gets a placeholder digest, so that it counts as changed.
+        """
         unbuilt = [self.settings.builds[name].key(name) for name in self.to_build]
         plan = (Live(live.history) if self.is_full else live).plan(self.draft, "rebuild")
         return replace(
@@ -136,14 +143,21 @@ class Rebuild:
 
 
 def release_to_restore(history: History) -> Release | None:
-    """Return the deployed release, unless the operator had begun to roll it back."""
+    """Return the application release that a rebuild should restore, or None if none is known.
+
+    This is the deployed release or, if a rollback is unfinished, the target of that rollback.
+    """
     attempts = [one for one in history.unfinished if one.action != "rebuild"]
     rollbacks = [one for one in attempts[-1:] if one.rollback_to]
     return next(iter(history.releases_of(rollbacks)), history.current)
 
 
 def use_deployed_release(rebuild: Rebuild) -> None:
-    """Replace the release in the draft. Infrastructure settings stay as in the file."""
+    """Write the deployed release's application settings to the rebuild's temporary stack file.
+
+    This keeps the rebuild from deploying pending edits. Infrastructure settings keep their values
+    from the operator's file. With --from-file, nothing is written.
+    """
     release = release_to_restore(rebuild.stack.releases())
     if release and not rebuild.uses_the_file:
         written = rebuild.draft.settings.decrypted()
@@ -152,7 +166,7 @@ def use_deployed_release(rebuild: Rebuild) -> None:
 
 
 def write_placements(rebuild: Rebuild, stack: Stack) -> None:
-    """Write the chosen type and location of each missing server into this stack's file."""
+    """Save `--server-type` and `--location` in the stack file, for each server to be created."""
     chosen = {"serverType": rebuild.options.server_type, "location": rebuild.options.location}
     names = [node.name for node in rebuild.settings.cluster.nodes]
     for name in rebuild.to_order:
@@ -163,7 +177,7 @@ def write_placements(rebuild: Rebuild, stack: Stack) -> None:
 
 
 def describe(rebuild: Rebuild, live: Live) -> Iterator[Line]:
-    """Yield the plan, for the operator to confirm."""
+    """Yield the lines that describe what the rebuild will do, for the operator to confirm."""
     yield "backend", rebuild.stack.backend.url()
     yield "servers", str(rebuild.losses)
     if rebuild.dead_nodes:

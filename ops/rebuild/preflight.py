@@ -44,7 +44,10 @@ class _Advisory(OpsError):  # noqa: N818 - it is a warning
 
 
 def run(rebuild: Rebuild) -> list[Result]:
-    """Run every check, and complete the plan with what they find."""
+    """Run every preflight check, and return the results.
+
+    The checks also store what they discover, such as the missing servers, in `rebuild`.
+    """
     results = []
     for name, check in _CHECKS.items():
         problems: list[OpsError] = []
@@ -59,9 +62,10 @@ def run(rebuild: Rebuild) -> list[Result]:
 
 
 def _blocks(rebuild: Rebuild, check: Check, problem: OpsError | None) -> bool:
-    """Return True if this problem prevents the rebuild.
+    """Return True if a problem that a preflight check found must stop the rebuild.
 
-    Replacing one node risks nothing, so some unreachable dependencies do not prevent trying.
+    If the rebuild only adds missing servers, a failed attempt does no harm. It may then proceed
+    even though Cloudflare, the K3s download site or the image registry is unreachable.
     """
     if isinstance(problem, UnreachableError) and check in (_cloudflare, _downloads, images.check):
         is_a_drill = rebuild.options.dry_run and not rebuild.to_order
@@ -81,7 +85,7 @@ def render(results: Sequence[Result]) -> Iterator[str]:
 
 
 def other_dangers(rebuild: Rebuild) -> Iterator[Danger]:
-    """Yield the dangers that only a rebuild has."""
+    """Yield the risks that need --allow-danger in a rebuild, beyond those of a normal deploy."""
     history = rebuild.stack.releases()
     if rebuild.project_is_empty and rebuild.stack.outputs():
         yield Danger(
@@ -125,7 +129,7 @@ def _address(rebuild: Rebuild) -> Iterator[OpsError]:
         yield _Advisory(f"not checked: {error.what}")
         return
     rebuild.knows_own_address = True
-    if is_blocked and rebuild.stack.is_reachable():  # A VPN may use a different address for it.
+    if is_blocked and rebuild.stack.is_reachable():  # The cluster may be reached through a VPN.
         return
     if is_blocked or not firewall.contains(rebuild.settings.operator.api_cidrs, address):
         rebuild.new_address = address
@@ -133,7 +137,10 @@ def _address(rebuild: Rebuild) -> Iterator[OpsError]:
 
 
 def check_cluster(rebuild: Rebuild) -> None:
-    """Find the unready nodes of a cluster that will be kept. Raises OpsError."""
+    """Store the nodes that are not Ready in `rebuild.unready`, unless all will be reinstalled.
+
+    Raises OpsError if the cluster is unexpectedly unreachable, or node maintenance is unfinished.
+    """
     losses = rebuild.losses
     if rebuild.is_full or rebuild.new_address or not rebuild.stack.outputs():
         return
@@ -211,7 +218,10 @@ def _choose_another(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]
 
 
 def other_servers(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]) -> str:
-    """Return one command for each offer, below a line with its price."""
+    """Return advice on what to order when the `wanted` Hetzner server is unavailable.
+
+    For each alternative in `offers`, it shows the price and the `ops rebuild` command to run.
+    """
     lines = []
     for offer, row in zip(offers, aligned(_offer_rows(rebuild, wanted, offers)), strict=True):
         lines += [row, f"  {rebuild.command(**offer.placement._asdict())}"]
@@ -252,4 +262,4 @@ _CHECKS: Final[Mapping[str, Check]] = {
     "images": images.check,
     "stock": _stock,
 }
-"""Later checks use what earlier ones have added to the plan."""
+"""The preflight checks by name. Their order matters: later checks use earlier ones' results."""

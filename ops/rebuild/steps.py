@@ -51,11 +51,17 @@ _PHASES: Final = {
     "kubernetes:": "creating the cluster's objects",
     f"{DEPLOYMENT} workloads-": "starting the services",
 }
-"""The type and name prefix of a resource → the phase that begins when it changes."""
+"""The progress message to print when Pulumi starts to create a matching resource.
+
+Each key is a prefix of the string "<resource type> <resource name>".
+"""
 
 
 def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> bool:
-    """Return False if the operator declines. Raises OpsError."""
+    """Plan, confirm and perform the recovery of a stack that has lost servers, keys or state.
+
+    Return False if the operator declines. Raises OpsError if the rebuild is blocked or fails.
+    """
     say(f"rebuild, on the stack {stack.name}", "bold")
     with stack.draft() as draft, variables(**{mode.COMMAND: "rebuild"}):
         plan = Rebuild(stack, draft, options, reinstall_all)
@@ -79,7 +85,10 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
 
 
 def _check_and_show(plan: Rebuild) -> list[str]:
-    """Print the plan and the preflight. Return the names of the checks that block it."""
+    """Run the preflight checks, and print the rebuild plan and their results.
+
+    Return the names of the checks that block the rebuild.
+    """
     results = preflight.run(plan)
     live = Live(plan.stack.releases()) if plan.new_address else Live.of(plan.stack)
     results += _dangers(plan, live)
@@ -147,7 +156,10 @@ def _keep_the_cluster_usable(plan: Rebuild) -> None:
 
 
 def _take_dead_nodes_out(plan: Rebuild) -> None:
-    """Update DNS, which needs no lock. Then make sure that no other command is running."""
+    """Take failed nodes out of DNS, then make sure that no other command holds a lock.
+
+    DNS comes first, because changing it needs no lock and stops errors for users.
+    """
     stack, force = plan.stack, plan.options.break_lock
     if Losses.of(stack) != plan.losses:
         raise OpsError("the servers have changed since the plan was shown", "rerun the command")
@@ -168,7 +180,10 @@ def _take_dead_nodes_out(plan: Rebuild) -> None:
 
 
 def _allow_this_machine(plan: Rebuild) -> None:
-    """Open the firewall, and repeat the checks that could not reach the cluster."""
+    """Allow this machine's IP address through the firewall, if it is not allowed yet.
+
+    Then repeat the preflight checks that need access to the cluster.
+    """
     if not plan.new_address:
         return
     firewall.allow(plan.stack, plan.new_address)
@@ -217,13 +232,14 @@ def _power_on(stack: Stack, names: Sequence[str]) -> None:
 
 
 def _forget_what_is_replaced(plan: Rebuild) -> None:
-    """Remove the resources that will be replaced from the state.
+    """Remove the resources that the rebuild will recreate from Pulumi's state.
 
-    This happens first, so that nothing uses the old cluster after an interruption.
+    This happens before any server is powered off, so that no command tries to use the discarded
+    cluster if the rebuild is interrupted.
     """
     state = plan.stack.backend.export()
     forget(state, names=_old_addresses(plan))
-    if plan.to_build:  # Their outputs hold the lost digests.
+    if plan.to_build:  # The build commands' outputs refer to images that no longer exist.
         forget(state, names=[f"Command::release{end}" for end in by_command(plan.settings)])
     if plan.is_full:
         forget(state, "kubernetes:", *(KEYS if plan.replaces_keys else ()))
@@ -240,7 +256,7 @@ def _old_addresses(plan: Rebuild) -> list[str]:
 
 
 def _release_addresses(plan: Rebuild) -> None:
-    """Delete the primary IPs of relocated nodes.
+    """Delete the Hetzner Primary IPs of the nodes that are moving to another location.
 
     A primary IP cannot change location, and its replacement needs the same name.
     """
@@ -260,7 +276,7 @@ def _release_addresses(plan: Rebuild) -> None:
 
 
 def _apply(plan: Rebuild) -> None:
-    """Run `pulumi up`, and wait until users are served."""
+    """Run `pulumi up`, and wait until the application's public URLs respond successfully."""
     clock = Clock()
 
     def show(event: EngineEvent) -> None:
@@ -289,7 +305,11 @@ def _apply(plan: Rebuild) -> None:
 
 
 def _after_a_failure(plan: Rebuild, error: UpdateError) -> str:
-    """Return advice for a failed update. Ordering a server can fail even if it is in stock."""
+    """Return advice on how to continue after the rebuild's `pulumi up` has failed.
+
+    If Hetzner failed to create a server, suggest other server types and locations. That can happen
+    even when the server is listed as in stock.
+    """
     hetzner = plan.stack.settings.hetzner()
     for name, placement in plan.to_order.items():
         with suppress(OpsError):

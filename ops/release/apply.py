@@ -38,12 +38,12 @@ class Outcome(IntEnum):
 
 
 def require_no_running_command(stack: Stack, *, break_lock: bool) -> None:
-    """Raise OpsError while another command runs. Remove the locks of one that was killed."""
+    """Raise OpsError if another `ops` command holds the stack's locks. Remove stale locks."""
     stack.connect()
     break_cluster_lock(stack, force=break_lock)
     if break_lock or stack.releases().unfinished or pending_types(stack.backend.state()):
         break_pulumi_lock(stack, force=break_lock)
-        stack.forget()  # It may have waited for a run.
+        stack.forget()  # Another Pulumi update may have finished in the meantime.
 
 
 def decline(*, dry_run: bool) -> Outcome:
@@ -53,7 +53,11 @@ def decline(*, dry_run: bool) -> Outcome:
 
 @contextmanager
 def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
-    """Hold the cluster lock. Raises OpsError if production has changed since it was `seen`."""
+    """Hold the cluster lock during the block, so that no other `ops` command can deploy.
+
+    `seen` is the release history and drift from when the operator was shown the plan. Raises
+    OpsError if either has changed since.
+    """
     with acquire_lock(stack, title):
         seen.require_unchanged(stack)
         pending = pending_types(stack.backend.state())
@@ -68,7 +72,7 @@ def locked(stack: Stack, title: str, seen: Live) -> Iterator[None]:
 
 
 def run_up(stack: Stack, title: str, clock: Clock, exclude: Sequence[str] = ()) -> None:
-    """Run `pulumi up`, and print the program's progress and its new warnings."""
+    """Run `pulumi up`, and print its progress and any warnings that the preview did not show."""
     shown = {*stack.engine.warnings}
 
     def show(event: EngineEvent) -> None:
@@ -104,7 +108,10 @@ def _warning_in(event: EngineEvent) -> str:
 
 
 def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> Outcome:
-    """Print the deployed revision and any errors that users saw. Return the final outcome."""
+    """After a deploy or rollback, print which release runs and whether users got errors.
+
+    Return `outcome`, or a failure outcome if a public URL is failing.
+    """
     history = stack.releases()
     line = f"Production runs {history.deployed}"
     line += "." if outcome == Outcome.DONE else ", the same release as before."
@@ -123,7 +130,11 @@ def conclude(stack: Stack, before: History, clock: Clock, outcome: Outcome) -> O
 
 
 def _failing_urls(stack: Stack, before: History, after: History) -> Sequence[str]:
-    """Return the new revision's failing URLs. If the run added no revision, check the URLs now."""
+    """Return the public URLs that fail after a deploy or rollback.
+
+    If the update added a revision to the release history, return the failures recorded there.
+    Otherwise request the URLs now.
+    """
     if after.next_number != before.next_number:
         return after.revisions[-1].failing_urls
     return [one.url for one in smoke_test.check_urls(stack.services_of(after)) if one.error]

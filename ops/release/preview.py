@@ -22,7 +22,10 @@ _IRREPLACEABLE: Final = (*VENDORS, "tls:", "random:")
 
 
 def show_preview(draft: Stack) -> list[Step]:
-    """Print the program's summary and warnings. Return the steps that change something."""
+    """Run `pulumi preview`, print a summary, and return the steps that change a resource.
+
+    `draft` is the stack with a temporary settings file that contains the commits to deploy.
+    """
 
     def show(event: EngineEvent) -> None:
         diagnostic = event.diagnostic_event
@@ -46,9 +49,10 @@ def _show_counts(steps: Sequence[Step]) -> None:
 
 
 def losses(steps: Sequence[Step]) -> list[Danger]:
-    """Return a danger for each cloud resource or key that will be deleted or replaced.
+    """Return a warning for each cloud resource or key that Pulumi will delete or replace.
 
-    Deleted DNS records are omitted, because `dangers` already reports removed hosts.
+    The operator must accept these with --allow-danger. Deleted DNS records are omitted, because
+    removed hosts already get their own warning.
     """
     return [
         Danger(f"{_kind(step)} {step.urn.rpartition('::')[2]} will be deleted or replaced")

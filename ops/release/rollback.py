@@ -29,7 +29,10 @@ def plan_for(stack: Stack, live: Live, target: Revision, *, code_only: bool = Fa
 
 
 def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
-    """Apply the target's settings. Exclude Hetzner, so that a lost server cannot block this."""
+    """Run `pulumi up` to restore the earlier release in `plan.rollback_to`.
+
+    Hetzner resources are excluded from the update, so that a lost server cannot block the rollback.
+    """
     assert plan.rollback_to
     options = {
         mode.COMMAND: str(plan.command),
@@ -42,16 +45,19 @@ def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
 
 
 def both_options(stack: Stack, live: Live, target: Revision) -> str:
-    """Return the two commands that the operator can choose from when a rollback is dangerous."""
+    """Return advice with the two ways to proceed when a rollback has dangerous changes.
+
+    The operator can keep the live settings, or accept the danger and roll them back too.
+    """
     command = commands.ops(f"rollback {target.number} --allow-danger")
     whole = f"to roll back the settings too: {command}"
     return f"{code_only_option(stack, live, target)}\n       {whole}"
 
 
 def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
-    """Return advice for a `--code-only` rollback.
+    """Return advice on rolling back only the images (`--code-only`), keeping the live settings.
 
-    It suggests the target's images, or earlier ones if those are already running.
+    Suggest the images of the revision `target` or, if those are already running, of an earlier one.
     """
     for revision in reversed(live.history.targets):
         is_earlier = revision.number < target.number and revision.status != "rolled-back"
@@ -63,7 +69,7 @@ def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
                 consent = " --allow-danger" if dangers(plan) else ""
                 command = commands.ops(f"rollback {revision.number} --code-only{consent}")
                 return f"to keep the live settings, with the images of {revision}: {command}"
-            if live.history.unfinished:  # Only its settings can be the cause of the failure.
+            if live.history.unfinished:  # The failed deploy changed only settings, not images.
                 break
     up = commands.pulumi("up")
     return f"to keep the live settings, correct the faulty one in your file, then: {up}"

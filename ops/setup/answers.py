@@ -177,8 +177,8 @@ def own_address() -> str:
 def ssh_key(stack: Stack) -> str:
     """Return the operator's public SSH key.
 
-    Generate a new key if the Hetzner project already has that one, since Hetzner rejects
-    duplicates.
+    Hetzner rejects duplicate keys, so generate a new key pair if the operator's existing keys are
+    already registered in the Hetzner project under other names.
     """
     keys = stack.settings.hetzner().ssh_keys()
     cluster = stack.settings.cluster_name
@@ -225,7 +225,11 @@ def checkout(folder: Path, builds: Sequence[services.Build]) -> str:
 
 
 def keep_encryption(stack: Stack, zone_id: str) -> None:
-    """Adopt the zone's current TLS mode if it also proxies other servers, or is unmanaged."""
+    """Copy the Cloudflare zone's SSL/TLS mode into the settings, if the mode must not change.
+
+    The mode applies to the whole zone. It must be kept if the zone also proxies servers outside
+    this project, or if honeydue:dns.manageZone is false.
+    """
     cloudflare = Cloudflare(stack.settings.cloudflare_token, zone_id)
     others = [record for record in cloudflare.records() if record.proxied and not is_ours(record)]
     if others or stack.settings.get("honeydue:dns.manageZone") is False:

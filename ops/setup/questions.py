@@ -51,9 +51,10 @@ def fill(stack: Stack, questions: Iterable[Question]) -> None:
 
 
 def ask_about_the_product(stack: Stack) -> None:
-    """Prompt for the product's name and registry on the first run.
+    """Prompt for the product's name and image registry, the first time that `ops init` runs.
 
-    The shipped settings point to honeyDue's registry, which must not receive a token by default.
+    The stack file in this repository points to the registry of honeyDue, the original product.
+    Without this prompt, another product's token would be sent there.
     """
     if "honeydue:hcloudToken" in stack.settings.written():
         return
@@ -179,7 +180,11 @@ def _about_the_code(stack: Stack) -> Iterator[Question]:
 
 
 def _secrets(stack: Stack) -> Iterable[Variable]:
-    """Return the secrets that the honeyDue preset requires or that a service references."""
+    """Return the application secrets that `ops init` must obtain.
+
+    These are the secrets that a service references, and those that the built-in configuration for
+    the honeyDue application (the preset) requires, if the stack uses it.
+    """
     wanted = {variable.name: variable for variable in _needed(SECRETS, stack)}
     for service in stack.settings.services.values():
         for name in sorted(service.named_secrets - {*OF_REDIS}):
@@ -193,7 +198,11 @@ def _secrets(stack: Stack) -> Iterable[Variable]:
 
 
 def _needed(variables: Iterable[Variable], stack: Stack) -> Iterator[Variable]:
-    """Yield the variables that the honeyDue preset requires, unless the old cluster had none."""
+    """Yield those of `variables` that the honeyDue application requires and has no default for.
+
+    Yield nothing if the stack runs another application. If the settings were imported from an
+    existing cluster, skip the variables that were unset there.
+    """
     inherited = stack.settings.inherited
     for variable in variables if is_honeydue(stack.settings.services) else ():
         ran_without = fingerprint(variable.name, None) in inherited

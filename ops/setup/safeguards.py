@@ -28,7 +28,7 @@ _CHECKS: Final = {
 
 
 def decide(stack: Stack, path: str) -> None:
-    """Prompt whether to enable a feature, unless its setting exists.
+    """Ask whether to enable backups or alerts, unless their setting at `path` already exists.
 
     Saves `false`, or an empty section that later prompts fill in.
     """
@@ -47,7 +47,10 @@ def about_alerts(stack: Stack) -> Iterator[Question]:
 
 
 def _send_test_alert(stack: Stack, url: str) -> str:
-    """Return the URL if the alert arrives. Raises ValueError."""
+    """Send a test alert to a Healthchecks ping URL, and return the URL if it works.
+
+    Raises ValueError if the URL is unusable, or the operator reports that no alert arrived.
+    """
     answers.rule(PingUrl)(url)
     if url in (value(stack.settings.decrypted(), ALERTS) or {}).values():
         raise ValueError("is the URL of the other severity. Create a second check at Healthchecks")

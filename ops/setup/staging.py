@@ -68,7 +68,9 @@ def _given_to_pods(section: Any, prefix: str) -> Iterator[tuple[str, Any, Any]]:
 
 
 def _review(stack: str, copied: dict[str, Any], is_honeydue: bool) -> None:
-    """List the copied values, and prompt for replacements of those that point to production.
+    """Print the values copied from production, and ask which ones the new stack must change.
+
+    Prompt for a replacement for each value that points to production's data or users.
 
     The operator must decide, because that cannot be inferred from a variable's name.
     """
@@ -130,7 +132,11 @@ def _drop_what_only_production_has(copied: dict[str, Any], declared: Services) -
 
 
 def _shorten_hosts(copied: dict[str, Any], declared: Services, suffix: str) -> None:
-    """Make host names relative, so that they get this stack's suffix. `suffix` is production's."""
+    """Strip the DNS zone from the host names that were copied from production's settings.
+
+    Only relative names get a stack's suffix, as in `api-staging.example.com`. The `suffix` argument
+    is production's own suffix.
+    """
     dns = copied["honeydue:dns"]
     zone = dns["zone"]
     for name, service in copied.get(SERVICES, {}).items():

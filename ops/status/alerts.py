@@ -1,4 +1,8 @@
-"""Checks whether alerts and backups are enabled, and whether heartbeat pings are delivered."""
+"""Checks whether alerts and backups are enabled, and whether alerts can be delivered.
+
+Alerts come from the heartbeat: a pod that checks the cluster regularly, and reports the result by
+pinging the Healthchecks service.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +26,10 @@ _STALE: Final = timedelta(minutes=3)
 
 
 def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
-    """Report the state of alerts and backups. The bucket check reports on enabled backups."""
+    """Report whether alerts and backups are configured and deployed, and whether alerts work.
+
+    Deployed backups are not reported here: ops/vendors/backups.py checks them.
+    """
     written, applied = snapshot.stack.settings.written(), snapshot.history.infrastructure
     yield from map(Finding.of, undecided(written))
     for name, (path, consequence) in SAFEGUARDS.items():
@@ -58,9 +65,10 @@ def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | F
 
 
 def _last_round(snapshot: Snapshot, cluster: Cluster) -> tuple[datetime | None, dict[str, str]]:
-    """Return the time and the failed pings of the heartbeat's latest round of checks.
+    """Return when the heartbeat pod last checked the cluster, and its failed pings by severity.
 
-    Before the first round, the time is the pod's creation time.
+    The heartbeat pod reports each round of checks by pinging the Healthchecks service. If it has
+    not logged a round yet, return its creation time. If there is no such pod, the time is None.
     """
     pods = [pod for pod in snapshot.objects.pods if namespace_of(pod) == HEARTBEAT]
     if not (

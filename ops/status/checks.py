@@ -33,7 +33,7 @@ from ops.vendors import backups, firewall, images
 from ops.vendors.state import pending_types
 
 DNS: Final = "DNS"
-"""The subject of findings about DNS records."""
+"""The name under which `ops status` reports problems with DNS records."""
 _MAX_DRIFTS: Final = 5
 
 
@@ -50,7 +50,7 @@ Line = Fact | Finding | Traffic
 
 
 def unreachable(source: str, error: OpsError, *, critical: bool = True) -> Finding:
-    """Return the finding for a check whose data source could not be read."""
+    """Return the problem that `ops status` shows when it cannot query `source`, such as Hetzner."""
     return Finding(
         source, "no response", "", error.what, error.fix, critical=critical, unknown=True
     )
@@ -266,7 +266,10 @@ def _pods(snapshot: Snapshot, cluster: Cluster) -> Iterator[Line]:
 
 
 def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
-    """Report the services that are down although no pod has a diagnosis."""
+    """Report the Deployments that have no ready pod.
+
+    Skip those in `explained`, for which a more specific problem was already found.
+    """
     pods = [pod.to_dict() for pod in snapshot.objects.pods]
     for deployment in filter(is_ours, snapshot.objects.deployments):
         name = name_of(deployment)
@@ -372,7 +375,7 @@ def _records(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
 
 
 def _records_of_ready_nodes(snapshot: Snapshot) -> dict[str, str]:
-    """Return the expected name of each record, by its id."""
+    """Return the expected name of each healthy node's DNS records, by Cloudflare record ID."""
     down = {node.name for node in snapshot.nodes if node.problem}
     return {
         entry["id"]: public_name(entry["inputs"])

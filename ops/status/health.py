@@ -52,7 +52,10 @@ class Status:
 
 @waiting_for("the cluster, the vendors and the public URLs")
 def read(stack: Stack) -> Status:
-    """Take a snapshot and run all checks. An unreadable data source is reported as a finding."""
+    """Collect the stack's current state, and run all health checks on it.
+
+    If a data source such as Hetzner is unreachable, the result lists that as a problem.
+    """
     snapshot = take_snapshot(stack)
     lines = [*_run_checks(snapshot), *checks.broken_urls(snapshot)]
     findings = sorted((line for line in lines if isinstance(line, Finding)), key=_urgency)
@@ -94,10 +97,11 @@ def _urgency(finding: Finding) -> tuple[bool, bool]:
 
 
 def _keep_root_cause_fixes(findings: Sequence[Finding], snapshot: Snapshot) -> list[Finding]:
-    """Remove the fix from each finding that a broken node or service already explains.
+    """Remove the suggested fix from problems that are only symptoms of another problem.
 
-    This applies to pod and URL errors. It also applies to an unfinished `pulumi up`, because
-    resuming that could complete a bad release.
+    If a node or service is broken, the operator should fix that, not the resulting pod and URL
+    errors. The advice to resume an unfinished `pulumi up` is then removed too, because resuming
+    could finish rolling out a bad release.
     """
     effects, causes = _effects_and_causes(snapshot)
     explained = not snapshot.cluster or any(node.problem for node in snapshot.nodes)
@@ -113,7 +117,11 @@ def _keep_root_cause_fixes(findings: Sequence[Finding], snapshot: Snapshot) -> l
 
 
 def _effects_and_causes(snapshot: Snapshot) -> tuple[set[str], set[str]]:
-    """Return the subjects whose findings may follow from another, and those that explain them."""
+    """Return two sets of names, used to tell symptoms from root causes.
+
+    The first has the services and URLs, which may fail because something else is broken. The second
+    has the possible causes: services, DNS, nodes and drifted Kubernetes objects.
+    """
     long_running = (name for name, service in snapshot.services.items() if not service.schedule)
     services = {*_services(snapshot), *long_running}
     effects = services | {result.url for result in snapshot.url_results}

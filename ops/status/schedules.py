@@ -31,7 +31,10 @@ def overview(services: Services, objects: Objects) -> Iterator[tuple[str, str]]:
 
 
 def check(services: Services, objects: Objects, cluster: Cluster) -> Iterator[Finding]:
-    """Report failed and late jobs. Backup jobs only warn, as backup age is checked separately."""
+    """Report the CronJobs whose last run failed or whose next run is overdue.
+
+    For database backup jobs this is only a warning, because the backups' age is checked separately.
+    """
     runs = [job.to_dict() for job in objects.jobs]
     for cron_job in (one.to_dict() for one in filter(_has_a_next_run, objects.cron_jobs)):
         if problem := health.job_problem(cron_job, runs, datetime.now(UTC)):
@@ -48,7 +51,10 @@ def _cron_jobs(services: Services, objects: Objects) -> dict[str, CronJob]:
 
 
 def _has_a_next_run(cron_job: CronJob) -> bool:
-    """Return False for an unusable schedule. That is a manual change, and is reported as drift."""
+    """Return False if the CronJob's schedule cannot be parsed, or will never be due.
+
+    Only a manual edit can cause that, and the drift check reports such edits.
+    """
     try:
         _due(cron_job, datetime.now(UTC))
     except (CronSimError, StopIteration):

@@ -31,7 +31,7 @@ from ops.pulumi.stack import Stack
 
 
 class Source(Enum):
-    """A data source that can fail. The value is its name in the output."""
+    """A data source that `ops status` may fail to read. The value is its display name."""
 
     STATE = "Pulumi's state"
     CLUSTER = "the cluster"
@@ -41,13 +41,16 @@ class Source(Enum):
 
 @dataclass
 class Snapshot:
-    """The data that the checks read. If a source fails, its fields stay empty: see `errors`."""
+    """The data from Pulumi, the cluster and Hetzner that the checks of `ops status` examine.
+
+    If a source cannot be read, its fields stay empty, and the error is stored in `errors`.
+    """
 
     stack: Stack
     errors: dict[Source, OpsError] = field(default_factory=dict)
     state: Mapping[str, Any] | None = None
     updates: Sequence[Update] = ()
-    """Pulumi's last runs, newest first."""
+    """The stack's latest Pulumi operations, such as updates and refreshes, newest first."""
     url_results: Sequence[urls.UrlResult] = ()
     losses: Losses | None = None
     cluster: Cluster | None = None
@@ -65,7 +68,7 @@ class Snapshot:
 
     @property
     def running_command(self) -> Operation | None:
-        """The command that holds the lock, or None if there is none or it was killed."""
+        """The `ops` command that holds the cluster lock, or None if the lock is free or stale."""
         return self.operation if self.operation and not self.operation.killed else None
 
     @cached_property

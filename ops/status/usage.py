@@ -97,7 +97,10 @@ def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
 
 
 def _is_the_first_pod(cluster: Cluster, pod: Pod) -> bool:
-    """Return True if the pod predates the Service, which is created once the first pod is ready."""
+    """Return True if this is the cluster's first Redis pod, which is expected to start empty.
+
+    The Redis Service is created once the first pod is ready, so only that pod is older than it.
+    """
     service = cluster.find(Service, REDIS.name)
     return not service or created(pod) <= created(service)
 

@@ -32,7 +32,7 @@ TIMEOUT_SECONDS: Final = 20  # for restic to list the snapshots
 BACKUP: Final = "/database"
 TEST: Final = "/rows"
 _PURPOSE: Final = "purpose="
-# The limits expire at noon UTC, so that no alert comes at night.
+# The maximum ages of the last backup and restore test. Both run out at noon UTC, not at night.
 BACKUP_LIMIT: Final = timedelta(hours=34)
 TEST_LIMIT: Final = timedelta(hours=200)
 
@@ -53,7 +53,10 @@ class ResticSnapshot:
 
 
 def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
-    """Return the bucket's snapshots by path (BACKUP or TEST), newest first."""
+    """Return the restic snapshots in the backup bucket, newest first.
+
+    The key BACKUP has the database backups, and the key TEST has the results of restore tests.
+    """
     settings = stack.settings.backups
     if not settings:
         raise OpsError("backups are not configured", f"set honeydue:database.backups ({BOOK})")
@@ -141,7 +144,10 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
 
 
 def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) -> Iterator[Finding]:
-    """Report deleted backups and lost rows. `since`: when the backups were set up."""
+    """Report backups that seem to be deleted, and rows that the last restore test found missing.
+
+    `since` is the time at which backups were set up.
+    """
     now = datetime.now(UTC)
     oldest = by_path[BACKUP][-1].at if by_path[BACKUP] else now
     if oldest - since > timedelta(days=2) and now - oldest < timedelta(days=12):

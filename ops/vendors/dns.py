@@ -1,7 +1,8 @@
 """Takes nodes out of DNS and puts them back.
 
-A record is parked by renaming it from `api.example.com` to `honeydue-2.api.example.com`. It keeps
-its id, so Pulumi's state stays valid, and the program can restore the name.
+To stop traffic to a node such as `honeydue-2`, its DNS records are "parked": renamed from
+`api.example.com` to `honeydue-2.api.example.com`. A renamed record keeps its ID, so Pulumi's state
+stays valid, and `pulumi up` can restore the name.
 """
 
 from __future__ import annotations
@@ -14,7 +15,11 @@ from ops.vendors.state import pending_types
 
 
 def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
-    """Rename the records of these nodes at Cloudflare, in one transaction. Raises OpsError."""
+    """Stop or resume traffic to these nodes by renaming their Cloudflare DNS records.
+
+    With `parked`, a record such as `api.example.com` becomes `<node>.api.example.com`. Otherwise it
+    gets its public name back. All records change in one transaction. Raises OpsError.
+    """
     cloudflare = stack.settings.cloudflare()
     comments = {f"{node}{CREATED_BY}{stack.name}" for node in nodes}
     name_of = parked_name if parked else public_name
@@ -23,7 +28,10 @@ def set_parked(stack: Stack, nodes: Collection[str], *, parked: bool) -> None:
 
 
 def note_parked(stack: Stack, nodes: Collection[str]) -> None:
-    """Write the parked names into the state, so that later runs keep these nodes out of DNS."""
+    """Record in Pulumi's state that these nodes' DNS records were renamed to stop their traffic.
+
+    Later Pulumi updates then keep these nodes out of DNS.
+    """
     state = stack.backend.export()
     records = [
         entry

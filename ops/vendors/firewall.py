@@ -50,7 +50,10 @@ def blocks(stack: Stack, address: str) -> bool:
 
 
 def blocked_address(stack: Stack) -> str:
-    """Return this machine's address if the firewall blocks it, or "" if not or unknown."""
+    """Return this machine's public IP address if the stack's firewall blocks it.
+
+    Return "" if the address is allowed, or if the check fails.
+    """
     with suppress(OpsError):
         if blocks(stack, address := own_address()):
             return address
@@ -58,7 +61,10 @@ def blocked_address(stack: Stack) -> str:
 
 
 def allow(stack: Stack, address: str) -> None:
-    """Open the API port to this address, and add it to the config. Nothing else is applied."""
+    """Allow this IP address to reach the Kubernetes API server, and save it in the stack file.
+
+    The Hetzner firewall is changed directly, without `pulumi up`, so no other change is applied.
+    """
     cidr = f"{address}/32"
     hetzner, firewall = _find(stack)
     if firewall and not _admits(firewall, address):

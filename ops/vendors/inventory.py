@@ -1,8 +1,9 @@
 """Looks up a resource at Hetzner or Cloudflare, and determines whether this stack owns it.
 
-This covers only resources that an interrupted run or a lost response can orphan. The Kubernetes
-provider adopts existing objects, zone settings always exist, and keys, passwords and commands exist
-only in the state.
+This finds orphans: resources that were created, but are missing from Pulumi's state because an
+update was interrupted or an API response was lost. Other resource types need no lookup. The
+Kubernetes provider adopts existing objects, Cloudflare zone settings always exist, and keys,
+passwords and commands exist only in Pulumi's state.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from ops.pulumi.stack import Stack
 HETZNER: Final = "hcloud:"
 CLOUDFLARE: Final = "cloudflare:"
 VENDORS: Final = (HETZNER, CLOUDFLARE)
-"""The prefixes of the vendors' resource types."""
+"""The type prefixes of Pulumi's Hetzner and Cloudflare resources."""
 SERVER: Final = "hcloud:index/server:Server"
 _GET_BY_NAME: Final[Mapping[str, Callable[[Hetzner, str], Any]]] = {
     "hcloud:index/firewall:Firewall": Hetzner.firewall,
@@ -40,7 +41,7 @@ Inputs = Mapping[str, Any]
 
 @dataclass(frozen=True, kw_only=True)
 class Existing:
-    """A resource that exists at a vendor, with its `id` in the format of the Pulumi state.
+    """A resource that exists at Hetzner or Cloudflare. `id` is in the format that Pulumi uses.
 
     `missing` describes the ownership labels or comment that the resource does not have. It is empty
     if this stack owns the resource.
@@ -77,9 +78,9 @@ class Vendors:
         return errors
 
     def find(self, resource: Mapping[str, Any]) -> Existing | None:
-        """Look up the real resource for an entry in the Pulumi state.
+        """Look up the Hetzner or Cloudflare resource that a Pulumi state entry describes.
 
-        Return None if it does not exist, or if resources of its type cannot be orphaned.
+        Return None if the resource does not exist, or if this class has no lookup for its type.
         """
         type_ = resource["type"]
         inputs = resource.get("inputs") or {}
@@ -131,7 +132,11 @@ class Vendors:
         return Existing(id=id_) if id_ else None
 
     def _ruleset(self, inputs: Inputs) -> Existing | None:
-        """Find the zone's only ruleset for a phase, if it has the expected name or is empty."""
+        """Find the Cloudflare ruleset for the phase in `inputs`. A zone has one per phase.
+
+        Return None if that ruleset belongs to someone else: it has a different name and contains
+        rules.
+        """
         ruleset = self._cloudflare.ruleset(inputs["phase"])
         if ruleset and (ruleset.name == inputs["name"] or not ruleset.rules):
             return Existing(id=ruleset.id)

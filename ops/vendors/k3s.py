@@ -52,7 +52,7 @@ def newest_tried() -> K3s:
 def verify(k3s: K3s) -> None:
     """Raise OpsError unless K3s can be downloaded and its checksum matches the configured one.
 
-    Call this before deleting a node, because its replacement could not install K3s otherwise.
+    Call this before deleting a node, to make sure that its replacement will be able to install K3s.
     """
     if k3s != (official := published(k3s.version)):
         what = f"the checksum in honeydue:k3s does not match the published one for {k3s.version}"

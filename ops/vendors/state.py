@@ -37,10 +37,11 @@ TOKENS: Final = {
 
 
 def complete_state(stack: Stack) -> None:
-    """Update the state to match Hetzner and Cloudflare, without changing anything there.
+    """Update Pulumi's state to match the resources that exist at Hetzner and Cloudflare.
 
-    It is safe to interrupt and rerun. A vendor's API is required only if resources will be created
-    there, or if an operation there was interrupted.
+    No cloud resource is changed, and it is safe to interrupt and rerun this. An unavailable vendor
+    API is skipped, unless Pulumi plans to create resources at that vendor or has a pending
+    operation there.
     """
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
     vendors = Vendors(stack)
@@ -74,7 +75,7 @@ def pending_types(state: Mapping[str, Any] | None) -> list[str]:
 
 
 def _interrupted(state: Exported) -> Resources:
-    """Return the resources that an interrupted run was creating, with that run's inputs."""
+    """Return the resources that an interrupted `pulumi up` was creating, by URN."""
     begun = [
         pending
         for pending in state.get("pending_operations") or ()
@@ -86,7 +87,7 @@ def _interrupted(state: Exported) -> Resources:
 def _orphaned(
     planned: Resources, interrupted: Resources, vendors: Vendors, state: Exported
 ) -> Iterator[Resource]:
-    """Yield the resources that exist at a vendor but are missing from the state, with their IDs."""
+    """Yield a state entry for each Hetzner or Cloudflare resource that Pulumi's state lacks."""
     known = {(entry["type"], entry.get("id")) for entry in state["resources"]}
     complete = {
         urn: {**entry, "inputs": entry["inputs"] | dict.fromkeys(unknown, "unknown")}
@@ -108,9 +109,10 @@ def _unknown_inputs(resource: Resource, planned: Collection[str]) -> set[str]:
 
 
 def _parents(planned: Resources) -> Iterator[Resource]:
-    """Yield the planned components and providers, which are missing if the state was lost.
+    """Yield the component resources and providers that `pulumi up` would create.
 
-    They exist only in the state, and other entries refer to them.
+    If Pulumi's state was lost, they must be added before the recovered cloud resources, whose
+    entries refer to them.
     """
     for resource in planned.values():
         is_provider = resource["type"].startswith("pulumi:providers:")
@@ -135,10 +137,13 @@ def _name(resource: Resource) -> str:
 
 
 def put(state: Exported, resource: Resource) -> None:
-    """Add a state entry, using its inputs as outputs until `pulumi refresh` reads the real ones."""
+    """Add a resource to an exported Pulumi state.
+
+    The resource's inputs also serve as its outputs, until `pulumi refresh` reads the real ones.
+    """
     entry = {**resource, "outputs": {**resource["inputs"], "id": resource.get("id")}}
     resources = state["resources"]
-    provider = str(resource.get("provider")).rpartition("::")[0]  # a planned one has no id yet
+    provider = str(resource.get("provider")).rpartition("::")[0]  # Strip the placeholder ID.
     for candidate in resources:
         if candidate["urn"] == provider:
             entry["provider"] = f"{provider}::{candidate['id']}"
@@ -155,11 +160,15 @@ def put(state: Exported, resource: Resource) -> None:
 
 
 def note_applied(stack: Stack, change: Change) -> None:
-    """Record an infrastructure change that was made without `up`, so that a rollback keeps it."""
+    """Record in Pulumi's state that an infrastructure setting was applied without `pulumi up`.
+
+    An example is the K3s version after `ops nodes upgrade`. A rollback uses the recorded
+    infrastructure settings, so it would otherwise revert the change.
+    """
     stack.forget()
     before = stack.releases().infrastructure
     after = applied(before, change)
-    # An import drops pending operations.
+    # `pulumi stack import` would drop the state's pending operations.
     if not before or after == before or pending_types(stack.backend.state()):
         return
     state = stack.backend.export()
@@ -187,7 +196,10 @@ def _history_with(stack: Stack, change: Change) -> dict[str, Any]:
 
 
 def forget(state: Exported, *types: str, names: Collection[str] = ()) -> None:
-    """Remove resources by type prefix or name, and those that are deleted with them."""
+    """Remove resources from an exported Pulumi state, selected by type prefix or by name.
+
+    Also remove each resource whose `deletedWith` option refers to a removed one.
+    """
     removed = set()
     for entry in state["resources"]:
         is_named = any(entry["urn"].endswith(f":{name}") for name in names)
