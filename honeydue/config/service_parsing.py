@@ -82,7 +82,7 @@ def read(given: object, zone: str, suffix: str) -> tuple[dict[str, Service], lis
         errors += _at(name, [*_check(name, given, configs, declared, zone)])
     primaries = [name for name in names if configs[name].primary]
     for name in primaries[1:]:
-        errors.append(((name, "primary"), f"{primaries[0]} is already the primary", REMOVE))
+        errors.append(((name, "primary"), f"{primaries[0]} is already the primary service", REMOVE))
     return declared, [*errors, *order.errors(declared)]
 
 
@@ -375,4 +375,5 @@ def _patched_containers(service: Service) -> Iterator[Error]:
         return
     for index, container in enumerate(containers):
         if container.get("name") != service.name and not {"name", "image"} <= container.keys():
-            yield (*place, index), "has neither the service's name nor its own name and image", fix
+            cause = "must be named after the service, or be a sidecar with a name and an image"
+            yield (*place, index), cause, fix

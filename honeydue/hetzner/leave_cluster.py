@@ -53,7 +53,8 @@ class NodeRemoval:
         if name in [node.name for node in self._cluster.nodes]:
             raise NodeError(
                 f"server {name} cannot be deleted or replaced while it is in the config\n  fix: to "
-                "delete everything: docs/book/02-nodes-and-network.md#delete-everything"
+                f"reinstall it: {commands.ops(f'nodes replace {name}')}\n"
+                "       To delete all nodes: docs/book/02-nodes-and-network.md#delete-everything"
             )
         async with self._one_at_a_time:
             if pulumi.runtime.is_dry_run():

@@ -250,7 +250,7 @@ class ReleaseRun:
                 return
             old = succession.predecessors(self._cluster, service, self._plan.settings.services)
             if old and self._recorder.is_targeted:
-                what = f"{service.name} may replace {old[0]}, which needs a run with every resource"
+                what = f"{service.name} may be {old[0]} renamed, which --target cannot deploy"
                 raise OpsError(what, _FULL_RUN)
             succession.make_room(self._cluster, service, old, report)
 

@@ -227,7 +227,7 @@ class Verification:
             raise evidence.explain(self._cluster, what, pods, requests)
         if health.users_get_errors(counts):
             status = commands.ops("status")
-            pulumi.log.warn(f"{name} had {counts}, but no lasting rise. Next: {status}")
+            pulumi.log.warn(f"{name} had {counts}, but no sustained increase. Check: {status}")
         if not log.is_complete:
             return f"{counts}, but not every access log could be read"
         return health.describe_traffic(counts)

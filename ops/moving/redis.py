@@ -111,7 +111,7 @@ class RedisServer:
                 if b"OOM" in response
                 else commands.ops("status")
             )
-            raise OpsError(f"Redis failed to {step} its {script}: {_shortened(response)}", fix)
+            raise OpsError(f"{script}.lua failed at the step {step}: {_shortened(response)}", fix)
         return json.loads(response.decode("latin-1"), strict=False)
 
     def _used(self) -> list[int]:

@@ -118,7 +118,7 @@ def report(settings: Settings, kubeconfig: str) -> str:
     ]
     lines = [
         ("In both clusters", ", ".join(others)),
-        ("In one at a time", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
+        ("In one cluster only", f"{', '.join(workers) or 'nothing'} ({MOVE}.workers)"),
         *(
             (
                 "Before the first pod",

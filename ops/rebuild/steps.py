@@ -137,7 +137,9 @@ def _protect_users_meanwhile(plan: Rebuild) -> None:
     options = plan.options
     if options.dry_run or not plan.dead_nodes or not (options.yes or sys.stdin.isatty()):
         return
-    question = f"Take {', '.join(plan.dead_nodes)} out of DNS now, and keep the rest usable?"
+    question = (
+        f"Take {', '.join(plan.dead_nodes)} out of DNS now, and keep the other nodes running?"
+    )
     if not confirmed(question, yes=options.yes):
         return
     _take_dead_nodes_out(plan)

@@ -69,7 +69,7 @@ def test_a_shuffled_list_of_ranges_is_no_change() -> None:
 @pytest.mark.parametrize(
     ("live", "message"),
     [
-        (PINNED[:10], "has 10 networks, 10 of the 22 known ones"),
+        (PINNED[:10], "has 10 networks, including 10 of the 22 known ones"),
         ([*PINNED, "::/0"], "has ::/0, which is too large or not public"),
         ([*PINNED, "10.0.0.0/16"], "has 10.0.0.0/16, which is too large or not public"),
         ([*PINNED, "<html>"], "has '<html>', which is not a network"),
