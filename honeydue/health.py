@@ -357,7 +357,10 @@ def blocked_by_cloudflare(host: str, status: int, headers: Container[str], body:
 
 
 def is_unavailable(deployment: Json, pods: Iterable[Json], now: datetime) -> bool:
-    """Return True if the Deployment should have pods, but none is ready or being replaced."""
+    """Return True if a Deployment that should have pods has no ready pod.
+
+    Return False while one of its pods is starting or terminating, as in a normal rollout.
+    """
     if not deployment["spec"].get("replicas") or deployment["status"].get("readyReplicas"):
         return False
     own = [pod for pod in pods if service_of(pod) == deployment["metadata"]["name"]]

@@ -115,7 +115,7 @@ def turn_on(home: Home) -> None:
 
 
 def write_docker(home: Home, build_args: Mapping[str, str]) -> None:
-    """Write a `docker` script that runs the real buildx."""
+    """Replace the fake `docker` with a script that runs buildx, adding `build_args` to builds."""
     arguments = [f"--build-arg={name}={value}" for name, value in build_args.items()]
     docker = REAL_DOCKER.format(
         arguments=shlex.join(arguments),

@@ -289,7 +289,8 @@ class Alert:
             return self._fail(problems, confirmed)
         if not any([*self.recent][-RECOVERY:]):
             self.is_up = True
-        text = "Rechecking a possible problem." if problems else "No problems."
+        subjects = ", ".join(sorted(self.recent[-1]))
+        text = f"Rechecking before raising an alert: {subjects}" if problems else "No problems."
         return [(True, text)] if self.is_up else []
 
     def _fail(self, problems: Sequence[Problem], confirmed: set[str]) -> list[tuple[bool, str]]:

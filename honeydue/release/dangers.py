@@ -115,7 +115,8 @@ def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
         elif plan.rollback_to and (settings := sorted({*revision.changed} - {"release"})):
             # An earlier version of this program stored only the names of the changed settings.
             yield Danger(
-                f"{revision} may have applied {', '.join(settings)}, which will be reverted"
+                f"{revision} did not finish. The rollback will revert any change that it made "
+                f"to {', '.join(settings)}"
             )
 
 
@@ -141,7 +142,7 @@ def _database_changes(old: Release, new: Release) -> Iterator[Danger]:
         yield Danger(
             f"only one of the two database hosts will change: the application will use "
             f"{new_server}, but backups and migrations will use {new_direct}",
-            f"if those are different servers, change {DIRECT_HOST} and the host together",
+            f"if the servers differ, change both honeydue:database.host and {DIRECT_HOST}",
         )
 
 

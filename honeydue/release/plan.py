@@ -65,10 +65,7 @@ class Plan:
 
     @cached_property
     def _running(self) -> list[Release]:
-        """The releases that may be running: the deployed one, and those of unfinished deploys.
-
-        The last item is the newest release that is known to have rolled out.
-        """
+        """The releases that may be running: those of unfinished deploys, then the deployed one."""
         return self.history.releases_of([*self.history.unfinished, *self.history.live])
 
     @cached_property

@@ -69,7 +69,9 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
         preflight.validate_options(plan)
         if obstacles := _check_and_show(plan):
             _protect_users_meanwhile(plan)
-            raise OpsError(f"the rebuild cannot start. See the fixes above: {', '.join(obstacles)}")
+            raise OpsError(
+                f"the rebuild cannot start. Failed checks, with fixes above: {', '.join(obstacles)}"
+            )
         if options.dry_run:
             say("No obstacle was found. Nothing was changed.", "green")
             return True
@@ -135,7 +137,10 @@ def _confirm(plan: Rebuild) -> bool:
 def _protect_users_meanwhile(plan: Rebuild) -> None:
     """Offer to take dead nodes out of DNS and the cluster, even though the rebuild is blocked."""
     options = plan.options
-    if options.dry_run or not plan.dead_nodes or not (options.yes or sys.stdin.isatty()):
+    if options.dry_run or not plan.dead_nodes:
+        return
+    if not (options.yes or sys.stdin.isatty()):
+        say("DNS was not changed. To take dead nodes out of it now, rerun with --yes.", "yellow")
         return
     question = (
         f"Take {', '.join(plan.dead_nodes)} out of DNS now, and keep the other nodes running?"

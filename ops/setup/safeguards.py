@@ -53,7 +53,9 @@ def _send_test_alert(stack: Stack, url: str) -> str:
     """
     answers.rule(PingUrl)(url)
     if url in (value(stack.settings.decrypted(), ALERTS) or {}).values():
-        raise ValueError("is the URL of the other severity. Create a second check at Healthchecks")
+        raise ValueError(
+            "is already in use. Urgent alerts and warnings each need their own Healthchecks check"
+        )
     text = f"This is a test alert from `ops init`, for the stack {stack.name}."
     with waiting_for("Healthchecks"):  # Only a change of state is notified, so succeed first.
         if failure := ping(url, True, text) or ping(url, False, text):

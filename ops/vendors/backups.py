@@ -157,6 +157,5 @@ def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) ->
     if by_path[TEST] and (lost := by_path[TEST][0].note):
         verify = commands.ops("database verify")
         fix = f"restore a backup: {BOOK}; if you deleted the rows on purpose: {verify}"
-        yield Finding(
-            "the database", "lost rows", lost, "they existed in the previous restore test", fix
-        )
+        cause = "the latest verified backup lacks rows that the previous one had"
+        yield Finding("the database", "lost rows", lost, cause, fix)

@@ -55,7 +55,7 @@ class AgentNode(K3sNode):
                     continue
                 if manager.answers():
                     return manager
-            self.say("waiting for a manager to respond")
+            self.say("waiting for a control plane node to respond")
             self._pause()
 
     def _is_known_to(self, manager: K3sNode) -> bool:

@@ -295,7 +295,9 @@ def test_an_unfinished_attempt_of_the_previous_version_is_not_reverted_unannounc
         old.model_copy(update={"infrastructure": known.infrastructure})
     ).plan_rollback()
     assert str(plan.rollback_to) == "revision 7 (aaaaaaa)"
-    assert texts(plan) == ["revision 8 may have applied secrets.KEY, which will be reverted"]
+    assert texts(plan) == [
+        "revision 8 did not finish. The rollback will revert any change that it made to secrets.KEY"
+    ]
 
 
 def test_a_failed_rebuild_does_not_turn_a_rollback_into_a_no_op() -> None:
