@@ -122,10 +122,11 @@ def _fingerprint(settings: Settings, pod: Service) -> str:
     is_probed = pod.port or not isinstance(pod.healthcheck, str)
     unused = set() if is_probed else {"healthcheck", "start_seconds"}
     secrets = settings.secret_values_of(pod)
+    fields = pod.model_dump(mode="json", exclude=_NOT_IN_A_POD | unused, exclude_defaults=True)
+    # The hash is stored in the state, so renaming any key here would look like a new release.
+    fields["row"] = fields.pop("service_name")
     parts = {
-        "fields": pod.model_dump(
-            mode="json", exclude=_NOT_IN_A_POD | unused, exclude_defaults=True
-        ),
+        "fields": fields,
         "variables": settings.variables_of(pod),
         "secrets": {name: secrets.get(name) for name in settings.secrets_of(pod)},
         "authority": settings.database_ca_of(pod),

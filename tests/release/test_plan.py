@@ -53,6 +53,17 @@ def test_each_setting_belongs_to_the_release_or_to_the_infrastructure() -> None:
     assert sorted(".".join(map(str, path)) for path in paths) == chosen
 
 
+def test_pod_hashes_match_those_in_existing_states() -> None:
+    """Commit 6228cac8 computed these. If they change, `git pull` looks like a new release."""
+    assert Production().plan(FIRST).release.pods == {
+        "api": "fac851b2f3",
+        "admin": "33f4154ec2",
+        "worker": "3f24e060d6",
+        "api-pre-deploy": "b2e9e678b1",
+        "redis": '{"memory":"256Mi","eviction_policy":"noeviction"}',
+    }
+
+
 def test_repeated_rollbacks_skip_releases_that_were_rolled_back() -> None:
     production = after({}, {"release": "bbbbbbb"}, {"release": "badbad0"})
     production = production.run(production.plan_rollback())
