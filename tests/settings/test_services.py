@@ -36,7 +36,7 @@ REFUSED: Final[tuple[tuple[str, str, dict[str, Any]], ...]] = (
     ("singleton", "one pod", {"singleton": True, "replicas": 2}),
     ('files["/etc/a.yaml"]', "{ text:", {"files": {"/etc/a.yaml": "text"}}),
     ("patch.securityContext.runAsUser", "root", {"patch": {"securityContext": {"runAsUser": 0}}}),
-    ("patch.containers[0]", "neither", {"patch": {"containers": [{"name": "nwe"}]}}),
+    ("patch.containers[0]", "sidecar", {"patch": {"containers": [{"name": "nwe"}]}}),
     ("", "one of build, image and extends", {"extends": "api"}),
 )
 
