@@ -8,7 +8,7 @@ import pytest
 
 from tests.production.operator import Operator
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.gate]
 
 
 def test_destroy_after_a_node_loss_leaves_no_resources_and_down_leaves_no_processes(
