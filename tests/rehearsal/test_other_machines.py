@@ -17,6 +17,7 @@ import pytest
 
 from rehearsal import container
 from rehearsal.home import REPOSITORY, cache_folder
+from rehearsal.serve import DATABASE_PORT
 from rehearsal.tools import binaries, cache
 from tests.production.operator import Operator
 
@@ -32,7 +33,7 @@ AUTHORITIES: Final = "/authorities.pem"
 HEALTHY: Final = "honeydue rehearsal: healthy"
 BACK_UP: Final = (
     'eval "$(.venv/bin/python -m rehearsal env)"; '
-    'psql -h "$PWD/.rehearsal/database" -U honeydue -c "CREATE TABLE notes ()"; '
+    f'psql -h "$PWD/.rehearsal/database" -p {DATABASE_PORT} -U honeydue -c "CREATE TABLE notes ()"; '
     "ops database backup; ops database verify"
 )
 
