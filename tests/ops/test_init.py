@@ -196,7 +196,10 @@ def test_another_product_needs_one_run_and_its_staging_shares_nothing_unseen(
     )
     answer(
         *("notes", "no", "registry.acme.dev/acme", "", HCLOUD, CLOUDFLARE, "rehearsal/app"),
-        *("builds-token", "nodes-token", "pg.vendor.net", "", "notes", "notes", "a-password"),
+        *("builds-token", "nodes-token"),
+        "no",  # backups
+        *("pg.vendor.net", "", "notes", "notes", "a-password"),
+        "no",  # alerts
     )
     init.init(stack)
     assert stack.settings.checked().image_prefix == "registry.acme.dev/acme/notes"

@@ -33,7 +33,8 @@ AUTHORITIES: Final = "/authorities.pem"
 HEALTHY: Final = "honeydue rehearsal: healthy"
 BACK_UP: Final = (
     'eval "$(.venv/bin/python -m rehearsal env)"; '
-    f'psql -h "$PWD/.rehearsal/database" -p {DATABASE_PORT} -U honeydue -c "CREATE TABLE notes ()"; '
+    f'psql -h "$PWD/.rehearsal/database" -p {DATABASE_PORT} -U honeydue '
+    '-c "CREATE TABLE notes ()"; '
     "ops database backup; ops database verify"
 )
 
