@@ -8,7 +8,7 @@ import pytest
 
 from honeydue.clients.cloudflare import Cloudflare
 from honeydue.clients.hetzner import Hetzner
-from ops.vendors.state import complete_state, forget
+from ops.vendors.state import complete_state
 from rehearsal.fakes import ZONES
 from tests.clouds.contract import Contract
 from tests.faults.lab import Lab
@@ -27,9 +27,7 @@ def test_requests_and_responses_have_the_documented_fields(tmp_path: Path) -> No
         stack.settings.set("honeydue:dns.adminHosts", ["admin"])
         stack.engine.preview()
         stack.engine.up(message="first")
-        state = stack.backend.export()
-        forget(state, "hcloud:", "cloudflare:")
-        stack.backend.replace_state(state)
+        lab.forget("hcloud:", "cloudflare:")
         complete_state(stack)
         assert not lab.differences()
 

@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import Any, Final
 from unittest import mock
 
-from honeydue.hetzner import join_cluster
+from honeydue.hetzner import join_cluster, outage
 from ops.pulumi.stack import Stack
-from ops.vendors.state import complete_state
+from ops.vendors.state import complete_state, forget
 from rehearsal.clouds.cloudflare import FakeCloudflare
 from rehearsal.clouds.hetzner import FakeHetzner
 from rehearsal.clouds.hetzner.cloud import KINDS
@@ -141,7 +141,21 @@ class Lab:
     def lose_a_node(self) -> None:
         """Delete a server for the next `up` to recreate. Replacing one would need a cluster."""
         control(self._at.hcloud, "DELETE", "/servers/honeydue-2")
+        self.forget()
         complete_state(self.stack)
+
+    def forget(self, *types: str) -> None:
+        """Remove these resource types from the state, and the record of which nodes have joined.
+
+        `up` skips a missing server that once joined the cluster, leaving it to `ops rebuild`.
+        """
+        backend = self.stack.backend
+        state = backend.export()
+        forget(state, *types)
+        for resource in state["resources"]:
+            if resource["type"] == outage.NODES:
+                resource["outputs"].pop("joined", None)
+        backend.replace_state(state)
 
     def pulumi(self, *arguments: str) -> tuple[int, str]:
         """Run Pulumi, and return its exit code and output."""

@@ -10,7 +10,7 @@ import pytest
 
 from honeydue.errors import OpsError
 from ops.pulumi.engine import Engine
-from ops.vendors.state import complete_state, forget
+from ops.vendors.state import complete_state
 from rehearsal.environment import STACK
 from tests.faults.lab import FAILURES, Lab
 
@@ -56,9 +56,7 @@ def test_repair_recovers_from_a_kill_and_a_lost_response(lab: Lab) -> None:
 def test_repair_resumes_after_a_kill_at_any_step(
     deployed: Lab, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    state = deployed.stack.backend.export()
-    forget(state, "hcloud:")
-    deployed.stack.backend.replace_state(state)
+    deployed.forget("hcloud:")
     refresh = Engine.refresh
     for times in range(2):
         left = iter([refresh] * times)
