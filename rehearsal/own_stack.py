@@ -214,10 +214,11 @@ class Copy:
             self.replaced["Secrets"] = f"dummy values for {', '.join(sorted(kinds))}"
 
     def _disconnect_services(self, *, with_images: bool) -> None:
-        """Edit the copied services config so that no service can contact a real system.
+        """Edit the copied stack config so that a local deploy cannot contact real systems.
 
-        Remove Traefik middlewares that may call external servers. Rename images, such as postgres,
-        that would otherwise run as local processes with access to the host's network.
+        Remove Traefik middlewares that may call external servers. Also replace images such as
+        postgres with a placeholder. The simulated nodes recognize those images by name, and would
+        run them as real processes on the host's network.
         """
         for name, service in _services(self._config).items():
             entries = service.get("middlewares")
@@ -233,10 +234,10 @@ class Copy:
             self.untried["Third-party images"] = f"the pods of {', '.join(foreign)} are simulated"
 
     def _sources(self) -> Iterator[tuple[Section, Section, str]]:
-        """Yield the config locations of each git checkout that images are built from.
+        """Yield where the stack config stores the path and commit of each source repository.
 
-        Each tuple holds the mapping with the checkout's `path`, the mapping with its commit hash,
-        and the key of that hash.
+        For each tuple `(a, b, key)`, `a["path"]` is the git checkout's directory, and `b[key]` is
+        the commit to build.
         """
         builds = _builds(self._config)
         yield from [(build, build, "commit") for build in builds if build.get("path")]

@@ -166,7 +166,10 @@ class Change:
 
     @property
     def name(self) -> str:
-        """The resource's name in the preview summary, or "" if its kind is only counted there."""
+        """The name to print for this resource in the summary of `pulumi preview`.
+
+        Empty for resource types that the summary shows only as a count, such as `3 Service`.
+        """
         match self.kind:
             case "Server" | "DnsRecord":
                 return str(self.inputs["name"])

@@ -31,12 +31,12 @@ class ConfigurationArgs:
 class Configuration(pulumi.ComponentResource):
     """The services' ConfigMaps and Secrets, and the image pull secret.
 
-    The former have names like `honeydue-config-<service>-<hash>` and `honeydue-secrets-<hash>`.
+    The services' objects are immutable, and their names end in a content hash, as in
+    `honeydue-config-<service>-<hash>`. Changing a value creates a new object and triggers a
+    rollout, so `kubectl rollout restart` is never needed.
 
-    Objects with a hash in their name are immutable. Changing the content creates a new object and
-    triggers a rollout, so `kubectl rollout restart` is never needed. Services that receive all
-    secrets share one Secret. A service that lists its secrets gets its own, so that changes to
-    other secrets do not restart it.
+    Services that receive all secrets share one Secret. A service that lists the secrets it needs
+    gets its own Secret, so that changes to other secrets do not restart the service.
     """
 
     def __init__(

@@ -105,9 +105,10 @@ def declared_identity(name: str) -> list[str | None]:
 
 
 def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
-    """Return the release history's numbers for the deploys that these Deployments now run.
+    """Return the revision numbers of the deploys that these Deployments have fully rolled out.
 
-    A Deployment counts only if it has replaced all of its old pods.
+    The numbers refer to this project's release history, and come from an annotation on each
+    Deployment. A Deployment that has not yet replaced all of its old pods is ignored.
     """
     numbers = {annotation(one, CHANGED_BY) for one in deployments if _has_replaced_its_pods(one)}
     return {int(number) for number in numbers if number.isdecimal()}
@@ -136,10 +137,11 @@ def observed(cluster: Cluster, name: str, report: Report) -> Deployment:
 
 
 def start_all_pods(cluster: Cluster, live: Deployment) -> None:
-    """Speed up a rollback by scaling the reused ReplicaSet to its full size immediately.
+    """Speed up a Deployment's rollback by starting all pods of the earlier version at once.
 
-    The current pods are still removed only as their replacements become available. Raising
-    `maxSurge` instead would leave drift behind if the Pulumi run were interrupted.
+    This scales that version's ReplicaSet directly. Kubernetes still removes the current pods only
+    as their replacements become available. Temporarily raising the Deployment's `maxSurge` would
+    also work, but an interrupted Pulumi run would leave that change behind as drift.
     """
     spec = filled(live.spec)
     if is_singleton(live) or spec.paused:

@@ -108,9 +108,10 @@ class Middlewares:
         )
 
     def _secret(self, name: str) -> core.Secret:
-        """Return the Kubernetes Secret with a basic auth middleware's users, declaring it once.
+        """Return the Kubernetes Secret that lists the users of a Traefik basic auth middleware.
 
-        Its name does not depend on its content, so changing a password does not change any Ingress.
+        The Secret is declared on first use. Its name stays the same when a password changes, so the
+        Middleware and the Ingresses that depend on the name need no update.
         """
         if name not in self._secrets:
             users = self._args.settings.secret_values[name]

@@ -215,13 +215,13 @@ class Workloads(pulumi.ComponentResource):
 
 
 def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
-    """Return a Kubernetes Service's ports.
+    """Return a Kubernetes Service's ports, each mapped to its name and target port.
 
     Port 80 and the application's main port, `own`, both route to the container's `http` port.
-    `exposed` lists additional ports, and `before` has the ports of the previous deploy.
+    `exposed` lists additional ports.
 
-    The ports in `before` are kept for callers that still use them. They grant no additional access,
-    because the NetworkPolicies control that.
+    The previous deploy's ports, `before`, are kept because clients may still connect to them.
+    Keeping them is safe, because NetworkPolicies decide which connections are allowed.
     """
     ports: Ports = {80: ("http", "http"), **before}
     for port in (own, *exposed):

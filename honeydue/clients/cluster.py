@@ -353,7 +353,11 @@ def _is_daemon(pod: Pod) -> bool:
 
 
 def _node_of(name: str, member: Any) -> core_v1.Node:
-    """Build a Node for an etcd member that has none, so that deleting it removes the member."""
+    """Build a placeholder Kubernetes Node for an etcd member whose Node is missing.
+
+    K3s removes an etcd member when the member's Node is deleted. Creating and then deleting the
+    placeholder triggers that removal.
+    """
     meta = ObjectMeta(
         name=name,
         labels={ETCD: "true"},

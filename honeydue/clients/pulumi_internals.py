@@ -66,9 +66,10 @@ def when_unknown(output: pulumi.Output[Any], action: Callable[[], Awaitable[None
 
 
 async def peek(output: pulumi.Output[T]) -> T | None:
-    """Return the output's value, or None if it is unknown.
+    """Await a Pulumi output and return its value, or None if it is unknown in a preview.
 
-    Unlike with `value_of`, a failed output fails the program even if the caller catches the error.
+    If the output has failed, the Pulumi program fails even if the caller catches the exception. Use
+    `value_of` instead to handle such a failure.
     """
     return await output.future()
 

@@ -51,10 +51,8 @@ class HostClaim:
     def warnings(self, others: Sequence[Record]) -> list[str]:
         """Return warnings about the DNS records in `others` that use this stack's hostnames.
 
-        Records are grouped by hostname and by the stack that created them, with one warning each.
-
-        Raise OpsError if a non-production stack claims another stack's hostname, or if an unmanaged
-        record conflicts in a zone that this stack does not manage.
+        Two conflicts raise OpsError instead. One is a record of another stack, unless this stack is
+        production. The other is a record that no stack created, if `dns.manageZone` is false.
         """
         warnings = []
         for host in self.hosts:

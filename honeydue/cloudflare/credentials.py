@@ -18,7 +18,11 @@ OTHER_CREDENTIALS: Final = (
 
 
 def refuse_other_credentials() -> pulumi.ResourceOptions:
-    """Return options that block Cloudflare creates and updates if OTHER_CREDENTIALS are set."""
+    """Return resource options that keep unrelated credentials from being sent to Cloudflare.
+
+    The provider sends environment variables such as CLOUDFLARE_API_KEY along with the stack's
+    token. If one is set, these options make every create or update of a Cloudflare resource fail.
+    """
     names = " ".join(name for name in OTHER_CREDENTIALS if name in os.environ)
     if not names:
         return pulumi.ResourceOptions()

@@ -78,10 +78,8 @@ class Edge(pulumi.ComponentResource):
     ) -> None:
         """Create the DNS records that point the public hostnames to the nodes.
 
-        The records wait for `after`, a resource that is ready once the nodes can serve traffic.
-
-        Pulumi orders deletions by direct dependencies only, so each record depends on the Ingress
-        itself.
+        `after` is a resource that is ready once the nodes can serve traffic. Each record depends on
+        `after` directly, because Pulumi ignores indirect dependencies when it orders deletions.
         """
         dns = self._args.dns
         hosts = {host: self._args.parked.get(host, host) for host in self._args.hosts}

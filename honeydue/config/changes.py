@@ -46,7 +46,11 @@ def short_name(path: str) -> str:
 
 
 def applied(config: Config, change: Change) -> dict[str, Any]:
-    """Return a copy of the settings with the change applied. List indexes are not supported."""
+    """Return a copy of the stack config with `change` applied.
+
+    `change` maps dotted config paths to new values, or to None to remove a setting. Paths cannot
+    contain list indexes.
+    """
     result = copy.deepcopy(dict(config))
     for path, new in change.items():
         if new is None and value(result, path) is None:

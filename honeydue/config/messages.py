@@ -164,9 +164,10 @@ def _rename_or_remove(place: Place, names: tuple[str, ...], known: Fields, stack
 
 
 def _set_variable(place: Place, suggestion: str, stack: str) -> str:
-    """Return the `pulumi config set` command for an environment variable or secret.
+    """Return a `pulumi config set` command to suggest for a missing or invalid variable.
 
-    If preset.py has an example value for the variable, it is used when there is no `suggestion`.
+    `place` is the config path of an environment variable or secret. For an environment variable,
+    the value is `suggestion`, or else a built-in example, or else the placeholder VALUE.
     """
     variable = next((known for known in _VARIABLES[str(place[0])] if known.name == place[1]), None)
     if place[0] == "secrets":

@@ -148,10 +148,10 @@ _RISKY_VALUES: Final = (
 
 
 def with_stages(declared: Services) -> dict[str, Service]:
-    """Return the services, with `stage` set on those built from honeyDue's Dockerfile stages.
+    """Return the services, marking which part of the honeyDue application each one runs.
 
-    The stages are `api`, `worker` and `admin`. If no service builds `api`, the application is not
-    honeyDue, and the services are returned unchanged.
+    A service's `stage` is set to its Dockerfile target if that is `api`, `worker` or `admin`. If no
+    service builds `api`, the stack runs another application, and no service is marked.
     """
     stages = {
         n: service.build.target

@@ -304,11 +304,14 @@ def _variables(service: Service) -> Iterator[Error]:
 def address_warnings(
     service: Service, declared: Services, own: Iterable[str], shared: Iterable[str]
 ) -> Iterator[Error]:
-    """Warn if the service is configured with the URL of another service that it cannot reach.
+    """Warn about in-cluster URLs in a service's configuration that will be unreachable.
 
-    `own` holds the service's own variable values and command arguments. A service addressed there
-    must be listed in this service's `calls`. `shared` holds values from `honeydue:environment`,
-    which several services receive, so it is enough if any service lists the target in `calls`.
+    A URL is unreachable if its port is not exposed, or if a NetworkPolicy blocks it. The policies
+    let a service connect only to the services in its `calls` setting.
+
+    `own` holds this service's variable values and command arguments. `shared` holds stack-wide
+    values. A URL in `shared` may be meant for another service, so it counts as blocked only if no
+    service may call its target.
     """
     place = ("services", service.name)
     called = {name for other in declared.values() for name in other.calls}

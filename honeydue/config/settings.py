@@ -205,9 +205,9 @@ class Settings(Section):
     def secret_variables_of(self, service: Service) -> list[str]:
         """Return the names of the secrets that a service gets as environment variables.
 
-        A secret that is mounted as a file is excluded, unless the service's `environment`
-        references it as `$(NAME)`. If all secrets are mounted as a directory, the generated Redis
-        credentials still remain environment variables.
+        Secrets that the service mounts as files are excluded, unless its `environment` references
+        them as `$(NAME)`. Mounting all secrets as a directory excludes only those in
+        `honeydue:secrets`, not the generated Redis credentials.
         """
         files = {file.secret for file in service.files.values()}
         if any(file.secrets for file in service.files.values()):

@@ -98,10 +98,11 @@ def _warn_of_unready_nodes(nodes: Mapping[str, Node]) -> None:
 
 
 def _nodes_to_remove(cluster: ClusterSettings, lost: set[str]) -> list[str]:
-    """Return which of the `lost` nodes, whose servers are gone, to remove from the cluster.
+    """Return which of the `lost` nodes, whose servers are gone, to remove from Kubernetes.
 
-    A lost node that is still configured is removed only if this run will create servers, because it
-    would prevent them from joining.
+    If this Pulumi run creates servers, return all lost nodes, because a dead member would keep new
+    servers from joining. Otherwise return only the nodes that are no longer in the stack config. A
+    preview removes none.
     """
     if pulumi.runtime.is_dry_run():
         return []
@@ -133,10 +134,11 @@ def _log_progress(line: str) -> None:
 def refuse_undrained_deletion(
     cluster: ClusterSettings, servers: Mapping[str, Server], nodes: Mapping[str, Node]
 ) -> None:
-    """Raise NodeError if a server would be deleted before its node has left the cluster.
+    """Raise NodeError if Pulumi would delete a server without draining its Kubernetes node.
 
-    Only protected servers have the hook that drains and removes the node. If the cluster is
-    unreachable, `nodes` is empty and every server is assumed to be a node.
+    A Pulumi hook drains the node before the deletion, but servers have that hook only if
+    `honeydue:protect` is true. If the cluster is unreachable, `nodes` is empty and every server is
+    assumed to be a node.
     """
     configured = [node.name for node in cluster.nodes]
     for name, server in servers.items():
@@ -158,10 +160,13 @@ async def wait(
     api: Cluster,
     agent_key: str,
 ) -> Mapping[str, str]:
-    """Wait until every new server has joined and can serve traffic, then return `ids`.
+    """Wait until every new Hetzner server has joined the cluster and can serve traffic.
 
-    A node that has joined before, or is older than BOOT_SECONDS, never blocks an update, even if it
-    is unhealthy. `ids` maps node names to server IDs. `project` was read when this run started.
+    Servers that joined in an earlier Pulumi run are skipped, so that an unhealthy node cannot block
+    an update. Servers older than the boot timeout are skipped too, except during `ops rebuild`.
+
+    `ids` maps node names to server IDs, and is returned unchanged. `project` lists the servers that
+    existed when this Pulumi run started.
     """
     joined = outage.joined_servers(state.resources()).values()
     names = [name for name in ids if ids[name] not in joined]

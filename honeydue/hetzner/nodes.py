@@ -126,9 +126,10 @@ class Nodes(pulumi.ComponentResource):
 
 
 def _when_done(work: Awaitable[None]) -> pulumi.Output[list[pulumi.Resource]]:
-    """Return an empty `depends_on` value that resolves when `work` has finished.
+    """Return a `depends_on` value that delays a resource until `work` has finished.
 
-    With `apply`, Pulumi would record everything that the work waits for as a dependency.
+    The value resolves to an empty list, so Pulumi records no dependency in its state. An output
+    built with `apply` would instead add a dependency on every resource that `work` waits for.
     """
 
     async def no_resources() -> list[pulumi.Resource]:

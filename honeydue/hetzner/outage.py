@@ -30,9 +30,10 @@ output when every node has joined the new cluster.
 
 
 def is_discarded(resources: Iterable[state.Entry]) -> bool:
-    """Return True if `ops rebuild` has given up the old cluster, and the new one is not up yet.
+    """Return True if Pulumi's state shows that `ops rebuild` is still replacing the cluster.
 
-    Every existing server must then be reinstalled before it is started again.
+    The existing servers may then hold the old cluster's data, so each must be reinstalled before it
+    is started again.
     """
     return bool(_outputs(resources).get(DISCARDED))
 

@@ -411,8 +411,9 @@ def check_dockerfiles(context: Path, request: BuildRequest, missing: Sequence[Im
 def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> None:
     """Raise BuildError if the Dockerfile has no ARG for a build argument that the image needs.
 
-    `others` are the other images that contain web pages. An argument from honeydue:environment is
-    passed to every image, so it is enough if one of them declares it.
+    Arguments in the service's `build.args` are always needed. Stack-wide arguments are needed only
+    if the image serves web pages and the source code reads them. Even then, an ARG in one of
+    `others`, the other images with web pages, is enough.
     """
     stage = f"the stage {image.target}" if image.target else "the last stage"
     cause = f"does not reach {stage} of {image.dockerfile}, from which {image.service} is built"

@@ -96,9 +96,11 @@ class Images(pulumi.ComponentResource):
     async def _verified_images(
         self, builds: Mapping[str, Build], printed: dict[str, Any]
     ) -> dict[str, str]:
-        """Return the images, after verifying that the registry serves the pushed digests.
+        """Return each service's image reference from `printed`, the build script's output.
 
-        The check runs only after a build, because Pulumi's Docker provider fails without Docker.
+        Raises OpsError if a tag that was just pushed now points to a different digest in the
+        registry. That lookup uses Pulumi's Docker provider, which needs a Docker daemon. It is
+        therefore skipped if this run built nothing or no daemon is found.
         """
         images: dict[str, str] = printed["images"]
         for warning in printed["warnings"] if printed["built"] > self._began else ():

@@ -234,8 +234,8 @@ def k3s_config(node: NodeBoot) -> dict[str, Any]:
 def registries(registry: Credentials | None) -> dict[str, Any]:
     """Return /etc/rancher/k3s/registries.yaml, which has containerd's registry credentials.
 
-    Our pods also have a pull secret. This file covers pods without one, and a node that boots
-    alone.
+    With this file, a node can pull private images even if a pod has no image pull secret, or the
+    secret is not available yet.
     """
     if registry is None:
         return {}

@@ -47,11 +47,13 @@ def join_token(server_ca: str, credentials: str) -> str:
 
 
 def agent_key(password: str) -> str:
-    """Derive a Kubernetes bootstrap token, `<id>.<secret>`, from the cluster's password.
+    """Derive the token with which worker nodes (K3s agents) join, from the cluster's password.
 
-    The token lets a node join as `k3s agent`, but reveals neither the password nor the cluster's
-    keys. K3s's `agent-token` is not used, because a manager that is given one after its creation
-    fails to restart ("newer than datastore" in K3s's pkg/cluster/bootstrap.go).
+    The result is a Kubernetes bootstrap token, `<id>.<secret>`. It reveals neither the password nor
+    the cluster's keys.
+
+    K3s's `agent-token` option is not used, because adding it to an existing control plane node
+    keeps K3s from restarting ("newer than datastore" in K3s's pkg/cluster/bootstrap.go).
     """
     # Changing this string would invalidate the token of every running agent.
     digest = hmac.digest(password.encode(), b"honeydue workers", "sha256")

@@ -72,16 +72,15 @@ def inside(
     *others: pulumi.ProviderResource,
     deleted_with: pulumi.Resource | None = None,
 ) -> pulumi.ResourceOptions:
-    """Return Pulumi options that set the providers and a fixed field manager for a component.
+    """Return the Pulumi options for a component that declares Kubernetes objects.
 
-    Use them for every component that declares Kubernetes objects.
+    Pass the cluster's nodes as `deleted_with`, so that `pulumi destroy` skips deleting each object.
+    Those deletions would hang on the pods of an unreachable node.
 
-    Pass the nodes as `deleted_with`, so that `pulumi destroy` does not delete each object first.
-    That would hang on the pods of a lost node.
-
-    By default, the provider generates a field manager name on each create (fieldManagerName in
-    provider/pkg/provider/provider.go). An object adopted after an interrupted `pulumi up` would
-    then have two, and fields removed from the program would never be removed from the object.
+    The options also set a fixed field manager name for server-side apply. By default, the provider
+    generates a new name on each create (fieldManagerName in provider/pkg/provider/provider.go).
+    Retrying an interrupted create would then give the object's fields a second owner, and Pulumi
+    could no longer remove them.
     """
     options = pulumi.ResourceOptions(providers=[*others, provider], deleted_with=deleted_with)
     return amend_subtree(_set_field_manager).merge(options)

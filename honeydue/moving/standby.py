@@ -130,7 +130,11 @@ def check_users(move: Move | None, actual: str | None) -> None:
 
 
 def check_progress(move: Move | None, written: Mapping[str, Any]) -> None:
-    """Raise OpsError unless the settings match the progress that `ops move` last recorded."""
+    """Raise OpsError if the stack config has an outdated view of a migration between clusters.
+
+    `move` comes from the config, and `written` is what `ops move` last recorded in a ConfigMap.
+    They must agree on which cluster serves the traffic, and on which runs the background workers.
+    """
     expected = (move.users, move.worker) if move else ("new", "new")
     if written and expected != (written["users"], written["worker"]):
         where = (

@@ -33,10 +33,11 @@ class Background:
     def add(
         self, step: Coroutine[Any, Any, None], result: pulumi.Input[Result]
     ) -> pulumi.Input[Result]:
-        """Start a release step. Return a Pulumi input that resolves to `result` afterwards.
+        """Start a deploy step, such as a database backup, in the background.
 
-        The input has only the dependencies of `result`, so a step never adds resources to a `pulumi
-        up --target`. A preview skips the step.
+        Return a Pulumi input that resolves to `result` once the step has finished. A preview skips
+        the step. Resources that the step waits for do not become dependencies of the input, so they
+        are not pulled into a `pulumi up --target`.
         """
         if pulumi.runtime.is_dry_run():
             step.close()

@@ -91,10 +91,10 @@ def _read_history() -> History:
 
 
 def with_live_revisions(history: History, cluster: Cluster) -> History:
-    """Return the history, marking each unfinished deploy as live if a Deployment rolled it out.
+    """Return the release history, noting which unfinished deploys did reach the cluster.
 
-    The stored history can be outdated, because Kubernetes continues a rollout after the `pulumi up`
-    that started it has stopped.
+    Kubernetes continues a rollout after `pulumi up` is interrupted. The stored history may
+    therefore not show that a Deployment now runs that deploy's pods.
     """
     if not history.unfinished:
         return history
@@ -198,8 +198,9 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
 def require_no_drift(cluster: Cluster, expected: drift.Expected) -> None:
     """Raise OpsError if the cluster has drifted from Pulumi's state.
 
-    This is for a deploy that could not reach the cluster when it printed its planned changes. It
-    must not revert manual changes that the operator was never shown.
+    A deploy normally shows the operator any drift before reverting it. If the cluster was
+    unreachable at that point, this later check keeps manual changes from being reverted without
+    notice.
     """
     if drifts := drift.compare(cluster, state.objects(), expected):
         raise OpsError(

@@ -76,10 +76,11 @@ def _manual_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _lost_fixes(plan: Plan) -> Iterator[Danger]:
-    """Yield a warning for each of the operator's emergency fixes that a rollback would lose.
+    """Yield warnings about emergency fixes that will not be in effect after a rollback.
 
-    These are manual changes that a failed deploy has already reverted, and services that were
-    stopped with `replicas: 0`. `_manual_changes` covers changes that are still in the cluster.
+    There are two cases. A failed deploy overwrote a manual change in the cluster, and the rollback
+    will not bring that change back. Or the operator stopped a service with `replicas: 0`, and the
+    rollback will start the service again.
     """
     still_drifted = {drift.name for drift in plan.reverted_changes}
     for revision in plan.history.unfinished:
@@ -101,11 +102,11 @@ def _targeted_changes(plan: Plan) -> Iterator[Danger]:
 
 
 def _live_without_a_rollout(plan: Plan) -> Iterator[Danger]:
-    """Yield warnings about undoing settings that a failed deploy may already have put into effect.
+    """Yield warnings if `plan` undoes settings that a failed deploy may already have applied.
 
-    Some settings take effect even if no pod was replaced.
-
-    For example, Traefik uses a route's new password as soon as its Secret is updated.
+    Even a deploy that replaced no pod can have an effect. For example, Traefik uses a new basic
+    auth password as soon as the Secret is updated. Undoing that change would make the old password
+    valid again.
     """
     names = {name for one in plan.settings.services.values() for name in one.middleware_secrets}
     passwords = tuple(f"{changes.SECRETS}.{name}" for name in names)
@@ -161,10 +162,11 @@ def _lost_protections(old: Release, new: Release) -> Iterator[str]:
 
 
 def _protections(release: Release, address: str, service: str) -> set[str]:
-    """Return a release's access controls, such as a password, for `address` (a host and path).
+    """Return the access controls, such as basic auth, that a release applies to a URL.
 
-    If the release has no route for that address, return the controls that protect the same path on
-    all of the service's other hosts.
+    `address` is the URL's host and path. The release may not serve that address, for example if the
+    host was renamed. In that case, look up the same path on each host of `service`, and return the
+    controls that those routes have in common.
     """
     if route := longest_prefix(address, release.routes):
         return {*release.routes[route].protections}

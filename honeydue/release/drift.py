@@ -113,10 +113,11 @@ class Drift:
 
     @property
     def is_manual(self) -> bool:
-        """True if the drift counts as a manual change, not as a leftover of an unfinished deploy.
+        """True if a manual change caused this drift, rather than an interrupted deploy.
 
-        Drift counts as manual unless the object's `managedFields` show that this program made every
-        change. Looking for kubectl there is not enough, because removing a field leaves no trace.
+        Drift is assumed to be manual unless the object's `managedFields` attribute it to this
+        Pulumi program. Manual edits cannot be detected directly, because removing a field with
+        kubectl adds no entry to `managedFields`.
         """
         if not (self.live and self.manifest):
             return not self.live

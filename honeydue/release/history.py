@@ -216,7 +216,11 @@ class History(Stored):
         )
 
     def with_live(self, numbers: Collection[int]) -> History:
-        """Mark these unfinished revisions as rolled out by at least one service."""
+        """Return a copy of the history with `went_live` set on these unfinished deploys.
+
+        The flag means that at least one service was rolled out, although the deploy did not
+        complete. `numbers` are revision numbers.
+        """
         unfinished = {one.number for one in self.unfinished}
         return self._updated(unfinished.intersection(numbers), went_live=True)
 

@@ -112,7 +112,11 @@ class Plan:
 
     @property
     def _may_migrate_on_startup(self) -> bool:
-        """True if a service gets a new image, and has secrets that may grant database access."""
+        """True if this deploy starts new code that could migrate the database when it starts.
+
+        This is assumed of any service that gets a new image and has secrets, because the secrets
+        may include database credentials.
+        """
         current = self.history.current
         return current is not None and any(
             self.release.images[name] != current.images.get(name)
@@ -172,21 +176,23 @@ class Plan:
         return bool(self.migrations) or any(one.migrations for one in self.history.unfinished)
 
     def failing_before(self, failing_now: Sequence[str]) -> tuple[str, ...]:
-        """Return the URLs that were already failing, whose errors will not fail the smoke test.
+        """Return the URLs that were broken before this deploy, so the smoke test can ignore them.
 
-        After a failed deploy, return the URLs that were failing before that deploy. Otherwise a
-        retry would pass by ignoring the URLs that the first attempt broke.
+        These are normally `failing_now`. When deploying after a failed deploy, use the list from
+        before that failure instead. Otherwise a retry would pass by ignoring the URLs that the
+        first attempt broke.
         """
         if self.history.unfinished and self._is_new_release:
             return self.history.unfinished[0].failing_before
         return tuple(failing_now)
 
     def baseline(self, measured_now: dict[str, Counts]) -> dict[str, Counts]:
-        """Return each service's request and error counts that its new pods will be compared with.
+        """Return each service's normal request and error counts, to compare its new pods with.
 
-        These are normally `measured_now`. But a failed deploy may have raised the error rate. The
-        counts from before that deploy are used if it ran a migration, or if it partly rolled out
-        and is now being retried.
+        These are usually `measured_now`. But an earlier failed deploy may have raised the current
+        error rate, which would make a bad release look normal. The counts from before that deploy
+        are used if it ran a database migration. They are also used if it replaced pods and this run
+        deploys a new release.
         """
         for revision in self.history.unfinished:
             if revision.migrations or (revision.went_live and self._is_new_release):
@@ -224,9 +230,10 @@ class Plan:
         return history.with_release(self.release) if self.deploys else history
 
     def targeted(self, resources: Sequence[str], *, time: str, user: str) -> History:
-        """Return the history with an entry for a `pulumi up --target` that deployed no release.
+        """Return the release history with an entry for a `pulumi up --target` run.
 
-        No entry is added if no resource and no infrastructure setting changed.
+        Such a run changed only `resources`, without deploying the whole application. No entry is
+        added if no resource and no infrastructure setting changed.
         """
         paths = [path for path in self.changes if not sides.is_of_a_release(path)]
         if not (paths or resources):

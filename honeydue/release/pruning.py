@@ -37,10 +37,11 @@ _DIGEST: Final = "Docker-Content-Digest"
 def replaced_ingresses(
     state: Iterable[Entry], declared: Collection[tuple[str, str]], settings: Settings
 ) -> list[str]:
-    """Return the obsolete Ingresses that would intercept requests for the declared ones.
+    """Return the names of obsolete Ingresses that could take requests from the current ones.
 
-    Ingresses for a removed host or a previous `ssl` mode are excluded, because they are needed
-    until Cloudflare has been updated.
+    An Ingress is obsolete if it is in Pulumi's `state` but no longer `declared`. Ingresses for a
+    removed host or a previous TLS mode are not returned, because Cloudflare sends traffic to them
+    until its own settings are updated.
     """
     ingresses = [entry["outputs"] for entry in state if entry["type"].endswith(":Ingress")]
     return [

@@ -88,7 +88,11 @@ class Resources:
 
 
 def _is_frozen(drift: Drift, plan: Plan) -> bool:
-    """Return True if Pulumi must not update this drifted object."""
+    """Return True if this Pulumi run must skip updating a Kubernetes object that has drifted.
+
+    This applies to an object that is missing from the cluster and will not be recreated first. It
+    also applies to a manually changed workload, unless this run is meant to revert drift.
+    """
     # Pulumi's provider cannot update a missing object, but it can replace an immutable one.
     is_missing = not drift.live and not drift.manifest.get("immutable")
     if plan.reverts_drift:  # `up` recreates it first.

@@ -41,7 +41,11 @@ Generations = dict[tuple[type, str], int | None]
 
 
 def prepare(cluster: Cluster, drifts: Sequence[Drift]) -> list[Drift]:
-    """Revert the drift that would block Pulumi's update. Return the drift to revert afterwards."""
+    """Revert the drifted Kubernetes objects that can be reverted before Pulumi's update.
+
+    Return the remaining drift, which the caller must revert after the update. Deleted workloads are
+    recreated without pods, so that Pulumi has an object to update.
+    """
     later = [drift for drift in drifts if _must_wait(drift)]
     restore(cluster, [drift for drift in drifts if drift not in later])
     for drift in later:

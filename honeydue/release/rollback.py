@@ -85,10 +85,10 @@ def later_schema_changes(history: History, target: int, database: str) -> list[R
 
 
 def _after(history: History, target: int) -> Iterator[Revision]:
-    """Return the revisions that follow revision number `target`.
+    """Return the history entries whose database migrations may be newer than `target`'s code.
 
-    If `target` was itself a rollback, start after the revision that it restored, because a rollback
-    does not undo the database migrations in between.
+    These are normally the entries after revision number `target`. But if, for example, `target` is
+    7 and was a rollback to 4, it runs the code of revision 4, so the result starts at 5.
     """
     for revision in reversed(history.revisions):
         if revision.number == target:
@@ -127,10 +127,11 @@ def recovery(history: History) -> str:
 def _restore_options(
     history: History, target: Revision, migrations: Sequence[Revision]
 ) -> Iterator[str]:
-    """Yield lines of advice on restoring a database backup from before a migration.
+    """Yield advice on which database backup to restore when rolling back to `target`.
 
-    `target` is the revision to roll back to. If it was itself a rollback that left a migration in
-    place, the backup from before that earlier migration is offered too.
+    `migrations` are the deploys that may have changed the schema since `target`'s code was first
+    deployed. Suggest the backup from before the first one after `target`. If `target` was itself a
+    rollback, some may precede it, so also suggest the backup from before the oldest.
     """
     oldest = migrations[0]
     nearest = next((one for one in migrations if one.number > target.number), oldest)
@@ -165,9 +166,10 @@ def _restore_command(migrated: Revision) -> str:
 
 
 def with_people(config: Config, emails: Sequence[str]) -> dict[str, Any]:
-    """Return the config, using `emails` as the default list of Cloudflare Access users.
+    """Return the stack config with `adminEmails` set to `emails`, unless it is already set.
 
-    Leaving that list empty would remove the login from the admin hosts.
+    That setting lists who may log in to the admin hosts through Cloudflare Access. Without it,
+    those hosts would require no Cloudflare login.
     """
     people = changes.value(config, ADMIN_EMAILS) or [*emails] or None
     return changes.applied(config, {ADMIN_EMAILS: people})

@@ -235,10 +235,12 @@ class ReleaseRun:
         return {rollout.CHANGED_BY: pulumi.Output.from_input(spec_hash).apply(number)}
 
     def prepare_rollout(self, service: Service, after: After) -> Done:
-        """Add the release step that runs just before a service's workload is updated.
+        """Schedule the checks that run just before Pulumi updates a service's workload.
 
-        The step fails if the workload was changed manually during this deploy. If a singleton or
-        scheduled service may have been renamed, the step stops the workload with the old name.
+        They fail the deploy if the workload was changed manually since the deploy started.
+
+        A scheduled or single-instance service must never run twice at once. If such a service may
+        have been renamed, the workload with the old name is also stopped here.
         """
 
         def work(report: Report) -> None:
@@ -288,10 +290,11 @@ class ReleaseRun:
     # Routes
 
     def route(self, ingress: pulumi.Resource) -> Done:
-        """Return an input that resolves to `ingress` once it is applied and its drift is reverted.
+        """Return a Pulumi input that resolves to `ingress` once that Ingress is up to date.
 
-        Ingresses for shorter URL paths on the same host depend on this input, so that they never
-        receive requests that are meant for this one.
+        Any drift of the Ingress is reverted first. The input is used to order a host's Ingresses:
+        the one for `/` waits for the one for `/api`, or it would briefly receive the requests for
+        `/api`.
         """
 
         async def step() -> None:

@@ -23,10 +23,10 @@ class Standby:
 
 
 def read(settings: Settings) -> Standby:
-    """Return an empty Standby, meaning that no host or service remains on an old cluster.
+    """Report that no hostname or service is waiting to be migrated from an old cluster.
 
-    This replaces `honeydue.moving.standby.read` once the operator has finished migrating and has
-    deleted that package (docs/moving-in.md).
+    This is the fallback for when the optional migration package, honeydue/moving, has been deleted
+    (docs/moving-in.md). Raises OpsError if the settings still describe a migration.
     """
     if settings.move:
         what = "honeydue:move is set, but honeydue/moving was deleted"

@@ -77,12 +77,13 @@ def _merged(history: History, part: Mapping[str, Any]) -> History:
 
 
 def encode(history: History, sequence: int, archived: History | None = None) -> dict[str, Any]:
-    """Serialize the release history for Pulumi's state, omitting what `archived` already contains.
+    """Serialize the release history for storage in Pulumi's state.
 
-    The caller must mark the result's `releases` value as a Pulumi secret.
+    Entries that are unchanged from `archived`, a copy that is already stored, are omitted. The
+    caller must mark the result's `releases` value as a Pulumi secret.
 
-    The values are JSON text, because Pulumi drops nulls, turns integers into floats, and is slow
-    with thousands of objects.
+    Entries are stored as JSON text, because Pulumi drops nulls, turns integers into floats, and is
+    slow with thousands of objects.
     """
     archived = archived or History()
     known = {revision.number: revision for revision in archived.revisions}

@@ -48,9 +48,11 @@ _USED_BY_PODS: Final = {"NetworkPolicy", "Service", "Deployment", "RoleBinding"}
 
 
 def predecessors(cluster: Cluster, service: Service, declared: Services) -> list[str]:
-    """Return the workloads that may be this singleton or scheduled service under an old name.
+    """Return the names of the workloads that may be `service` under a previous name.
 
-    Renames are not declared, so every removed or stopped service is a candidate.
+    A scheduled or single-instance service must not run under both names at once. The config does
+    not record renames, so every workload of the same kind that this deploy removes or scales to
+    zero is a candidate. There are none if `service` already runs under its current name.
     """
     running, replaceable = _schedules(cluster) if service.schedule else _singletons(cluster)
     if service.name in running:
@@ -60,9 +62,9 @@ def predecessors(cluster: Cluster, service: Service, declared: Services) -> list
 
 
 def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return the names of the active CronJobs, and of those that a renamed one may replace.
+    """Return the CronJob names needed to detect a renamed service: (running, possible old names).
 
-    The two sets are equal. They are returned as a pair to match `_singletons`.
+    Both sets hold all of the application's CronJobs that are not suspended.
     """
     live = cluster.all(CronJob, labels=_OURS)
     running = {name_of(item) for item in live if not filled(item.spec).suspend}
@@ -70,9 +72,10 @@ def _schedules(cluster: Cluster) -> tuple[set[str], set[str]]:
 
 
 def _singletons(cluster: Cluster) -> tuple[set[str], set[str]]:
-    """Return the names of the running Deployments, and the names of the singleton Deployments.
+    """Return the Deployment names needed to detect a renamed service.
 
-    A singleton never runs two pods at once. A new one may be an existing one that was renamed.
+    The first set has the Deployments with at least one replica. The second has the possible old
+    names: the singleton Deployments, which must never run two pods at once.
     """
     live = cluster.all(Deployment, labels=_OURS)
     running = {name_of(item) for item in live if filled(item.spec).replicas}
@@ -100,10 +103,11 @@ def make_room(cluster: Cluster, service: Service, old: Iterable[str], report: Re
 def retire(
     cluster: Cluster, removed: Sequence[Manifest], old_services: Services, report: Report
 ) -> None:
-    """Prepare for Pulumi's deletion of the `removed` Kubernetes objects.
+    """Shut down removed workloads before Pulumi deletes the objects that their pods need.
 
-    Stop the workloads among them, and wait for the pods that may still use the others, such as
-    Services and NetworkPolicies. Raises OpsError.
+    `removed` holds the Kubernetes objects that Pulumi will delete, which may include Services and
+    NetworkPolicies. Suspend the CronJobs in that list, wait for Job pods and terminating pods to
+    exit, then stop the Deployments in the list. Raises OpsError.
     """
     removed = [item for item in removed if item.get("metadata", {}).get("namespace") == NAMESPACE]
     if not any(item["kind"] in _USED_BY_PODS for item in removed):

@@ -188,10 +188,10 @@ class Verification:
         return [name for name, service in self._plan.settings.services.items() if service.hosts]
 
     def _is_new(self, observation: _Observation) -> bool:
-        """Return True if the service has pods that need to be verified.
+        """Return True if the observed service has pods that this deploy must watch for failures.
 
-        If the release is the same as the last successful one, only pods that were created during
-        this Pulumi run count.
+        If the deploy changes the application's images or settings, any observed pod counts.
+        Otherwise only pods that were created during this Pulumi run count.
         """
         kept = set() if self._plan.changes_the_release else self._earlier_pods
         return any(uid_of(pod) not in kept for pod in observation.pods)

@@ -20,14 +20,20 @@ from ops.pulumi.stack import Stack
 
 class OldCluster:
     def take_over(self, stack: Stack, kubeconfig: str) -> None:
-        """Write settings that reproduce the old cluster's workloads."""
+        """Import an existing cluster's workloads into the stack config, for `ops init --from`.
+
+        This default raises OpsError. The optional ops/moving package provides the implementation.
+        """
         raise OpsError(
             "--from is unavailable because ops/moving was deleted",
             "rerun the command without --from",
         )
 
     def report(self, stack: Stack, kubeconfig: str) -> str:
-        """Return a report of the parts of the old cluster that the settings do not cover."""
+        """Describe what `ops init --from` could not import from an existing cluster.
+
+        This default returns "". The optional ops/moving package provides the implementation.
+        """
         return ""
 
     def unfinished_move(self, stack: Stack) -> str:

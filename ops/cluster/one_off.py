@@ -211,7 +211,7 @@ class OneOff:
             self._repeat_log(until=attached_by)
 
     def _repeat_log(self, until: datetime) -> None:
-        """Print the lines that may have been logged before kubectl connected."""
+        """Print the pod's output from before `until`, which `kubectl attach` may have missed."""
         with suppress(OpsError):
             for line in takewhile(lambda line: line.at < until, self._log.read()):
                 self._note_once("(Output from the first seconds, which you may have missed:)")

@@ -84,9 +84,10 @@ def as_lines(differences: Iterable[Difference]) -> list[str]:
 def of_the_old_cluster(
     hosts: Iterable[str], rules: Sequence[IngressRule], settings: Settings
 ) -> dict[str, Reply]:
-    """Request each path that either cluster routes from the old one. Return responses by URL.
+    """Record the old cluster's HTTP responses by URL, to compare the new cluster with later.
 
-    If a host is in neither cluster's routes, its unreachable URLs are omitted.
+    For each host, request `/`, the health check paths, and every path that has a route in either
+    cluster. Unreachable URLs are omitted if neither cluster has a route for their host.
     """
     declared, wanted = settings.services, []
     for host in hosts:
@@ -188,7 +189,12 @@ def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
 
 
 def _copies(rules: Sequence[IngressRule], token: str, zone: str) -> Iterator[tuple[str, Object]]:
-    """Yield the API path and manifest of each temporary Middleware and IngressRoute."""
+    """Yield the API path and manifest of each Traefik object needed to test the new cluster.
+
+    The objects copy the ingress `rules` to temporary host names such as `standby-api.example.com`,
+    because the real names still point to the old cluster. The copies match only requests that have
+    `token` in a header.
+    """
 
     def custom(kind: str, name: str, spec: Object) -> tuple[str, Object]:
         manifest = {"apiVersion": "traefik.io/v1alpha1", "kind": kind, "metadata": {"name": name}}

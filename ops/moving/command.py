@@ -174,10 +174,11 @@ class Mover:
             )
 
     def _unreachable(self) -> list[str]:
-        """Before moving back, return an error for each old-cluster host that is unreachable.
+        """Check that the old cluster is reachable before traffic is switched back to it.
 
-        At this point, the old cluster's DNS records have names such as `old-api.example.com`. It
-        has no routes for those names, so a 404 response counts as reachable.
+        Return an error message for each unreachable host. The requests use temporary DNS names such
+        as `old-api.example.com`. The old cluster has no Ingress for those names, so a 404 response
+        counts as reachable.
         """
         hosts = {
             r.name
@@ -234,9 +235,10 @@ class Mover:
             print(f"The new cluster does not serve {', '.join(unserved)}.")
 
     def wait_for_a_quiet_minute(self) -> None:
-        """Wait until just after the full hour, if the move would otherwise overlap with it.
+        """Delay the switch between clusters if it would be in progress at the top of the hour.
 
-        The move briefly stops the background workers, which run scheduled tasks on the hour.
+        The switch briefly stops the background workers, so they could miss the tasks that they run
+        on the hour.
         """
         minute, minutes = datetime.now(UTC).minute, self._propagation_seconds() // 60
         is_quiet = all(

@@ -33,10 +33,11 @@ def unfinished(stack: Stack) -> str:
 
 
 def write(stack: Stack, cluster: Cluster | None, users: str, worker: str, replies: str) -> None:
-    """Record which cluster serves the traffic (`users`) and runs background tasks (`worker`).
+    """Save the progress of the migration from the old cluster to the new one.
 
-    Both values are written to the stack file. If the new `cluster` is given, they are also stored
-    in a ConfigMap there, together with the old cluster's HTTP responses (`replies`).
+    `users` is the cluster that serves the traffic, and `worker` the one that runs background tasks.
+    Both are written to the stack file. If the new `cluster` is given, they are also stored in a
+    ConfigMap there, together with the old cluster's recorded HTTP responses (`replies`).
     """
     stack.settings.set(MOVE, {**stack.settings.written()[MOVE], "users": users, "worker": worker})
     if cluster:

@@ -31,7 +31,10 @@ class ClusterSide:
     cluster: Cluster
 
     def __init__(self, move: Move, declared: Services, names: Mapping[str, str]) -> None:
-        """`names` maps each service to its Deployment or CronJob in this cluster."""
+        """Select the background workers among the `declared` services.
+
+        `names` maps each service to the name of its Deployment or CronJob in this cluster.
+        """
         self.workers = {
             names[service.name]: service
             for service in standby.workers(move, declared)

@@ -83,9 +83,10 @@ class Subtraction:
         """
 
     def lines(self) -> list[Line]:
-        """Return pairs of an old Kubernetes object and a part of it that was not imported.
+        """List what the import from the old cluster left out, as (object, description) pairs.
 
-        Workloads and routes are compared first, which marks the objects they reference as imported.
+        An object that an imported workload or route references, such as a Secret, counts as
+        imported.
         """
         old, compare = self._old, self._comparisons()
         lines = [
@@ -319,7 +320,10 @@ class Subtraction:
             yield f"the time zone {zone}: schedules use UTC"
 
     def _addresses(self, workload: Workload, declared: Service) -> Iterator[str]:
-        """Report the in-cluster addresses that the service will be unable to reach."""
+        """Describe each in-cluster address that a workload uses but will lose in the new cluster.
+
+        `workload` runs in the old cluster, and `declared` is the service config imported from it.
+        """
         for name, text in texts_of(workload):
             for service in self._old.services_in(text, name):
                 is_redis = self._old.behind(service) is self._old.redis_workload

@@ -68,7 +68,7 @@ class TakeOver:
         config: Config,
         stack: str,
     ) -> None:
-        """`hosts` are the host names that point to the old cluster."""
+        """Derive the settings from `old`. `hosts` are the names that point to the old cluster."""
         self._old, self._sources, self._config = old, sources, config
         self._zone = config["honeydue:dns"]["zone"]
         self._secrets, self._middlewares = SecretNames(), MiddlewareObjects(old.cluster)
@@ -124,11 +124,13 @@ class TakeOver:
 
     @property
     def fingerprints(self) -> str:
-        """Return hashes of the imported variables and secrets, for honeydue:inherited.
+        """Return hashes of the variables and secrets imported from the old cluster.
 
-        That setting exempts values from validation because the old cluster already ran with them.
-        It also records which known variables were unset, but only if all of the main workload's
-        configuration could be read.
+        The hashes are saved as `honeydue:inherited`. Config validation skips matching values,
+        because the application already ran with them.
+
+        Expected variables that were unset get a hash too, so that they are not reported as missing.
+        This is skipped if part of the main workload's configuration was unreadable.
         """
         pairs: list[tuple[str, str | None]] = [*self.environment.items(), *self.secrets.items()]
         if self._old.primary.is_fully_read:
@@ -210,11 +212,11 @@ class TakeOver:
         }
 
     def _is_a_worker(self, service: str) -> bool:
-        """Return whether the service is a background worker, which no user request depends on.
+        """Return whether an imported service is a background worker.
 
-        A worker may have a Kubernetes Service just to expose metrics. A workload with a Service
-        therefore still qualifies if it runs one of the application's images, or has access to the
-        application's data.
+        Jobs are not workers, nor are workloads that user requests reach, directly or through
+        another service. Any other workload is a worker if it runs one of the application's images,
+        can access the application's data, or has no Kubernetes Service.
         """
         workload, values = self._workloads[service], self._values[service]
         needed = [name for name in self._workloads if self._rules[name]]
@@ -396,9 +398,10 @@ class TakeOver:
         return rules
 
     def _hosts(self, service: str) -> list[str]:
-        """Return a service's `hosts` setting: the hosts and paths that are routed to it.
+        """Return a service's `hosts` setting: the subdomains and paths routed to the service.
 
-        An entry such as `api/v1` is omitted if its parent, `api`, routes to the same service.
+        Redundant entries are omitted. For example, `api/v1` (api.example.com/v1) is not listed if
+        `api` already routes to the same service.
         """
         all_rules = [(rule, name) for name, rules in self._rules.items() for rule in rules]
         entries = []

@@ -86,10 +86,11 @@ class SecretNames:
         self.values: dict[str, str] = {}
 
     def add(self, name: str, text: str, service: str = "", *, is_shared: bool = True) -> str:
-        """Store the secret value `text` under a unique name, and return that name.
+        """Store the secret value `text` under a unique name based on `name`, and return that name.
 
-        Unless `is_shared` is set, a new secret's name is prefixed with `service`. Otherwise
-        services configured with `secrets: all` would receive it under its original name too.
+        If `is_shared` is False, the name gets `service` as a prefix: TOKEN becomes WORKER_TOKEN.
+        Some services receive every secret as an environment variable, and the prefix keeps them
+        from using a TOKEN that was not meant for them.
         """
         if text in OF_THE_NEW_REDIS:
             return OF_THE_NEW_REDIS[text]

@@ -55,7 +55,7 @@ class Workload:
         return f"{self.kind} {self.name}"
 
     def _main_container_rank(self, container: Object) -> tuple[bool, ...]:
-        """Rank a container by how likely it is the main one. The first may be a sidecar."""
+        """Return a sort key that is highest for a pod's main container, and lower for sidecars."""
         default = "kubectl.kubernetes.io/default-container"
         targets = [port["targetPort"] for s in self.services for port in s["spec"].get("ports", ())]
         ports = [value for port in container.get("ports") or () for value in port.values()]

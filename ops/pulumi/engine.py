@@ -189,10 +189,11 @@ def _failures(diagnostics: Sequence[events.DiagnosticEvent]) -> list[tuple[str, 
 
 
 def _change_in(event: events.EngineEvent) -> list[str]:
-    """Return the name of the resource that this event changes in production, or an empty list.
+    """Return [resource name] if a Pulumi engine event shows a change to production, else [].
 
-    A Deployment counts as soon as its step begins. Creating or deleting a ConfigMap, Secret or
-    Middleware does not count, because it has no effect unless a pod or a route references it.
+    A Deployment counts as changed when Pulumi starts to update it, and other resources when Pulumi
+    has finished. Creating or deleting a ConfigMap, Secret or Middleware does not count, because
+    such an object has no effect unless a pod or a route references it.
     """
     begun = event.resource_pre_event
     done = event.res_outputs_event

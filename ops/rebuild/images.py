@@ -47,8 +47,9 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
 def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:
     """Update `rebuild.digests`, so that it lists only images that exist in the registry.
 
-    Images are looked up by tag only if Pulumi's state has no deployed release to supply their
-    digests, because anyone with the push token can point a tag to another image.
+    If Pulumi's state records no deployed release, unknown digests may be looked up by image tag.
+    This is a last resort, because anyone who can push to the registry can point a tag to a
+    different image.
     """
     options = rebuild.options
     uses_tags = not (rebuild.stack.releases().current or options.build or options.new_keys)

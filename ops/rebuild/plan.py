@@ -89,11 +89,12 @@ class Rebuild:
 
     @property
     def to_power_off_first(self) -> Collection[str]:
-        """The servers to power off before `pulumi up`, so the old and new cluster cannot mix.
+        """The servers to power off before `pulumi up` creates the replacement cluster.
 
-        These are normally all servers that will be reinstalled. If the cluster gets new keys, those
-        already keep the two apart. The nodes listed in the settings can then keep serving users
-        while the missing servers are created.
+        Old nodes must not contact the new cluster, so these are normally all servers that will be
+        reinstalled. But if the new cluster gets new CA keys and tokens, old nodes cannot
+        authenticate to it. Nodes that are still in the stack config then stay on, to serve users
+        while missing servers are created.
         """
         if self.replaces_keys and self.to_order:
             return {*self.to_reinstall} - {node.name for node in self.settings.cluster.nodes}

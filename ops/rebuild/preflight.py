@@ -137,9 +137,10 @@ def _address(rebuild: Rebuild) -> Iterator[OpsError]:
 
 
 def check_cluster(rebuild: Rebuild) -> None:
-    """Store the nodes that are not Ready in `rebuild.unready`, unless all will be reinstalled.
+    """Find the Kubernetes nodes that are not Ready, and store them in `rebuild.unready`.
 
-    Raises OpsError if the cluster is unexpectedly unreachable, or node maintenance is unfinished.
+    The check is skipped if the whole cluster will be recreated. Raises OpsError if the cluster is
+    unexpectedly unreachable, or if an `ops nodes` command is unfinished.
     """
     losses = rebuild.losses
     if rebuild.is_full or rebuild.new_address or not rebuild.stack.outputs():

@@ -45,9 +45,10 @@ def run_rollback(stack: Stack, plan: Plan, clock: Clock) -> None:
 
 
 def both_options(stack: Stack, live: Live, target: Revision) -> str:
-    """Return advice with the two ways to proceed when a rollback has dangerous changes.
+    """Return two commands to suggest when a rollback would make dangerous settings changes.
 
-    The operator can keep the live settings, or accept the danger and roll them back too.
+    One rolls back only the images (`--code-only`). The other accepts the risk, and rolls back the
+    settings too (`--allow-danger`).
     """
     command = commands.ops(f"rollback {target.number} --allow-danger")
     whole = f"to roll back the settings too: {command}"

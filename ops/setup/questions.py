@@ -53,8 +53,9 @@ def fill(stack: Stack, questions: Iterable[Question]) -> None:
 def ask_about_the_product(stack: Stack) -> None:
     """Prompt for the product's name and image registry, the first time that `ops init` runs.
 
-    The stack file in this repository points to the registry of honeyDue, the original product.
-    Without this prompt, another product's token would be sent there.
+    This repository's stack file comes configured for the honeyDue application. Someone who deploys
+    another application must change the registry address, or their registry token would be sent to
+    honeyDue's registry.
     """
     if "honeydue:hcloudToken" in stack.settings.written():
         return

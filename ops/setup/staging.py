@@ -132,10 +132,11 @@ def _drop_what_only_production_has(copied: dict[str, Any], declared: Services) -
 
 
 def _shorten_hosts(copied: dict[str, Any], declared: Services, suffix: str) -> None:
-    """Strip the DNS zone from the host names that were copied from production's settings.
+    """Make the host names in a copy of production's config relative to the DNS zone.
 
-    Only relative names get a stack's suffix, as in `api-staging.example.com`. The `suffix` argument
-    is production's own suffix.
+    For example, `api.example.com` becomes `api`, which a staging stack expands to
+    `api-staging.example.com`. A full name would still refer to production's host. `suffix` is what
+    production appends to its own relative names.
     """
     dns = copied["honeydue:dns"]
     zone = dns["zone"]

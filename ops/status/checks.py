@@ -192,7 +192,10 @@ def _service_fix(service: str, snapshot: Snapshot) -> str:
 
 
 def _is_the_release_new(history: History) -> bool:
-    """Return True if the release is under a day old, and is neither the first nor a rollback."""
+    """Return True if the last deploy is recent enough to suggest a rollback as a fix.
+
+    The deploy must be under a day old, and be neither the stack's first deploy nor a rollback.
+    """
     if len(history.targets) < 2 or history.targets[-1].rollback_to:
         return False
     return datetime.now(UTC) - datetime.fromisoformat(history.targets[-1].time) < timedelta(days=1)

@@ -99,7 +99,8 @@ def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
 def _is_the_first_pod(cluster: Cluster, pod: Pod) -> bool:
     """Return True if this is the cluster's first Redis pod, which is expected to start empty.
 
-    The Redis Service is created once the first pod is ready, so only that pod is older than it.
+    Pulumi creates the Redis Service only after the first pod is ready. A pod that is older than the
+    Service must therefore be the first.
     """
     service = cluster.find(Service, REDIS.name)
     return not service or created(pod) <= created(service)

@@ -19,9 +19,10 @@ from ops.terminal import say
 
 
 def newest(channel: str, *known: K3s) -> K3s:
-    """Return the newest release in `channel`, which is a minor version ("v1.36") or a full one.
+    """Return the newest K3s release for `channel`: a minor version ("v1.36") or an exact one.
 
-    The result is never older than a matching release that is in `known` or pinned in this project.
+    The candidates are the release that K3s publishes online, the releases in `known`, and the
+    release that this project pins. If the online lookup is unreachable, only the others are used.
     """
     candidates = [
         release

@@ -59,9 +59,9 @@ class AgentNode(K3sNode):
             self._pause()
 
     def _is_known_to(self, manager: K3sNode) -> bool:
-        """Return whether the control plane node `manager` accepts this agent's join token.
+        """Return whether the control plane node `manager` accepts this worker node's join token.
 
-        K3s's supervisor authenticates it with the API server and accepts any bootstrap token
+        As in K3s, any token is accepted that the API server recognizes as a bootstrap token
         (k3s-io/k3s, pkg/server/handlers/router.go).
         """
         trust = ssl.create_default_context(cafile=str(self.disk.path(f"{boot.TLS}/server-ca.crt")))

@@ -172,10 +172,10 @@ def _command(
 
 
 def encryption_config(config: ServerConfig) -> bytes:
-    """Return the API server's EncryptionConfiguration, the same on all control plane nodes.
+    """Return the EncryptionConfiguration with which the API server encrypts Secrets in etcd.
 
-    K3s shares a random key through bootstrap data encrypted with the token. Deriving the key from
-    the token has the same effect.
+    All control plane nodes need the same key. Real K3s generates a random key and distributes it.
+    This simulation instead derives the key from the join token, which every control plane node has.
     """
     key = hashlib.sha256(b"secrets-encryption:" + config.password.encode()).digest()
     keys = [{"name": "aescbckey", "secret": base64.b64encode(key).decode()}]

@@ -322,11 +322,12 @@ class K3sNode:
         }
 
     def _run_etcd(self, member: str, cluster: Mapping[str, str], *, joins: bool = False) -> None:
-        """Start etcd and wait until it is a voting member.
+        """Start this node's etcd, and wait until it is a voting member.
 
-        A new member reconnects after it receives its snapshot. That drops its in-flight publish
-        request, which etcd retries after 5 s plus two election timeouts (9 s here, 15 s in K3s).
-        Restarting the member once it has the snapshot avoids the delay.
+        A joining member is restarted once it has received the cluster's data snapshot, to save
+        time. Receiving the snapshot resets its connections, which loses the request that announces
+        the member to the cluster. Without a restart, etcd would retry only after 5 s plus two
+        election timeouts (9 s here, 15 s in K3s).
         """
         command = commands.etcd(self._layout, member, cluster, joins)
         process = self._run("etcd", command)

@@ -13,10 +13,10 @@ Address = tuple[str, int]
 
 @dataclass(frozen=True)
 class Known:
-    """Routing information for a pod.
+    """Describes how the local simulation handles requests to one pod.
 
-    `answers` is the HTTP status that rehearsal/traffic/pods.py returns for a simulated pod. If it
-    is 0, a process handles requests, and `ports` maps the pod's ports to local addresses.
+    If the pod runs no process, `answers` is the HTTP status to return on its behalf. Otherwise
+    `answers` is 0, and `ports` maps each pod port to the address of the local process.
     """
 
     name: str

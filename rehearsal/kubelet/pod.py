@@ -366,8 +366,8 @@ class Pod:
     def _report(self) -> bool:
         """Send the pod's status to the API server if it has changed. Return False on failure.
 
-        Also checks the live status, because the node controller marks pods on an unreachable node
-        as not ready.
+        An unchanged status is sent again if the API server shows a different Ready condition. That
+        happens after a node was unreachable, because Kubernetes then marks its pods as not ready.
         """
         ready = self._main.ready
         if self._since[0] != ready or not self._since[1]:

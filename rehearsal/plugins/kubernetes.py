@@ -172,10 +172,11 @@ class KubernetesProvider(Provider):
         return live
 
     def _skips_wait(self, deployment: Properties) -> bool:
-        """Return whether the official provider would skip waiting for this rollout.
+        """Return whether Pulumi's real Kubernetes provider would not wait for this rollout.
 
-        It treats a ReplicaSet without replicas as ready, so it usually does not wait for a
-        `Recreate` rollout or a reused ReplicaSet.
+        That provider treats a ReplicaSet with zero replicas as ready. The target ReplicaSet starts
+        at zero in a `Recreate` rollout, and when a rollback reuses an old ReplicaSet. In both
+        cases, the provider usually reports success before any new pod runs.
         """
         if deployment["spec"]["strategy"]["type"] == "Recreate":
             return True

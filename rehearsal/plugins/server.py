@@ -131,10 +131,11 @@ class Plugin(provider_pb2_grpc.ResourceProviderServicer):
         self.server.stop(grace=10).wait()
 
     def configured(self, context: Any) -> Configured:
-        """Return the provider instance for this connection.
+        """Return the provider instance that Pulumi's engine configured on this gRPC connection.
 
-        After 30 idle minutes, the engine reconnects from another port. Fall back to the newest
-        instance then, since the program has only one per package.
+        After 30 idle minutes, the engine opens a new connection without configuring it. An unknown
+        connection therefore gets the most recently configured instance. This is safe because the
+        Pulumi program has only one provider per package.
         """
         return self._configured.get(context.peer()) or self._newest
 

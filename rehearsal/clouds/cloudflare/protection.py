@@ -29,10 +29,10 @@ class Policy(TypedDict):
 
 
 class AccessApplication(TypedDict):
-    """The request body for an Access application.
+    """The request body that creates or updates a Cloudflare Access application.
 
-    The Pulumi provider adds the last five fields: three defaults and, on update, values that it has
-    read (modifyPlan in terraform-provider-cloudflare).
+    The Pulumi provider sends the last five fields even if the program does not set them (modifyPlan
+    in terraform-provider-cloudflare), so the fake API must accept them.
     """
 
     name: NotRequired[str]
