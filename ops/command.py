@@ -56,7 +56,7 @@ def check(stack: Stack) -> None:
     """Check that the stack file, the Pulumi CLI, the backend and the passphrase are usable."""
     stack.settings.written()
     # Load both in parallel: each takes half a second, and most commands need both.
-    with waiting_for("the state and the settings"), ThreadPoolExecutor() as pool:
+    with waiting_for("the Pulumi state and the settings"), ThreadPoolExecutor() as pool:
         pool.submit(stack.backend.state)
         stack.settings.decrypted()
 
@@ -117,7 +117,10 @@ BreakLock = Annotated[
     bool,
     typer.Option(
         "--break-lock",
-        help="Remove another command's lock. Use only if that command is no longer running.",
+        help=(
+            "Remove another command's lock on the stack. Use only if that command is no longer "
+            "running."
+        ),
     ),
 ]
 Function = TypeVar("Function", bound=Callable[..., Any])

@@ -52,8 +52,8 @@ def serve(home: Home) -> None:
             fcntl.lockf(lock, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, RUNS)
         except OSError:
             raise RehearsalError(
-                f"the rehearsal in {home.root} already runs as process {serving(home, RUNS)}\n"
-                "  fix: python -m rehearsal down"
+                f"the rehearsal in {home.root} is already running (PID {serving(home, RUNS)})\n"
+                "  fix: stop it first: python -m rehearsal down"
             ) from None
         for number in (signal.SIGTERM, signal.SIGINT):
             signal.signal(number, lambda *_: ended.set())

@@ -14,7 +14,10 @@ def lose(home: Home, what: str, name: str | None = None) -> str:
     """
     if what == "old":
         if not (home.root / "old").exists():
-            raise RehearsalError("there is no old production\n  fix: python -m rehearsal old")
+            raise RehearsalError(
+                "this rehearsal has no simulated old cluster to stop\n"
+                "  fix: create one: python -m rehearsal old"
+            )
         control(place(home).hcloud, "DELETE", "/old")
         return "stopped the old cluster. To restart it: python -m rehearsal old"
     if what == "location":

@@ -43,7 +43,7 @@ def run(cluster: Cluster, settings: Settings, action: str, report: Report, **var
         raise OpsError("backups are not configured", f"{BOOK}#set-it-up")
     if last := cluster.find(Job, name):
         if not jobs.has_ended(last):
-            report("This job is already running. Waiting for it to finish.")
+            report("This database job is already running. Waiting for it to finish.")
             if _has_variables(last, variables):
                 return _follow(cluster, last, report)
             with suppress(OpsError):  # That run is for another backup, or predates this release.
@@ -137,9 +137,13 @@ def _fix_for(log: str) -> str:
         "hides rows": "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS",
         "the dump gave way": (
             "if a migration needed the lock, rerun the command. If the application often locks "
-            f"tables, use DELETE instead of TRUNCATE, or let it wait longer: {wait_longer}"
+            "tables, use DELETE instead of TRUNCATE, or let the application wait longer for the "
+            f"backup's locks: {wait_longer}"
         ),
-        "server version mismatch": f"{commands.make('update')}, then: {commands.pulumi('up')}",
+        "server version mismatch": (
+            f"update the PostgreSQL client image: {commands.make('update')}, then: "
+            f"{commands.pulumi('up')}"
+        ),
         "permission denied to create database": "on the database server: ALTER ROLE … CREATEDB",
         "already exists": "choose another name, or use that database if an earlier run restored it",
         "No space left on device": f"the database server or the pod needs more disk ({BOOK}#sizes)",

@@ -48,11 +48,13 @@ def resources_now() -> list[Entry]:
     done = processes.run("pulumi", *command)
     if done.returncode and "passphrase" in done.stderr.lower():
         raise OpsError(
-            "the program cannot decrypt the state with a passphrase that was typed at a prompt",
-            f"save it in a file, then: export PULUMI_CONFIG_PASSPHRASE_FILE={PASSPHRASE_FILE}",
+            "the Pulumi program cannot decrypt the state with a passphrase that was typed at a "
+            "prompt",
+            "save the passphrase in a file, then: export "
+            f"PULUMI_CONFIG_PASSPHRASE_FILE={PASSPHRASE_FILE}",
         )
     if done.returncode:
-        what = f"the state could not be read: {done.stderr.strip().removeprefix('error: ')}"
+        what = f"the Pulumi state could not be read: {done.stderr.strip().removeprefix('error: ')}"
         raise OpsError(what, "rerun the command")
     entries = sorted(parse(done.stdout)["resources"], key=lambda entry: entry["urn"])
     return [{"inputs": {}, "outputs": {}, **entry} for entry in entries if not entry.get("delete")]

@@ -97,7 +97,10 @@ def _unmanaged_conflict(problem: str, type_: str) -> str:
     effect = "which receives part of your traffic"
     if type_ == "CNAME":
         effect = "so `pulumi up` will fail: Cloudflare allows no other record beside a CNAME"
-    fix = f"if that is your production, see docs/moving-in.md; if not, delete it at {CONSOLE}"
+    fix = (
+        "if that address is your existing production, see docs/moving-in.md; if not, delete the "
+        f"DNS record at {CONSOLE}"
+    )
     return f"{problem}, {effect}\n  fix: {fix}"
 
 

@@ -104,7 +104,7 @@ def explain(error: Error, known: Fields, stack: str) -> Problem:
     elif names[1:] and names[0] in _VARIABLES:
         fix = _set_variable(place, suggestion, stack)
     elif names in _RETIRED:
-        cause = "was written by a rollback of version 2.0, and is no longer used"
+        cause = "was written by a rollback in version 2.0 of this project, and is no longer used"
         fix = f"{_remove(place, stack)}, then: {_RETIRED[names]}{commands.pulumi('up')}"
     elif names[1:] and names[0] == "services":
         cause, fix = _explain_service_error(error, stack)

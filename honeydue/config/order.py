@@ -41,8 +41,8 @@ def errors(declared: Services) -> Iterator[Error]:
     for job in services.pre_deploy_jobs(declared):
         if cycle := [name for name in job.calls if job.name in _reachable(graph, name)]:
             cause = (
-                f"calls {cycle[0]}, which cannot start before this preDeploy has run. "
-                "This cycle would block a rebuild"
+                f"calls {cycle[0]}, which cannot start before this preDeploy has run. This cycle "
+                "would block a rebuild of the cluster"
             )
             others = ", ".join(name for name in job.calls if name not in cycle)
             fix = Advice(f"restrict its calls: preDeploy: {{ command: […], calls: [{others}] }}")

@@ -283,7 +283,11 @@ def warnings(
     """
     if int(environment.get(CONNECTIONS, 0)) > share:
         cause = "exceeds each pod's share of database.maxConnections during a rollout"
-        yield ("environment", CONNECTIONS), f"{cause}. Lower it, or raise the limit", str(share)
+        yield (
+            ("environment", CONNECTIONS),
+            f"{cause}. Lower this value, or raise database.maxConnections",
+            str(share),
+        )
     for name, values, cause, suggestion in _RISKY_VALUES:
         if environment.get(name) in values:
             yield ("environment", name), cause, suggestion

@@ -207,7 +207,8 @@ def _commit(name: str, build: Build) -> Iterator[Error]:
     elif build.commit and not build.path:
         yield (
             ("build", "commit"),
-            "requires build.path; otherwise honeydue:release is built",
+            "requires build.path; without it, the service is built from the commit in "
+            "honeydue:release",
             REMOVE,
         )
 
@@ -283,7 +284,10 @@ def _files(service: Service) -> Iterator[Error]:
         if path in mounted:
             yield ("files", path), "is a writable directory", Advice("use a different path")
         elif around and not (file.secret and service.files[around[0]].secrets):
-            cause = f"is inside the mount {around[0]}; only a secret can nest, in a secrets mount"
+            cause = (
+                f"is inside the mount {around[0]}; the only nesting allowed is a `secret` file "
+                "inside a `secrets` directory"
+            )
             yield ("files", path), cause, Advice("use a different path")
         elif file.secrets and not _has_secrets(service):
             yield ("secrets",), f"is missing, so the directory {path} would be empty", "all"

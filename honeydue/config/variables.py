@@ -44,7 +44,10 @@ def errors(values: Mapping[str, object], declared: Services) -> Iterator[Error]:
         if not re.fullmatch(validators.VARIABLE, name):
             yield (name,), "is not a valid variable name: use letters, digits and _", REMOVE
         elif name in OF_REDIS and services.has_redis(declared):
-            cause = "is set automatically; to use your own Redis, remove redis from all calls"
+            cause = (
+                "is set automatically; to use your own Redis, remove redis from every service's "
+                "`calls`"
+            )
             yield (name,), cause, REMOVE
         elif not isinstance(value, str):
             yield (name,), "must be a string, in quotes", ""

@@ -97,9 +97,9 @@ def refuse_new_keys(project: Project, stack: str) -> None:
     if project.ours and not is_rebuild():  # A rebuild reinstalls them with the new keys.
         servers = ", ".join(sorted(project.ours))
         raise NodeError(
-            f"this plan would generate new keys for the cluster on {servers}, "
-            "which would lock you out of it. Either you are logged in to the wrong Pulumi "
-            "backend, or the state was lost",
+            f"this plan would generate new keys for the cluster on {servers}, which would lock "
+            "you out of it. Either you are logged in to the wrong Pulumi backend, or the Pulumi "
+            "state was lost",
             f"ops status --stack {stack}",
         )
 
@@ -124,9 +124,10 @@ def refuse_changed(cluster: ClusterSettings, project: Project) -> None:
                 if old != new
             ]:
                 errors.append(
-                    f"{'; '.join(changes)}\n  fix: rename it to {cluster.name}-{next(numbers)} in "
-                    f"the config. A new server will join, and then {node.name} will be removed. To "
-                    "keep the server instead, restore its current values in honeydue:cluster.nodes"
+                    f"{'; '.join(changes)}\n"
+                    f"  fix: rename the node to {cluster.name}-{next(numbers)} in the config. A "
+                    f"new server will join, and then {node.name} will be removed. To keep the "
+                    "server instead, restore its current values in honeydue:cluster.nodes"
                 )
     if errors:
         raise NodeError("\n\n".join(errors))

@@ -79,7 +79,9 @@ def require_usable_cluster(cluster: ClusterSettings) -> None:
         )
     for name in lost:
         fix = commands.ops("rebuild")
-        pulumi.log.warn(f"{name} has no server, and this run will skip it\n  fix: {fix}")
+        pulumi.log.warn(
+            f"{name} has no server at Hetzner, so this run will skip that node\n  fix: {fix}"
+        )
 
 
 def nodes_out_of_dns(cluster: ClusterSettings) -> set[str]:

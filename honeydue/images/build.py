@@ -378,12 +378,13 @@ def left_out(app: str) -> list[str]:
     ignored = [line[3:] for line in lines if re.fullmatch(r"!! .*(?<!/)(?<!\.DS_Store)", line)]
     submodules = re.findall(rf"(?m)^{SUBMODULE} .*\t(.*)", run(*git, "ls-files", "--stage"))
     reasons = {
-        "it is not committed": changed,
-        "git ignores it": ignored,
-        "it is a submodule": submodules,
+        "they are not committed": changed,
+        "git ignores them": ignored,
+        "they are submodules": submodules,
     }
     return [
-        f"not in the images, because {why}: {', '.join(files[:8])}{' …' if files[8:] else ''}"
+        f"these paths are not in the images, because {why}: "
+        f"{', '.join(files[:8])}{' …' if files[8:] else ''}"
         for why, files in reasons.items()
         if files
     ]
@@ -423,12 +424,16 @@ def check_arguments(context: Path, image: Image, others: Sequence[Image]) -> Non
             setting = f"honeydue:services.{image.service}.build.args"
             remove = commands.pulumi(f"config rm --path '{setting}[\"{name}\"]'")
             raise BuildError(
-                f"{name} of {setting} {cause}",
+                f"the build argument {name} of {setting} {cause}",
                 f"{fix}. If nothing uses it: {remove}",
             )
         is_needed = image.has_pages and is_read(context, name)
         if is_needed and all(name in dropped_arguments(context, other) for other in others):
-            raise BuildError(f"the application reads honeydue:environment.{name}. It {cause}", fix)
+            raise BuildError(
+                f"the application reads honeydue:environment.{name}, but that build argument "
+                f"{cause}",
+                fix,
+            )
 
 
 def dropped_arguments(context: Path, image: Image) -> list[str]:
@@ -516,7 +521,9 @@ def scan(image: str) -> str:
     except BuildError as failed:
         found = ", ".join(dict.fromkeys(re.findall(r"\b(?:CVE|GHSA)-[\w-]+", failed.output)))
         if is_rebuild():
-            return f"{image} did not pass the scan, and will be used anyway. {found}".strip()
+            return (
+                f"{image} did not pass the vulnerability scan, and will be used anyway. {found}"
+            ).strip()
         if failed.tool or not failed.output:  # The scan itself has failed.
             raise
         trivy(image, "--ignore-unfixed")

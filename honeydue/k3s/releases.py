@@ -60,7 +60,7 @@ def check_step(running: Collection[str], wanted: str) -> None:
     else:
         return
     raise NodeError(
-        f"K3s {wanted} is {why}, which is running: upgrade one minor version at a time",
+        f"K3s {wanted} is {why}, which the cluster runs: upgrade one minor version at a time",
         commands.ops(f"nodes upgrade v1.{allowed}"),
     )
 

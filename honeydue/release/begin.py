@@ -53,7 +53,10 @@ def read_plan() -> Plan:
     overrides.refuse_for_a_real_stack(pulumi.get_stack())
     command = cast("Action | None", os.environ.get(mode.COMMAND) or None)
     if command not in (None, *get_args(Action)):
-        raise OpsError(f"{mode.COMMAND} is reserved for `ops`", f"unset {mode.COMMAND}")
+        raise OpsError(
+            f"the environment variable {mode.COMMAND} is reserved for `ops`",
+            f"unset {mode.COMMAND}",
+        )
     no_verify = mode.is_set(mode.NO_VERIFY)
     if mode.is_rollback():
         history = _read_history()
@@ -169,7 +172,7 @@ def _checkouts(plan: Plan) -> list[tuple[str, str]]:
                 f"pulumi config set -s {plan.settings.stack} {option}{checkout.commit_setting}"
             )
             lines.append(("checkout", f"{checkout.folder} is {checkout.compare(commit, head)}"))
-            lines.append(("", f"To release it: {command} {head}"))
+            lines.append(("", f"To release the checked-out commit: {command} {head}"))
     return lines
 
 
@@ -188,9 +191,9 @@ def inspect_cluster(plan: Plan, expected: drift.Expected) -> Inspection:
         return Inspection(drift.compare(cluster, state.objects(), expected), down, generations)
     except UnreachableError as error:
         pulumi.log.warn(
-            f"could not compare the cluster with the state: {error.what}\n"
-            f"  fix: if this machine has a new IP address: {commands.ops('allow-ip')}; "
-            f"otherwise: {commands.ops('status')}"
+            f"could not compare the cluster with the Pulumi state: {error.what}\n"
+            f"  fix: if this machine has a new IP address: {commands.ops('allow-ip')}; otherwise: "
+            f"{commands.ops('status')}"
         )
         return Inspection(is_complete=False)
 
@@ -204,8 +207,8 @@ def require_no_drift(cluster: Cluster, expected: drift.Expected) -> None:
     """
     if drifts := drift.compare(cluster, state.objects(), expected):
         raise OpsError(
-            f"{drifts[0].name} has drifted, which the summary could not show because the cluster "
-            "was unreachable. No service was changed",
+            f"{drifts[0].name} has drifted, which the summary of planned changes could not show "
+            "because the cluster was unreachable. No service was changed",
             "rerun the command",
         )
 

@@ -86,7 +86,10 @@ def _lost_fixes(plan: Plan) -> Iterator[Danger]:
     for revision in plan.history.unfinished:
         names = sorted({*revision.reverted} - still_drifted)
         if names and not revision.rollback_to:
-            yield Danger(f"{', '.join(names)} will lack the manual change that {revision} reverted")
+            yield Danger(
+                f"{revision} reverted a manual change to {', '.join(names)}, which will not be "
+                "restored"
+            )
     for name in plan.settings.services:
         if plan.changes.get(f"{SERVICES}.{name}.replicas", [None])[0] == 0:
             yield Danger(f"{name} was stopped with `replicas: 0`, and will be started again")

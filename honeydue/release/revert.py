@@ -90,7 +90,7 @@ def require_unchanged(cluster: Cluster, earlier: Generations) -> None:
     for (kind, name), generation in earlier.items():
         if now.get((kind, name)) != generation:
             what = f"{name} was changed manually during this run, and was left as it is"
-            raise OpsError(what, "rerun the command; its summary will list that change")
+            raise OpsError(what, "rerun the command; it will list the manual change in its plan")
 
 
 def delete_left_over(

@@ -67,7 +67,7 @@ def plan_rollback(stack: str, history: History, target: Revision, *, code_only: 
     settings = _settings(stack, history, target, code_only=code_only)
     plan = Plan(history, settings, command="rollback", rollback_to=target, code_only=code_only)
     if not code_only and plan.release.hosts != history.release_of(target).hosts:
-        what = f"{target} used another zone, and a rollback does not change infrastructure"
+        what = f"{target} used another DNS zone, and a rollback does not change infrastructure"
         raise OpsError(
             what, f"restore the old honeydue:dns settings, then: {commands.pulumi('up')}"
         )
@@ -188,7 +188,8 @@ def _settings(stack: str, history: History, target: Revision, *, code_only: bool
         problem = error.problems[0]
         raise OpsError(
             f"{target} is incompatible with the live settings: {problem.setting} {problem.cause}",
-            f"try with or without --code-only, or choose another one: {commands.ops('releases')}",
+            "try with or without --code-only, or choose another revision: "
+            f"{commands.ops('releases')}",
         ) from None
 
 

@@ -43,8 +43,9 @@ from honeydue.release.verification import Verification
 _FULL_RUN: Final = "run `pulumi up` without other options"
 _INCOMPLETE: Final = "a resource failed or was skipped, so nothing in the cluster was changed"
 _UNPREPARED: Final = (
-    "the release in your settings was not deployed: it needs its backup or its migration first, "
-    "and a resource was skipped or failed. Targeted infrastructure changes have been applied"
+    "the release in your settings was not deployed: it needs a database backup or a migration "
+    "first, and those do not run when a resource is skipped (as with --target) or fails. "
+    "Targeted infrastructure changes have been applied"
 )
 
 
@@ -166,7 +167,11 @@ class ReleaseRun:
                 self._built = replace(self._plan, built=await value_of(digests))
                 await self._revert_drift(resources)
             elif self._plan.takes_a_backup or self._plan.migrations:
-                raise OpsError(_UNPREPARED, f"only if you want to deploy it too, {_FULL_RUN}")
+                raise OpsError(
+                    _UNPREPARED,
+                    f"to deploy the release, {_FULL_RUN}. If you only wanted the targeted "
+                    "changes, no action is needed",
+                )
             backup = await self._steps.run(self._take_backup) if self._plan.deploys else ""
             migrations = tuple(job.service_name for job in self._built.migrations)
             await self._recorder.prepare(
@@ -252,7 +257,10 @@ class ReleaseRun:
                 return
             old = succession.predecessors(self._cluster, service, self._plan.settings.services)
             if old and self._recorder.is_targeted:
-                what = f"{service.name} may be {old[0]} renamed, which --target cannot deploy"
+                what = (
+                    f"the service {old[0]} may have been renamed to {service.name}, and --target "
+                    "cannot deploy a rename"
+                )
                 raise OpsError(what, _FULL_RUN)
             succession.make_room(self._cluster, service, old, report)
 
@@ -378,7 +386,7 @@ class ReleaseRun:
             if not plan.rollback_to:
                 pruning.prune_images(self._cluster, plan.settings, history)
         except OpsError as error:
-            pulumi.log.warn(f"{error.what}. The next deploy will retry.")
+            pulumi.log.warn(f"{error.what}. The next deploy will retry the cleanup.")
         pulumi.log.info(
             f"Production runs {history.deployed}. {history.revisions[-1].verification}."
         )

@@ -168,5 +168,6 @@ def _wait_for(cluster: Cluster, pods: Sequence[Pod], report: Report) -> None:
     if left := wait_until(running, grace + JOB_SECONDS, report):
         raise OpsError(
             f"{left[0]}, so the objects that it uses were not deleted",
-            f"wait for it, or: kubectl -n {NAMESPACE} delete pod NAME; then rerun the command",
+            f"wait for the pod to exit, or: kubectl -n {NAMESPACE} delete pod NAME; then rerun "
+            "the command",
         )

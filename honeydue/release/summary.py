@@ -156,7 +156,7 @@ def _redis(plan: Plan) -> Iterator[Line]:
 
 def _rollback(plan: Plan, target: Revision) -> Iterator[Line]:
     for name in sorted(plan.release.commits.keys() - target.images.keys()):
-        yield "image", f"{name} will keep its newer image, because {target} has none"
+        yield "image", f"{name} will keep its newer image, because {target} has no image for it"
     for revision in later_schema_changes(plan.history, target.number, plan.release.database):
         if revision.migrations:
             backup = f"Backup {revision.backup}" if revision.backup else "No backup"

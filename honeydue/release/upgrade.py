@@ -73,10 +73,13 @@ def require_declared_egress(settings: Settings, policies: Iterable[Mapping[str, 
     closing = _closing_ports(settings, policies)
     if not closing:
         return
-    lines = [f"add this to the services in Pulumi.{settings.stack}.yaml; `egress: []` closes them"]
+    lines = [
+        f"to keep the ports open, add this to the services in Pulumi.{settings.stack}.yaml (to "
+        "close them, set `egress: []`)"
+    ]
     lines += [f"  {name}: egress: {sorted(closing[name])}" for name in sorted(closing)]
     if not settings.preset:
-        lines.append("If this is honeyDue, add `honeydue:preset: honeydue` first.")
+        lines.append("If this stack runs honeyDue, add `honeydue:preset: honeydue` first.")
     what = "nothing was changed: egress ports that are currently open would be closed"
     raise OpsError(what, "\n       ".join(lines))
 

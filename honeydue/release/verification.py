@@ -158,7 +158,7 @@ class Verification:
             return "Verification was skipped" if self._plan.deploys else ""
         self._choose_services()
         if not self._observations:
-            return "No service has new pods to verify"
+            return "No service started new pods, so no observation period was needed"
         while (left := self._seconds_left()) > 0:
             names = ", ".join(self._observations)
             report(f"observing {names} for at most {math.ceil(left / 10) * 10} more seconds")

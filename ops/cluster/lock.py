@@ -73,7 +73,7 @@ def _create_lock(cluster: Cluster, data: dict[str, str]) -> Operation:
 
 
 def _held_by(other: Operation) -> OpsError:
-    return OpsError(f"another command holds the lock: {other}", IF_KILLED)
+    return OpsError(f"another command holds the lock on this stack: {other}", IF_KILLED)
 
 
 def break_locks(stack: Stack, *, force: bool) -> None:

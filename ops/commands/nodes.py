@@ -228,7 +228,10 @@ def _check_rebuilt_nodes(
                     commands.ops("status"),
                 )
         except UnreachableError as error:
-            what = f"no server was reinstalled, because it might not start: {error.what}"
+            what = (
+                "no server was reinstalled, because a reinstalled node might not start: "
+                f"{error.what}"
+            )
             raise OpsError(what, "rerun the command later") from None
     return rebuilt
 

@@ -68,10 +68,12 @@ def _refuse_another_release(stack: Stack) -> None:
         return
     last = history.unfinished[-1]
     if last.rollback_to:
-        raise OpsError("the state is repaired, but a rollback is unfinished", recovery(history))
+        raise OpsError(
+            "the Pulumi state is repaired, but a rollback is unfinished", recovery(history)
+        )
     if last.commit != (stack.settings.checked().release or ""):
         raise OpsError(
-            f"the state is repaired, but the deploy of {last.commit} is unfinished",
+            f"the Pulumi state is repaired, but the deploy of {last.commit} is unfinished",
             f"to resume it: {commands.ops('deploy')} {last.commit}\n"
             f"       to abandon it: {recovery(history)}",
         )

@@ -94,7 +94,7 @@ def _require_cloudflare_for_hosts(stack: Stack, live: Live, plan: Plan, target: 
     hosts = ", ".join(sorted(plan.release.hosts ^ deployed.hosts))
     if not hosts:
         return
-    say(f"  {'DNS':<11}Cloudflare is needed for the records of {hosts}")
+    say(f"  {'DNS':<11}the records of {hosts} will change, so Cloudflare must be reachable")
     token = plan.settings.cloudflare_token.get_secret_value()
     try:
         Cloudflare(token, plan.settings.dns.zone_id, optional=True).records()
@@ -112,11 +112,15 @@ def _write_settings(stack: Stack, plan: Plan) -> None:
         change = changes.difference(written, with_people(wanted, plan.release.admin_emails))
         if change:
             copy = save_file(file.name, file.read_text())
-            say(f"Writing this release to {file.name}. Commit it. The old file is saved as {copy}")
+            say(
+                f"Writing this release to {file.name}. Commit that file. The old file is saved as "
+                f"{copy}"
+            )
         stack.settings.write({**change, changes.IMAGES: plan.release.digests or None})
     except OpsError as error:
         fix = commands.ops(f"rollback {stack.releases().targets[-1].number}")
         say(
-            f"{file.name} was not written: {error.what}\n  fix: correct it, then: {fix}",
+            f"{file.name} was not written: {error.what}\n"
+            f"  fix: correct that error, then update the file: {fix}",
             "red",
         )

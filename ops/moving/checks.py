@@ -73,7 +73,7 @@ def _workers(serving: ClusterSide, idle: ClusterSide) -> Iterator[Finding]:
         )
     if idle.redis and (tasks := idle.redis.waiting_tasks()):
         cause = (
-            f"{tasks} queued where no worker runs. If the number grows, something in that cluster "
-            "still enqueues tasks"
+            f"this cluster runs no worker, but its queue length is {tasks}. If the number grows, "
+            "something there still enqueues tasks"
         )
         yield Finding(f"the {idle.name} queue", "has tasks", "", cause, fix)

@@ -245,7 +245,7 @@ class Mover:
             m % 60 in QUIET_MINUTES for m in range(minute, minute + min(minutes, 30) + 1)
         )
         if not is_quiet and self._worker != "none" and self.source.workers and self.source.identity:
-            with phase("waiting for tasks scheduled on the hour"):
+            with phase("waiting for the workers to start any tasks scheduled on the hour"):
                 time.sleep(60 * ((61 - minute) % 60))
 
     def _propagation_seconds(self) -> int:
@@ -295,7 +295,7 @@ class Mover:
                     side.set_workers(running=False)
             target.skip_runs(source.last_runs() if source.identity else {})
         if self._redis:
-            with phase("copying tasks and changed keys"):
+            with phase("copying tasks and changed Redis keys"):
                 self._redis.move_tasks()
                 if not self._is_repeated:  # A second copy would restore sessions that have ended.
                     self._redis.copy_keys(with_queues=True)
@@ -367,7 +367,11 @@ class Mover:
             what = "\n    ".join(
                 ["responses have changed since the move", *behaviour.as_lines(differences)]
             )
-            raise OpsError(what, f"fix the differences, or: {commands.ops('move --back')}")
+            raise OpsError(
+                what,
+                "fix the differences, or move back to the old cluster: "
+                f"{commands.ops('move --back')}",
+            )
         if {*left_out.values()} & {"list", "stream"}:
             what = f"any tasks in these keys of the {self.source.name} Redis will not run: {keys}"
             raise OpsError(

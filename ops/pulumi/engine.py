@@ -142,7 +142,7 @@ class Engine:
             except RunError as error:
                 # Pulumi prints an uncaught error twice, and a list of invalid settings is long.
                 log.error(str(error))
-                raise RunError("the program has stopped") from None
+                raise RunError("the Pulumi program exited because of the preceding error") from None
 
     def _run(
         self, run: Callable[..., Any], on_event: OnEvent | None, *, quiet: bool, **options: Any

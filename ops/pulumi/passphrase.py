@@ -51,7 +51,8 @@ def fix() -> str:
     if VALUE in os.environ or os.environ.get(FILE, str(file)) != str(file):
         return f"unset {VALUE} {FILE}"
     return (
-        f"write it into {PASSPHRASE_FILE}: docs/book/07-configuration-and-secrets.md#the-passphrase"
+        f"write the passphrase into {PASSPHRASE_FILE}: "
+        "docs/book/07-configuration-and-secrets.md#the-passphrase"
     )
 
 

@@ -138,7 +138,7 @@ class SettingsFile:
             new.replace(self.file)
         except OSError as error:
             what = f"{self.file.name} cannot be written, and is unchanged: {error.strerror}"
-            raise OpsError(what, "correct that, then rerun the command") from None
+            raise OpsError(what, "correct that error, then rerun the command") from None
         finally:
             new.unlink(missing_ok=True)
 

@@ -90,7 +90,9 @@ class Stack:
     def connect(self) -> Cluster:
         """Return a Kubernetes client that authenticates with the admin certificate."""
         if "adminKubeconfig" not in self.outputs():
-            raise OpsError(f"the state of {self.name} has no cluster", commands.ops("status"))
+            raise OpsError(
+                f"the Pulumi state of {self.name} has no cluster", commands.ops("status")
+            )
         return _connect(self.outputs()["adminKubeconfig"])
 
     def is_reachable(self) -> bool:

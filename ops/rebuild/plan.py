@@ -182,7 +182,7 @@ def describe(rebuild: Rebuild, live: Live) -> Iterator[Line]:
     yield "backend", rebuild.stack.backend.url()
     yield "servers", str(rebuild.losses)
     if rebuild.dead_nodes:
-        yield "DNS", f"{', '.join(rebuild.dead_nodes)} will be taken out first"
+        yield "DNS", f"{', '.join(rebuild.dead_nodes)} will be removed from DNS first"
     if rebuild.new_address:
         yield "firewall", f"this machine's address {rebuild.new_address} will be allowed"
     yield from _servers(rebuild)
@@ -190,8 +190,13 @@ def describe(rebuild: Rebuild, live: Live) -> Iterator[Line]:
     for drift in live.drifts if rebuild.is_full else ():
         yield "drift", paint(f"the manual change to {drift.name} will be lost", "yellow")
     if rebuild.tagged:
-        yield "images", f"{', '.join(rebuild.tagged)} will use the registry's tag for the commit"
-        yield "", f"If someone else may have pushed it: {rebuild.command(build=True)}"
+        yield (
+            "images",
+            f"{', '.join(rebuild.tagged)} will use the registry image that is tagged with the ",
+        )
+        "commit"
+        yield "", "If someone else may have pushed that tag, build the images instead: "
+        f"{rebuild.command(build=True)}"
     if rebuild.to_build:
         yield "images", f"{', '.join(rebuild.to_build)} will be built"
 
@@ -214,7 +219,7 @@ def _release(rebuild: Rebuild, live: Live) -> Iterator[Line]:
     plan = rebuild.release_plan(live)
     file = rebuild.stack.settings.file.name
     source = f"from {file}" if rebuild.uses_the_file else "as deployed"
-    reason = "" if live.history.current else ", because the state has no deployed release"
+    reason = "" if live.history.current else ", because the Pulumi state has no deployed release"
     yield Label.RELEASE, f"{plan.release.commit} {source}{reason}".strip()
     omitted = (Label.RELEASE, Label.EGRESS, Label.VERIFY)
     yield from (line for line in summarize(plan) if line[0] not in omitted)
@@ -222,6 +227,9 @@ def _release(rebuild: Rebuild, live: Live) -> Iterator[Line]:
         written = sides.release_of(rebuild.stack.settings.decrypted())
         restored = sides.release_of(rebuild.draft.settings.decrypted())
         if edits := changes.difference(restored, written):
-            yield "ignored", f"{file} differs. With `{rebuild.command(from_file=True)}`:"
+            yield (
+                "ignored",
+                f"these changes in {file}. To apply them, run `{rebuild.command(from_file=True)}`:",
+            )
             pairs = {path: (changes.value(restored, path), edits[path]) for path in edits}
             yield from (("", f"  {label} {text}") for label, text in describe_changes(pairs))

@@ -73,4 +73,4 @@ def code_only_option(stack: Stack, live: Live, target: Revision) -> str:
             if live.history.unfinished:  # The failed deploy changed only settings, not images.
                 break
     up = commands.pulumi("up")
-    return f"to keep the live settings, correct the faulty one in your file, then: {up}"
+    return f"to keep the live settings, correct the faulty setting in the stack config, then: {up}"

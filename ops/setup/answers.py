@@ -120,7 +120,8 @@ def registry_token(stack: Stack, right: Literal["read", "write"]) -> str:
         elif right == "read" and token not in warned and registry.may(credentials, image, "write"):
             warned.add(token)
             raise ValueError(
-                "also has write access. If the registry has no read-only tokens, enter it again"
+                "also has write access. If the registry has no read-only tokens, enter the same "
+                "token again to use it anyway"
             )
         return token
 

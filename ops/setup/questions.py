@@ -74,7 +74,7 @@ def ask_about_the_product(stack: Stack) -> None:
 
 
 def _ask_about_the_preset(stack: Stack) -> None:
-    question = "Does it run honeyDue's code, and need the honeyDue preset? yes or no"
+    question = "Does this stack run honeyDue's code, and need the honeyDue preset? yes or no"
     if ask(question, validators.one_of("yes", "no"), "no") == "no":
         stack.settings.set(PRESET, None)
 
@@ -91,7 +91,7 @@ def _ask_for_the_registry(stack: Stack) -> None:
         if answer != "none" or services.built(stack.settings.services):
             validators.registry(address)
             if not namespace:
-                raise ValueError("must include the account after the host")
+                raise ValueError("must have the form REGISTRY/ACCOUNT, such as ghcr.io/acme")
             answers.rule(Namespace)(namespace)
         return answer
 

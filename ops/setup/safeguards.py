@@ -61,8 +61,9 @@ def _send_test_alert(stack: Stack, url: str) -> str:
         if failure := ping(url, True, text) or ping(url, False, text):
             raise ValueError(f"could not be pinged: {failure}")
     print(
-        "  A test alert was sent. The check will stay down until `pulumi up` starts the heartbeat."
+        "  A test alert was sent. The check will stay down until `pulumi up` deploys the "
+        "heartbeat pod that pings it."
     )
-    if sys.stdin.isatty() and not confirmed("Has it arrived?", yes=False):
+    if sys.stdin.isatty() and not confirmed("Did you receive the test alert?", yes=False):
         raise ValueError("does not reach you. Enable an integration for that check, and retry")
     return url

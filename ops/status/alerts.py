@@ -48,11 +48,11 @@ def check(snapshot: Snapshot) -> Iterator[Fact | Finding]:
 
 def _heartbeat(snapshot: Snapshot, cluster: Cluster | None) -> Iterator[Fact | Finding]:
     if not cluster:
-        yield Fact("alerts", "on, but the heartbeat could not be checked")
+        yield Fact("alerts", "on, but the heartbeat pod could not be checked")
         return
     last, undelivered = _last_round(snapshot, cluster)
     if not last or datetime.now(UTC) - last > _STALE:
-        yield Fact("alerts", "on, but the heartbeat is not running")
+        yield Fact("alerts", "on, but the heartbeat pod is not running")
         fix = f"kubectl -n {HEARTBEAT} describe pods"
         yield Finding("alerts", "no heartbeat", "", "production is not monitored", fix, False)
         return

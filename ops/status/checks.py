@@ -73,7 +73,10 @@ def _servers(snapshot: Snapshot) -> Iterator[Line]:
         yield Finding("the cluster", "down", "", str(losses), rebuild)
     elif losses and losses.keys_missing and losses.servers:
         cause = f"{losses}. The current backend is {snapshot.stack.backend.url()}"
-        fix = "log in to the right backend: pulumi login; if the state is lost: docs/rebuild.md"
+        fix = (
+            "log in to the right backend: pulumi login; if the Pulumi state is lost: "
+            "docs/rebuild.md"
+        )
         yield Finding("Pulumi's state", "empty", "", cause, fix)
     elif losses and (missing := [*losses.lost, *losses.off]):
         yield Finding(
@@ -136,7 +139,10 @@ def _unfinished_run(snapshot: Snapshot) -> Finding | None:
         if run.kind == "update":
             return unfinished if run.result == "failed" else None
         if run.kind == "refresh" and {*(run.resource_changes or ())} - {"same"}:
-            cause = "it recorded drift in the state, which no longer matches the program"
+            cause = (
+                "it recorded drift in the Pulumi state, and no `pulumi up` has reverted that "
+                "drift yet"
+            )
             fix = commands.pulumi("up")
             return Finding("`pulumi refresh`", "not applied", "", cause, fix, unknown=True)
     return None
@@ -424,7 +430,10 @@ def _old_traefik(snapshot: Snapshot, _: Cluster) -> Iterator[Line]:
         status = daemon_set.status
         old = status.desiredNumberScheduled - (status.updatedNumberScheduled or 0) if status else 0
         if name_of(daemon_set) == "traefik" and old > 0:
-            cause = f"{old} nodes still need a Traefik restart, during which other nodes will serve"
+            cause = (
+                f"{old} nodes still need a Traefik restart. The other nodes will serve traffic "
+                "during each restart"
+            )
             fix = commands.ops("nodes upgrade")
             yield Finding("Traefik", "old settings", "", cause, fix, critical=False)
 

@@ -126,6 +126,7 @@ def evictions(pods: Iterable[Pod]) -> Iterator[Finding]:
         if status_of(pod).reason == "Evicted":
             cause = sanitize(status_of(pod).message or "the kubelet reported no reason")
             fix = (
-                f"raise its disk or memory, then: kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
+                "raise the service's `disk` or `memory` setting, then clear this warning: "
+                f"kubectl -n {NAMESPACE} delete pod {name_of(pod)}"
             )
             yield Finding(label(pod), "a pod was evicted", "", cause, fix, critical=False)

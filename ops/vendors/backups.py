@@ -134,12 +134,15 @@ def check(stack: Stack, resources: Iterable[Any]) -> tuple[str, list[Finding]]:
     by_path = snapshots(stack)
     findings = []
     line = []
-    for kind, action, limit in ((BACKUP, "backup", BACKUP_LIMIT), (TEST, "verify", TEST_LIMIT)):
+    for kind, action, title, limit in (
+        (BACKUP, "backup", "backup", BACKUP_LIMIT),
+        (TEST, "verify", "restore test", TEST_LIMIT),
+    ):
         last = by_path[kind][0].at if by_path[kind] else None
-        line.append(f"{action} {ago(last)}" if last else f"no {action} yet")
+        line.append(f"{title} {ago(last)}" if last else f"no {title} yet")
         if datetime.now(UTC) - (last or since) > limit:
             fix = commands.ops(f"database {action}")
-            findings.append(Finding(f"the database's {action}", "late", "", line[-1], fix))
+            findings.append(Finding(f"the database's {title}", "late", "", line[-1], fix))
     return ", ".join(line), [*findings, *_losses(by_path, since)]
 
 
@@ -151,7 +154,10 @@ def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) ->
     now = datetime.now(UTC)
     oldest = by_path[BACKUP][-1].at if by_path[BACKUP] else now
     if oldest - since > timedelta(days=2) and now - oldest < timedelta(days=12):
-        cause = f"retention is 14 days, but the oldest is from {oldest:%d %b}: were some deleted?"
+        cause = (
+            f"retention is 14 days, but the oldest backup is from {oldest:%d %b}, so older ones "
+            "may have been deleted"
+        )
         fix = f"restore the bucket's deleted files: {BOOK}#deleted-backups"
         yield Finding("the database's backups", "missing", "", cause, fix)
     if by_path[TEST] and (lost := by_path[TEST][0].note):

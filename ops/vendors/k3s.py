@@ -35,7 +35,11 @@ def newest(channel: str, *known: K3s) -> K3s:
         if not candidates:
             raise
         days = (date.today() - K3S_NEWEST_ON).days
-        say(f"{error.what}. This project pinned {CARRIED.version} {days} days ago.", "yellow")
+        say(
+            f"{error.what}. Newer K3s releases may exist: the latest one that this repository "
+            f"knows of is {CARRIED.version}, as of {days} days ago.",
+            "yellow",
+        )
     latest = max(candidates, key=lambda release: numbers(release.version))
     if f"v1.{minor(latest.version)}" not in SUPPORTED_UNTIL:
         say(

@@ -123,8 +123,8 @@ class KubernetesProvider(Provider):
     def _reach(self) -> Api:
         if self._api is None:
             raise ProviderError(
-                f"configured Kubernetes cluster is unreachable: {self._why}. If its nodes are "
-                "lost, and not merely off: docs/rebuild.md"
+                f"configured Kubernetes cluster is unreachable: {self._why}. If its servers are "
+                "powered off, start them. If they were deleted, see docs/rebuild.md"
             )
         return self._api
 
@@ -164,7 +164,7 @@ class KubernetesProvider(Provider):
             if step.cancelled() and step.id:  # The official provider records no state here.
                 raise ProviderError("Resource operation was cancelled")
             if time.monotonic() > until or step.cancelled():
-                reason = f"it is not ready: it waits for {waits_for}"
+                reason = f"the resource is not ready: still waiting for {waits_for}"
                 raise PartialCreateError(reason, id_of(step.new), _with_inputs(live, step.new))
             time.sleep(POLL_SECONDS)
             with suppress(Unreachable):  # a node may restart meanwhile
@@ -210,7 +210,7 @@ def _waits_for(live: Properties) -> str:
     ready = min(updated, status.get("availableReplicas", 0))
     if ready < wanted:
         return f"pods, {ready} of {wanted} ready"
-    return "old pods to end" if status.get("replicas", 0) > updated else ""
+    return ("old pods to terminate") if status.get("replicas", 0) > updated else ""
 
 
 def id_of(inputs: Properties) -> str:

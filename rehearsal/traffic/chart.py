@@ -74,7 +74,7 @@ class _Values:
 
     def refuse_the_rest(self) -> None:
         if left := ", ".join(_leaves(self._left)):
-            raise WrongValue(f"Traefik's chart {VERSION} does not know {left}")
+            raise WrongValue(f"Traefik's chart {VERSION} does not support the values {left}")
 
 
 def _leaves(values: Mapping[str, Any], above: str = "") -> Iterator[str]:

@@ -290,7 +290,7 @@ def test_a_release_deployed_during_the_prompt_is_not_overwritten(
         return True
 
     monkeypatch.setattr("ops.commands.deploy.confirmed", yes_but_late)
-    with pytest.raises(OpsError, match="since the summary"):
+    with pytest.raises(OpsError, match="since the plan was shown"):
         deploy(stack, "bbbbbbb")
     assert stack.running() == "ccccccc"
 
@@ -361,4 +361,4 @@ def test_a_manual_change_during_the_prompt_is_not_reverted(
         return True
 
     monkeypatch.setattr("ops.commands.deploy.confirmed", confirm_late)
-    assert "since the summary" in refusal(stack, deploy, "bbbbbbb")
+    assert "since the plan was shown" in refusal(stack, deploy, "bbbbbbb")

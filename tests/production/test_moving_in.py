@@ -25,7 +25,7 @@ STEPS = {  # what `move` prints → the seconds that this step takes
     "switching traffic to": 0.05,
     "for DNS to propagate": 2,
     "stopping the workers": 3,
-    "tasks and changed keys": 1,
+    "tasks and changed Redis keys": 1,
     "starting the": 0.3,
     "updating the Pulumi state": 12,
 }
@@ -156,7 +156,7 @@ def test_killed_moves_lose_no_request_and_no_task(mover: Operator) -> None:
                 kill(move, step)
             mover.must(*move)
         # Each run reverses direction from where the previous one was killed.
-        for step in ("for DNS to propagate", "tasks and changed keys"):
+        for step in ("for DNS to propagate", "tasks and changed Redis keys"):
             kill(MOVE, step)
             kill(back, step)
         kill(MOVE, "starting the")

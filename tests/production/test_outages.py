@@ -127,7 +127,7 @@ def test_a_rollback_that_restores_a_host_requires_cloudflare(
         answer = operator.run(*OPS, "rollback", "--yes", **shell)
     print(answer.text)
     assert answer.code == 1
-    assert "Cloudflare is needed" in answer.out
+    assert "Cloudflare must be reachable" in answer.out
     operator.must(*OPS, "rollback", "--yes")
     user.soon(lambda: user.statuses(host="honeydue.test") == {200})
     assert operator.changes() == {}

@@ -78,7 +78,7 @@ def test_a_preview_shows_how_to_release_a_commit_and_up_backs_up_before_migratin
     operator: Operator,
 ) -> None:
     operator.rehearsal("behave", "api", "ok")
-    (command,) = re.findall("To release it: (.*)", said(operator, *PREVIEW))
+    (command,) = re.findall("To release the checked-out commit: (.*)", said(operator, *PREVIEW))
     operator.must(*shlex.split(command))
     change(operator, {"api": {"preDeploy": ["migrate", "up"]}})
     operator.must(*SET, "--secret", "honeydue:secrets.TRIAL", typed="a-planted-canary")

@@ -312,7 +312,7 @@ def test_a_submodule_is_not_left_out_silently(workspace: Workspace) -> None:
     workspace.git("update-index", "--add", "--cacheinfo", f"160000,{'a' * 40},theme")
     done = workspace.run(workspace.commit())
     assert done.returncode == 0
-    assert "because it is a submodule: theme" in done.stderr
+    assert "because they are submodules: theme" in done.stderr
 
 
 def test_a_pointer_of_git_lfs_is_never_built_in_place_of_its_file(workspace: Workspace) -> None:
@@ -416,7 +416,7 @@ def test_the_panel_is_built_with_the_stacks_address_or_not_at_all(workspace: Wor
     (workspace.app / ".gitignore").write_text(".env*")
     (workspace.app / ".env.production").write_text("NEXT_PUBLIC_API_URL=https://api.test")
     output = workspace.run(workspace.commit("fetch(process.env.NEXT_PUBLIC_API_URL)")).stderr
-    assert "git ignores it: .env.production" in output
+    assert "git ignores them: .env.production" in output
     assert "write `ARG NEXT_PUBLIC_API_URL`" in output
     line = "ARG NEXT_PUBLIC_API_URL\n"
     for elsewhere in (line + STAGES, STAGES.replace("api\n", f"api\n{line}")):

@@ -81,7 +81,7 @@ def test_preview_refuses_another_type_role_or_location_of_a_server(
     for key, value in (("serverType", "cx43"), ("location", "fsn1")):
         changed = sample.settings(sample.config(f"cluster.nodes.1.{key}", value)).cluster
         with pytest.raises(
-            NodeError, match=f"the {key} of honeydue-2 cannot.*\n.*rename it to honeydue-4"
+            NodeError, match=f"the {key} of honeydue-2 cannot.*\n.*rename the node to honeydue-4"
         ):
             check_plan.refuse_changed(changed, project())
 

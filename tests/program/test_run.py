@@ -105,7 +105,7 @@ def test_a_targeted_run_rolls_nothing_out_without_its_migration(
     monkeypatch: pytest.MonkeyPatch, left_out: str
 ) -> None:
     steps = Steps()
-    with pytest.raises(OpsError, match="needs its backup or its migration first"):
+    with pytest.raises(OpsError, match="needs a database backup or a migration first"):
         release(monkeypatch, steps, left_out)
     assert not {"workloads-api", "workloads-worker"} & {*steps.done}
 
