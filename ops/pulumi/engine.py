@@ -98,7 +98,7 @@ class Engine:
     def refresh(self, *, urns: list[str] | None = None, quiet: bool = False) -> None:
         """Run `pulumi refresh` on the resources in `urns`, or on all resources."""
         self._backend.forget()
-        self._run(self._cli.api.refresh, None, quiet=quiet, target=urns)
+        self._run(self._cli.api.refresh, None, quiet=quiet, target=urns, show_secrets=False)
 
     def planned(self) -> list[dict[str, Any]]:
         """Return the resources that `pulumi up` would create, in the format of Pulumi's state.
@@ -127,7 +127,7 @@ class Engine:
             plan = Path(folder) / "plan.json"
             preview = self._cli.api.preview
             options = {"json": True, "plan": str(plan), "config_file": str(self.settings_file)}
-            shown = self._run(preview, None, quiet=True, **options)
+            shown = self._run(preview, None, quiet=True, program=self._program, **options)
             return json.loads(shown.stdout)["steps"], json.loads(plan.read_text())["resourcePlans"]
 
     def _program(self) -> None:
