@@ -65,6 +65,7 @@ class Rebuild:
     """The digests of the container images that already exist, and so need no build."""
     tagged: Sequence[str] = ()
     """The services whose images were looked up by registry tag, as their digests were unknown."""
+    knows_losses: bool = False
     knows_own_address: bool = False
     reaches_cloudflare: bool = False
     project_is_empty: bool = False

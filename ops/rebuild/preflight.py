@@ -110,6 +110,7 @@ def _hetzner(rebuild: Rebuild) -> None:
         if node.name not in project.names
     }
     rebuild.project_is_empty = not hetzner.network(cluster.name)
+    rebuild.knows_losses = True
     hetzner.require_write_access()
     refuse_changed(cluster, project)
 
@@ -173,7 +174,8 @@ def _downloads(rebuild: Rebuild) -> None:
 
 def _stock(rebuild: Rebuild) -> Iterator[OpsError]:
     types = rebuild.stack.settings.hetzner(optional=True).server_types()
-    _apply_choice(rebuild)
+    if rebuild.to_order:
+        _apply_choice(rebuild)
     for placement in rebuild.to_order.values():
         if not stock.is_available(placement, types):
             _choose_another(rebuild, placement, stock.alternatives(placement, types))

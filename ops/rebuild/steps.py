@@ -78,6 +78,8 @@ def rebuild(stack: Stack, options: Options, *, reinstall_all: bool = False) -> b
         if not _confirm(plan):
             return False
         _take_dead_nodes_out(plan)
+        _require_exclusive_access(plan)
+        dns.note_parked(stack, plan.dead_nodes)
         _allow_this_machine(plan)
         # The lock is stored in the cluster, so it cannot outlast a full rebuild.
         with nullcontext() if plan.is_full else acquire_lock_if_possible(stack, "rebuild"):
@@ -94,7 +96,7 @@ def _check_and_show(plan: Rebuild) -> list[str]:
     results = preflight.run(plan)
     live = Live(plan.stack.releases()) if plan.new_address else Live.of(plan.stack)
     results += _dangers(plan, live)
-    if not results[0].blocks:  # Without Hetzner, it is unknown what is lost.
+    if plan.knows_losses:
         say(indent(render([*describe(plan, live)]), "  "))
     say("\npreflight", "bold")
     say(indent("\n".join(preflight.render(results)), "  ") + "\n")
@@ -140,7 +142,8 @@ def _protect_users_meanwhile(plan: Rebuild) -> None:
     if options.dry_run or not plan.dead_nodes:
         return
     if not (options.yes or sys.stdin.isatty()):
-        say("DNS was not changed. To take dead nodes out of it now, rerun with --yes.", "yellow")
+        command = plan.command(yes=True)
+        say(f"DNS was not changed. To take dead nodes out of it now: {command}", "yellow")
         return
     question = (
         f"Take {', '.join(plan.dead_nodes)} out of DNS now, and keep the other nodes running?"
@@ -148,6 +151,8 @@ def _protect_users_meanwhile(plan: Rebuild) -> None:
     if not confirmed(question, yes=options.yes):
         return
     _take_dead_nodes_out(plan)
+    _require_exclusive_access(plan)
+    dns.note_parked(plan.stack, plan.dead_nodes)
     if not plan.is_full:
         _keep_the_cluster_usable(plan)
 
@@ -163,11 +168,8 @@ def _keep_the_cluster_usable(plan: Rebuild) -> None:
 
 
 def _take_dead_nodes_out(plan: Rebuild) -> None:
-    """Take failed nodes out of DNS, then make sure that no other command holds a lock.
-
-    DNS comes first, because changing it needs no lock and stops errors for users.
-    """
-    stack, force = plan.stack, plan.options.break_lock
+    """Take failed nodes out of DNS. This needs no lock, so a stale one cannot delay it."""
+    stack = plan.stack
     if Losses.of(stack) != plan.losses:
         raise OpsError("the servers have changed since the plan was shown", "rerun the command")
     if dead := plan.dead_nodes:
@@ -175,6 +177,14 @@ def _take_dead_nodes_out(plan: Rebuild) -> None:
         dns.set_parked(stack, dead, parked=True)
         stack.changes.append("DNS")
         say(f"Cloudflare no longer sends users to {', '.join(dead)}.")
+
+
+def _require_exclusive_access(plan: Rebuild) -> None:
+    """Remove the locks of killed commands.
+
+    Raises OpsError if another command is running, or has deployed since the plan was shown.
+    """
+    stack, force = plan.stack, plan.options.break_lock
     if not (plan.is_full and force):  # An attacker could hold the lock, and retake it at once.
         break_cluster_lock(stack, force=force)
     history = stack.releases()
@@ -182,8 +192,6 @@ def _take_dead_nodes_out(plan: Rebuild) -> None:
     stack.backend.forget()
     if stack.releases().deployed != history.deployed:
         raise OpsError("a release was deployed since the plan was shown", "rerun the command")
-    if dead:
-        dns.note_parked(stack, dead)
 
 
 def _allow_this_machine(plan: Rebuild) -> None:
@@ -197,7 +205,10 @@ def _allow_this_machine(plan: Rebuild) -> None:
     plan.draft.settings.set(firewall.API_CIDRS, plan.stack.settings.get(firewall.API_CIDRS))
     plan.new_address = ""
     preflight.check_cluster(plan)
-    _take_dead_nodes_out(plan)
+    if plan.unready:
+        _take_dead_nodes_out(plan)
+    _require_exclusive_access(plan)
+    dns.note_parked(plan.stack, plan.dead_nodes)
     for result in reversed(_dangers(plan, Live.of(plan.stack))):
         if result.blocks and result.problem:
             raise result.problem

@@ -32,6 +32,8 @@ def note_parked(stack: Stack, nodes: Collection[str]) -> None:
 
     Later Pulumi updates then keep these nodes out of DNS.
     """
+    if not nodes:
+        return
     state = stack.backend.export()
     records = [
         entry

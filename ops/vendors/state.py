@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import uuid
+from collections import Counter
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, Final
 
@@ -61,7 +62,8 @@ def complete_state(stack: Stack) -> None:
         lost = list(_orphaned(planned, interrupted, vendors, state))
         if not lost:
             return
-        print("Added to the state:", ", ".join(sorted(map(_name, lost))), flush=True)
+        kinds = Counter(sorted(map(_kind, lost)))
+        say("Added to the state: " + ", ".join(f"{count} {kind}" for kind, count in kinds.items()))
         for resource in (*_parents(planned), *lost):
             put(state, resource)
         drop_dangling_dependencies(state)
@@ -123,13 +125,17 @@ def _parents(planned: Resources) -> Iterator[Resource]:
 
 
 def _name_conflict(resource: Resource, existing: Existing) -> OpsError:
-    kind = resource["type"].rpartition(":")[2]
+    kind = _kind(resource)
     return OpsError(
         f"{kind} {_name(resource)} cannot be created: resource {existing.id} already has that "
         f"name, and is missing the {existing.missing} that would mark it as this stack's",
         "rename or delete it in the vendor's console or, if it does belong to this stack, add "
         "what is missing. Then rerun the command",
     )
+
+
+def _kind(resource: Resource) -> str:
+    return str(resource["type"].rpartition(":")[2])
 
 
 def _name(resource: Resource) -> str:

@@ -193,6 +193,9 @@ def test_a_dead_node_stays_out_of_dns_while_a_fix_is_deployed(day: Day, is_liste
         day.rehearsal("refuse", "hcloud", "resource_unavailable", "POST /servers", "--times=999")
     else:
         sold_out(day)
+        _, unconfirmed = day.paste(REBUILD.replace(" --yes", ""))
+        assert f"out of it now: {REBUILD}\n" in unconfirmed
+        assert in_dns(operator) == {*NODES}
     code, text = day.paste(REBUILD)
     assert (code, "a month" in text, len(operator.servers())) == (4, True, 2)
     operator.must(*SET, "honeydue:environment.EMAIL_PORT", "2526")
