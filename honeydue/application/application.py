@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
@@ -19,7 +17,6 @@ from honeydue.application.traefik_middlewares import Middlewares, MiddlewaresArg
 from honeydue.application.workloads import Workloads, WorkloadsArgs
 from honeydue.clients.cluster import Cluster, Node
 from honeydue.config import services
-from honeydue.config.services import IMAGE, Services
 from honeydue.config.settings import Settings
 from honeydue.config.versions import PYTHON_IMAGE
 from honeydue.images.images import Images
@@ -72,7 +69,7 @@ class Application(pulumi.ComponentResource):
             namespace=namespace, settings=settings, api=args.api, after=running
         )
         middlewares = Middlewares(middlewares_args, self)
-        others = _third_party_images(declared) + ([PYTHON_IMAGE] if settings.alerts else [])
+        others = services.prebuilt_images(declared) + ([PYTHON_IMAGE] if settings.alerts else [])
         admission_args = AdmissionArgs(prefix=settings.image_prefix, others=others)
         admission = Admission("admission", admission_args, child)
         redis = None
@@ -130,10 +127,3 @@ def _oldest_k3s(
         return min([K3s.read(settings.k3s).version, *versions], key=numbers)
 
     return pulumi.Output.unsecret(pulumi.Output.from_input(running).apply(oldest))
-
-
-def _third_party_images(declared: Services) -> list[str]:
-    """Return every prebuilt image in the services config, including those added by a `patch`."""
-    patches = json.dumps([service.patch for service in declared.values()])
-    named = {service.image for service in declared.values() if service.image}
-    return sorted(named.union(re.findall(f'"image": "({IMAGE})"', patches)))

@@ -8,6 +8,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import re
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Literal
@@ -134,6 +135,25 @@ def read_only_credentials(settings: Settings) -> Credentials | None:
         return None
     (auth,) = settings.registry_auth
     return Credentials(auth.server, auth.username, auth.password.get_secret_value())
+
+
+def pull_failure(image: str, own: Credentials | None) -> str:
+    """Return why a digest-pinned image cannot be pulled from this machine, or "" if it can.
+
+    As on a node, the stack's credentials (`own`) are used only for their own registry.
+    """
+    server, _, name = image.partition("/")
+    if not (name and re.search(r"[.:]|^localhost$", server)):
+        server, name = "docker.io", image
+    if server == "docker.io" and "/" not in name:
+        name = f"library/{name}"
+    client = own if own and own.server == server else Credentials(server, "", "")
+    try:
+        return "" if client.has(name) else f"{server} does not have it"
+    except CredentialsError:  # This is also how Docker Hub reports a deleted repository.
+        return f"{server} denies access to it"
+    except RegistryError as error:
+        return f"{server} is unreachable: {error}"
 
 
 def may(credentials: Credentials, image: str, access: Literal["read", "write"]) -> bool | None:

@@ -15,7 +15,8 @@ from oras.auth.utils import parse_auth_header
 def fetch_token(challenge: str, username: str, password: str, timeout: float) -> str:
     """Exchange credentials for a registry bearer token. Return "" if they are rejected.
 
-    `challenge` is the registry's WWW-Authenticate header. Raises OSError.
+    `challenge` is the registry's WWW-Authenticate header. Without a username, request an
+    anonymous token. Raises OSError.
     """
 
     class Session(requests.Session):
@@ -26,8 +27,10 @@ def fetch_token(challenge: str, username: str, password: str, timeout: float) ->
             return response
 
     with Session() as session:
-        session.auth = (username, password)  # Otherwise ~/.netrc would take precedence.
         login = get_auth_backend("token", session)
+        if not username:
+            return str(login.request_anonymous_token(parse_auth_header(challenge)) or "")
+        session.auth = (username, password)  # Otherwise ~/.netrc would take precedence.
         login.set_basic_auth(username, password)
         return str(login.request_token(parse_auth_header(challenge)) or "")
 

@@ -5,6 +5,7 @@ service_parsing.py parses and validates them. docs/book/06-services.md has examp
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
 from collections.abc import Iterable, Mapping
@@ -440,6 +441,13 @@ def routes(services: Iterable[Service]) -> list[Route]:
 def hosts(services: Iterable[Service]) -> list[str]:
     """Return the unique hostnames of these services, without paths."""
     return list(dict.fromkeys(route.host for route in routes(services)))
+
+
+def prebuilt_images(declared: Services) -> list[str]:
+    """Return the images that services name in `image` or in a `patch`, instead of building."""
+    patches = json.dumps([service.patch for service in declared.values()])
+    named = {service.image for service in declared.values() if service.image}
+    return sorted(named.union(re.findall(f'"image": "({IMAGE})"', patches)))
 
 
 def has_redis(declared: Services) -> bool:

@@ -5,13 +5,18 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import chdir
 from dataclasses import replace
 
 from honeydue import commands
 from honeydue.clients import processes, registry
 from honeydue.clients.tools import install
+from honeydue.clients.waiting import waiting_for
+from honeydue.config import versions
 from honeydue.config.images import Digests
+from honeydue.config.services import prebuilt_images
+from honeydue.config.settings import Settings
 from honeydue.errors import OpsError, UnreachableError
 from honeydue.images import build
 from honeydue.images.images import by_command, credentials, request
@@ -42,6 +47,19 @@ def check(rebuild: Rebuild) -> Iterator[OpsError]:
     if rebuild.to_build:
         yield from _check_checkouts(rebuild)
         yield from _check_builder(rebuild, reader)
+
+
+def unavailable_prebuilt(settings: Settings) -> dict[str, str]:
+    """Return each third-party image that cannot be pulled, with the reason."""
+    needed = [versions.REDIS_IMAGE, *prebuilt_images(settings.services)]
+    if settings.alerts:
+        needed.append(versions.PYTHON_IMAGE)
+    if settings.database and settings.database.backups:
+        needed += versions.DATABASE_IMAGES.values()
+    own = registry.read_only_credentials(settings)
+    with waiting_for("the image registries"), ThreadPoolExecutor(len(needed)) as pool:
+        failures = pool.map(lambda image: registry.pull_failure(image, own), needed)
+        return {image: why for image, why in zip(needed, failures, strict=True) if why}
 
 
 def _look_up(rebuild: Rebuild, reader: registry.Credentials) -> None:

@@ -165,7 +165,14 @@ def check_cluster(rebuild: Rebuild) -> None:
     rebuild.unready = sorted({*losses.servers} - {*losses.off} - ready)
 
 
-def _downloads(rebuild: Rebuild) -> None:
+def _downloads(rebuild: Rebuild) -> Iterator[OpsError]:
+    """Check what a new node downloads from third parties: container images, and K3s.
+
+    An unavailable image is only a warning, because a node may reach a registry that this machine
+    cannot, and the operator may prefer a partial recovery to none.
+    """
+    for image, why in images.unavailable_prebuilt(rebuild.settings).items():
+        yield _Advisory(f"a new node may be unable to pull {image.partition('@')[0]}: {why}")
     k3s.verify(K3s.read(rebuild.settings.k3s))
 
 

@@ -20,6 +20,13 @@ if TYPE_CHECKING:
     from _typeshed.wsgi import StartResponse, WSGIEnvironment
 
 
+def _rights(request: Request) -> str:
+    login = request.authorization
+    if not login or login.type != "basic":
+        return "anonymous"
+    return "pull" if login.password == PULL_TOKEN else "push"
+
+
 class FakeRegistry:
     """Implements the subset of the OCI distribution API that the Pulumi program uses."""
 
@@ -39,14 +46,21 @@ class FakeRegistry:
         if request.path == "/_ping":
             return Response("OK")
         login = request.authorization
-        if request.path == "/token" and login and login.type == "basic":
-            rights = "pull" if login.password == PULL_TOKEN else "push"
-            return Response(json.dumps({"token": rights}))
+        if request.path == "/token":
+            return Response(json.dumps({"token": _rights(request)}))
+        if login and login.token == "anonymous" and self._is_public(request):
+            return Response()
         enough = ("pull", "push") if request.method in ("GET", "HEAD") else ("push",)
         if not login or (login.token not in enough and not self._takes_passwords):
             challenge = f'Bearer realm="{request.host_url}token",service="rehearsal"'
             return Response(status=401, headers={"WWW-Authenticate": challenge})
         return self._serve(request)
+
+    def _is_public(self, request: Request) -> bool:
+        """Return True for a lookup of a third-party image, which simulated nodes can always run."""
+        repository, _, digest = request.path.partition("/manifests/sha256:")
+        is_own = (self._folder / repository.rpartition("/")[2]).exists()
+        return request.method == "HEAD" and bool(digest) and not is_own
 
     def _serve(self, request: Request) -> Response:
         match request.path.split("/")[1:]:

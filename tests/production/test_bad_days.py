@@ -217,7 +217,8 @@ def test_a_dead_node_stays_out_of_dns_while_a_fix_is_deployed(day: Day, is_liste
 @pytest.mark.long
 def test_a_dry_run_reports_every_obstacle_and_changes_nothing(day: Day) -> None:
     operator = day.operator
-    assert day.paste("ops rebuild --dry-run")[0] == 0
+    code, text = day.paste("ops rebuild --dry-run")
+    assert (code, "unable to pull" in text) == (0, False)
     sold_out(day)
     new_address(day)
     day.shell |= dict.fromkeys(("HONEYDUE_K3S", "HONEYDUE_REGISTRY"), "http://127.0.0.1:1")
@@ -226,6 +227,7 @@ def test_a_dry_run_reports_every_obstacle_and_changes_nothing(day: Day) -> None:
     code, text = day.paste("ops rebuild --dry-run --yes")
     assert code == 1
     assert re.findall(r"(\w+) +ok\n", text) == ["Cloudflare", "cluster"]
+    assert re.search(r"unable to pull \S+/redis", text)
     assert before == (operator.settings(), *map(operator.fake_state, ("hcloud", "cloudflare")))
 
 

@@ -19,7 +19,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 from werkzeug.wrappers import Request, Response
 
-from honeydue.clients.registry import Credentials, RegistryError, UnsupportedError, may
+from honeydue.clients.registry import (
+    Credentials,
+    RegistryError,
+    UnsupportedError,
+    may,
+    pull_failure,
+)
 from honeydue.release.pruning import prune_repository
 from rehearsal.clouds.http import Listener
 from rehearsal.cluster.certificates import self_signed
@@ -29,7 +35,7 @@ from tests.registry.forge import free_port
 pytestmark = [pytest.mark.images, pytest.mark.gate]
 
 IMAGE: Final = "acme/notes-web"
-RIGHTS: Final = {"pushes": ["pull", "push", "delete"], "pulls": ["pull"]}
+RIGHTS: Final = {"pushes": ["pull", "push", "delete"], "pulls": ["pull"], "anonymous": ["pull"]}
 CERTIFICATE, KEY = self_signed("tokens", ca=True)
 WRITER: Final = Credentials("registry.acme.dev", "acme", "pushes")
 
@@ -53,7 +59,7 @@ def signed(password: str) -> str:
 
 @Request.application
 def tokens(request: Request) -> Response:
-    password = str(request.authorization and request.authorization.password)
+    password = str(request.authorization.password) if request.authorization else "anonymous"
     if password not in RIGHTS or request.args["service"] != "test":
         return Response(status=503 if password == "outage" else 401)
     return Response(json.dumps({"token": signed(password)}))
@@ -116,6 +122,17 @@ def test_tokens_are_checked_and_images_are_found_and_pruned(url: str) -> None:
     assert [*map(replace(WRITER, token="pulls").has, images)] == [False, True, True, True]
     with pytest.raises(RegistryError, match="503"):
         replace(WRITER, token="outage").has(images[1])
+
+
+@pytest.mark.parametrize("deletes", [False])
+def test_a_public_image_is_looked_up_without_another_registrys_token(url: str) -> None:
+    image = push(url, "1.0").replace("@", ":1.0@")
+    other = Credentials("gitea.acme.dev", "acme", "rejected")
+    assert pull_failure(image, other) == ""
+    assert pull_failure(image.partition("/")[2], other) == ""  # As Docker Hub's are written.
+    assert "does not have" in pull_failure(image[:-64] + "0" * 64, other)
+    assert "denies" in pull_failure(image.replace("notes-web", "private"), other)
+    assert "denies" in pull_failure(image, replace(other, server=WRITER.server))
 
 
 @pytest.mark.parametrize("deletes", [False])
