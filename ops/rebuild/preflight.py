@@ -219,7 +219,7 @@ def _choose_another(rebuild: Rebuild, wanted: Placement, offers: Sequence[Offer]
     if offers and sys.stdin.isatty() and not (options.yes or options.dry_run):
         numbered = dict(enumerate(_offer_rows(rebuild, wanted, offers), start=1))
         table = aligned([(f"  {number}", *row) for number, row in numbered.items()])
-        question = "\n".join([f"{what}. Order which server instead?", *table, "  0  none for now"])
+        question = "\n".join([f"{what}. Choose an alternative:", *table, "  0  none for now"])
         if number := int(ask(question, one_of("0", *map(str, numbered)))):
             rebuild.options = replace(options, **offers[number - 1].placement._asdict())
             _apply_choice(rebuild)

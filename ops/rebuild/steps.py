@@ -122,7 +122,9 @@ def _confirm(plan: Rebuild) -> bool:
     if not plan.to_reinstall:
         return confirmed("Rebuild?", yes=yes)
     if plan.losses.keys_missing:
-        say("Is this the right backend? If not, stop here, and run `pulumi login`.", "yellow")
+        say(
+            "Is this the right Pulumi backend? If not, stop here, and run `pulumi login`.", "yellow"
+        )
     say("Users will get errors for about five minutes, and Redis will start empty.")
     if yes and stack.named:
         return True

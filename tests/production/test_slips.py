@@ -39,7 +39,7 @@ SLIPS: Final = {
     f"echo '<<<<<<< HEAD' >> {STACK_FILE}; ops status": "is not valid YAML",
     # Another backend
     f"{ELSEWHERE}; ops rebuild --yes": "the backend that you are logged in to has no stack",
-    f"{SECOND_STATE}; ops rebuild --yes": "Is this the right backend?",
+    f"{SECOND_STATE}; ops rebuild --yes": "Is this the right Pulumi backend?",
     f"{SECOND_STATE}; ops repair --yes": "state has no cluster keys",
     f"{SECOND_STATE}; ops status": "pulumi login",
     f"{SECOND_STATE}; ops deploy --yes": "has no cluster",
