@@ -1,21 +1,23 @@
 #!/bin/sh
-# The steps of the database's backups. Each runs in a container of its own, in $HOME:
+# The steps of the database backup jobs. Each step runs in its own container, in $HOME:
 #
-#   dump      PostgreSQL → the file `database`
-#   store     `database` → the bucket, tagged with its $PURPOSE; deletes what is too old there
-#   fetch     the bucket → `database`, and `rows` from the last test
-#   test      restores it into a PostgreSQL that ends with the pod, and compares its rows with `rows`
-#   record    checks what restic has in the bucket, and adds `rows`
-#   restore   restores it as the new database $INTO, on $SERVER (host:port) if that is set.
-#             With $FORCE it stays although it differs from the backup
+#   dump      dumps PostgreSQL to the file `database`
+#   store     uploads `database` to the bucket, tagged with $PURPOSE, and prunes old backups
+#   fetch     downloads `database`, and `rows`: the row counts from the last restore test
+#   test      restores `database` into a temporary PostgreSQL, and compares its row counts with `rows`
+#   record    checks the restic repository, and uploads the new `rows`
+#   restore   restores `database` as the new database $INTO, on $SERVER (host:port) if that is set.
+#             With $FORCE, an incomplete restore is kept
 #
-# `sh` is BusyBox's, which knows pipefail.
+# Errors begin with a reason, such as `IncompleteRestore`, by which database_runs.py selects a fix.
+#
+# `sh` is BusyBox's, which supports pipefail.
 # shellcheck disable=SC3040
 set -euo pipefail
 cd "$HOME"
 printf %s "${CA-}" > ca.pem
 
-# Only process 1 gets Kubernetes' SIGTERM. It passes it on, and the step ends after its program.
+# Kubernetes sends SIGTERM only to process 1. Forward it, and wait for the running tool to exit.
 if [ $$ = 1 ]; then
   trap 'trap "" TERM; kill 0; wait; exit 143' TERM
   busybox sh "$0" "$@" &
@@ -24,27 +26,27 @@ if [ $$ = 1 ]; then
 fi
 trap 'exit 143' TERM
 
-ask() { psql --no-psqlrc --quiet --tuples-only --no-align --set=ON_ERROR_STOP=1 "$@"; }
+query() { psql --no-psqlrc --quiet --tuples-only --no-align --set=ON_ERROR_STOP=1 "$@"; }
 
-# A pooler would give the settings of our session to the application's next query. Only a session
-# of our own has begun with the name that we gave at the login; a pooler sets it afterwards.
+# A pooler would leak this session's settings to the application's queries. Detect one by the source
+# of application_name: a direct connection sets it at login, while a pooler sets it afterwards.
 refuse_a_pooler() {
-  case $PGHOST in *-pooler.*) echo "$PGHOST is a pooler" && exit 1 ;; esac
+  case $PGHOST in *-pooler.*) echo "PooledConnection: $PGHOST is a connection pooler" && exit 1 ;; esac
   name=honeydue-$(head -c 8 /dev/urandom | md5sum | cut -c 1-12)
-  own=$(PGAPPNAME=$name ask --command="SELECT count(*) FROM pg_settings
+  own=$(PGAPPNAME=$name query --command="SELECT count(*) FROM pg_settings
     WHERE name = 'application_name' AND source = 'client' AND setting = '$name'")
-  [ "${SESSION_POOLER-}" ] || [ "$own" = 1 ] || { echo "$PGHOST is a pooler" && exit 1; }
+  [ "${SESSION_POOLER-}" ] || [ "$own" = 1 ] || { echo "PooledConnection: $PGHOST is a connection pooler" && exit 1; }
 }
 
-# CREATE DATABASE and its settings, of a dump. psql's variable :"into" takes the place of its name.
+# Print a dump's CREATE DATABASE and its settings, with the psql variable :"into" as the name.
 database_sql() {
   pg_restore --create --use-list=/dev/null --no-owner --no-privileges --no-tablespaces --file=- "$1" |
     sed -nE 's/^(CREATE DATABASE|ALTER DATABASE|ALTER ROLE .* IN DATABASE) (("[^"]*")+|[^ ]+) /\1 :"into" /p'
 }
 
-# The SQL of the part of the dump that these options choose. Two settings of its head would fail:
-# older servers lack transaction_timeout, and with an empty search path a generated column's function
-# may not find what it calls. From there on `cat` passes everything on: users' data is never changed.
+# Print the SQL for the part of the dump that these options select, without two header settings:
+# older servers reject transaction_timeout, and an empty search path can break the functions of
+# generated columns. Everything after the header, including user data, passes through unchanged.
 sql() {
   echo "SET default_transaction_read_only = off;
     SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'transaction_timeout';"
@@ -60,26 +62,26 @@ sql() {
   }
 }
 
-# With the old one's encoding and locale. From template0, because a copy of template1 is refused
-# after the server's collation has changed. With $2, another locale will do.
+# Create the database $1 with the dump's encoding and locale. If $2 is set, accept another locale.
+# Use template0, because template1 cannot be copied after the server's collation has changed.
 create() {
   database_sql database > settings
-  grep '^CREATE' settings | ask --set=into="$1" 2> refusal && return
+  grep '^CREATE' settings | query --set=into="$1" 2> refusal && return
   cat refusal
   { [ "$2" ] && grep -qiE 'locale|collat|ICU' refusal; } || exit 1
   encoding=$(sed -nE "s/^CREATE.* ENCODING = '([^']*)'.*/\1/p" settings)
   createdb --template=template0 --encoding="$encoding" "$1" 2> /dev/null ||
     createdb --template=template0 --encoding="$encoding" --locale=C --locale-provider=libc "$1"
-  echo "$1 has another locale than the backup"
+  echo "$1 has a different locale from the backup"
 }
 
-# The lines of the dump's table of contents that have one of these types.
+# Print the entries of these types from the dump's table of contents.
 entries() { pg_restore --list database | { grep -E "^[0-9]+; [0-9]+ [0-9]+ ($1) " || true; }; }
 
-try() { ask --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse "$@"; }
+try() { query --output=/dev/null --set=ON_ERROR_STOP=0 --set=VERBOSITY=terse "$@"; }
 
-# No error stops it: `compare` decides whether what is left out may be missing. Each table gets a
-# psql of its own, which has to stop: after a COPY that fails, it would take the rows for commands.
+# Load the dump into $1, continuing after errors: `compare` decides whether the result is complete.
+# Each table gets its own psql that stops on error, or a failed COPY's rows would run as commands.
 fill() {
   sed '/^CREATE/d' settings | try --set=into="$1"
   sql --no-privileges --section=pre-data | try --dbname="$1"
@@ -96,14 +98,14 @@ fill() {
   sql --use-list=list | try --dbname="$1"
 }
 
-# A dump's own list: a line "type|schema.name|owner" for each object.
+# Print "type|schema.name|owner" for each object in a dump.
 objects() {
   pg_restore --no-privileges --no-tablespaces --section=pre-data --section=post-data --file=- "$1" |
     sed -nE 's/^-- Name: (.*); Type: (.*); Schema: (.*); Owner: ?(.*)$/\2|\3.\1|\4/p'
 }
 
-# A vendor's object is of a type that an application's role may not create, or is a function or a
-# view whose owner has no table.
+# Print the objects that were not restored. An object belongs to the hosting provider if an
+# application role cannot create its type, or if it is a function or view whose owner has no table.
 missing_objects() {
   objects restored.schema > restored.list
   objects database > database.list
@@ -113,26 +115,27 @@ missing_objects() {
     ($1 $2) in has || $1 == "SCHEMA" || $1 == "COMMENT" { next }
     { theirs = $1 ~ /^(EXTENSION|PUBLICATION|SUBSCRIPTION|EVENT TRIGGER|POLICY|FOREIGN|SERVER|USER MAPPING|SECURITY LABEL)/ }
     $1 ~ /^(FUNCTION|PROCEDURE|AGGREGATE|VIEW)$/ { theirs = !($NF in application) }
-    { name = $2; sub(/^-\./, "", name); print (theirs ? "left out, of the vendor or an admin: " : "missing: ") $1 " " name }
+    { name = $2; sub(/^-\./, "", name); print (theirs ? "skipped, managed by the provider or an admin: " : "missing: ") $1 " " name }
   ' restored.list pass=1 database.list pass=2 database.list
 }
 
-# A setting is the vendor's when this role may not make it, or when it is another role's.
+# Print the settings that were not restored. A setting belongs to the hosting provider if this role
+# cannot change it, or if it applies to another role.
 missing_settings() {
   database_sql restored.schema > restored.settings
-  ask --command="SELECT name FROM pg_settings WHERE context = 'user'" > allowed
-  awk -v role="$(ask --command='SELECT quote_ident(current_user)')" '
+  query --command="SELECT name FROM pg_settings WHERE context = 'user'" > allowed
+  awk -v role="$(query --command='SELECT quote_ident(current_user)')" '
     FILENAME == "restored.settings" { has[$0]; next }
     FILENAME == "allowed" { allowed[tolower($0)]; next }
     ($0 in has) || !match($0, / SET [^ ]+/) { next }
     { name = substr($0, RSTART + 5, RLENGTH - 5); gsub(/"/, "", name) }
     { ours = (tolower(name) in allowed) && ($2 == "DATABASE" || $3 == role) }
-    { print (ours ? "missing: " : "left out, of the vendor or an admin: ") "the setting " name }
+    { print (ours ? "missing: " : "skipped, managed by the provider or an admin: ") "the setting " name }
   ' restored.settings allowed settings
 }
 
-# Counts the rows of each table in the dump, and asks the database for them and for its sequences.
-# `missing_objects` names a table that does not exist, or the extension that it belongs to.
+# Print the row counts and sequence values that differ between the dump and the database $1.
+# Missing tables are skipped, because `missing_objects` reports them or their extension.
 missing_rows() {
   pg_restore --data-only --file=- database | awk -v q="'" '
     function literal(text) { gsub(q, q q, text); return q text q }
@@ -157,48 +160,48 @@ missing_rows() {
           literal(" of " rows[table] " rows of " table) ", CASE WHEN relkind <> " literal("p") \
           " THEN " literal("ONLY") " END, oid::regclass) FROM pg_class" \
           " WHERE oid = to_regclass(" literal(table) ") \\gexec"
-    }' | ask --dbname="$1" --command='SET statement_timeout = 0' --file=-
+    }' | query --dbname="$1" --command='SET statement_timeout = 0' --file=-
 }
 
-# Prints what the new database lacks. Sets `is_whole` when all of that is a vendor's.
+# Print what was not restored to $1. Set `is_complete` if all of it belongs to the hosting provider.
 compare() {
   pg_dump --format=custom --section=pre-data --section=post-data --file=restored.schema "$1"
   { missing_objects; missing_settings; missing_rows "$1"; } > differences
   sort differences
-  is_whole=$(grep -q '^missing' differences || echo yes)
+  is_complete=$(grep -q '^missing' differences || echo yes)
 }
 
 case $1 in
   dump)
     refuse_a_pooler
-    ask --command="SELECT format('%s hides rows from the role %s', oid::regclass, current_user)
+    query --command="SELECT format('RowLevelSecurity: %s hides rows from the role %s', oid::regclass, current_user)
       FROM pg_class WHERE row_security_active(oid)" | awk '{ print } END { exit NR > 0 }'
-    ask --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
-    # Uncompressed, so that restic finds what has not changed since yesterday.
+    query --command="SELECT pg_size_pretty(pg_database_size(current_database()))" > size
+    # The dump is uncompressed, so that restic can deduplicate it.
     PGAPPNAME=honeydue-backup pg_dump --format=custom --compress=0 --lock-wait-timeout=10min \
       --file=database &
-    # A migration would wait until the dump ends, and all readers behind it. So the dump gives way.
-    # The statement is shown up to its first string, which may be a user's data.
-    : > gave-way
+    # Cancel the dump if it blocks a statement such as a migration, which would block all readers.
+    # Print that statement only up to its first string literal, which could contain user data.
+    : > lock-conflicts
     while kill -0 $! 2> /dev/null; do
       sleep 1
-      ask --command="SELECT CASE WHEN pg_terminate_backend(dump.pid) THEN
-          format('the dump gave way: the table %s was needed by: %s', waiting.relation::regclass,
+      query --command="SELECT CASE WHEN pg_terminate_backend(dump.pid) THEN
+          format('LockConflict: the dump was cancelled because the table %s was needed by: %s', waiting.relation::regclass,
             left(regexp_replace(split_part(other.query, chr(39), 1), '\s+', ' ', 'g'), 100)) END
         FROM pg_stat_activity dump, pg_locks waiting JOIN pg_stat_activity other USING (pid)
         WHERE dump.application_name = 'honeydue-backup' AND dump.datname = current_database()
         AND NOT waiting.granted AND dump.pid = ANY (pg_blocking_pids(waiting.pid))
-        AND waiting.waitstart < now() - interval '${LOCK_SECONDS:-5} s'" >> gave-way || true
+        AND waiting.waitstart < now() - interval '${LOCK_SECONDS:-5} s'" >> lock-conflicts || true
     done
-    wait $! || { uniq gave-way; exit 1; }
+    wait $! || { uniq lock-conflicts; exit 1; }
     ;;
   store)
-    # 10: there is no repository yet. The next command reports any other error.
+    # Exit code 10 means that there is no repository yet. The next command reports any other error.
     restic cat config --no-lock > /dev/null 2>&1 || [ $? != 10 ] || restic init
     restic unlock --quiet --remove-all # this pod holds the lease (database_jobs.py)
     restic backup --quiet --json --stdin --stdin-filename=database --tag="$(cat size)" \
       --tag="purpose=${PURPOSE:-nightly}" < database > summary
-    # "Daily" keeps the last of a day, and the one before a mistake is not the last.
+    # --keep-daily keeps only each day's last backup, which may have been taken after a mistake.
     restic forget --quiet --group-by=paths --prune \
       --keep-within=8d --keep-daily=14 --keep-weekly=8 --keep-monthly=12
     id=$(sed -nE 's/.*"snapshot_id":"([0-9a-f]{8}).*/\1/p' summary)
@@ -219,18 +222,18 @@ case $1 in
       --options="-c listen_addresses= -c unix_socket_directories=$PGHOST -c fsync=off" start || { cat log; exit 1; }
     trap 'pg_ctl --pgdata=data --silent --mode=immediate stop; rm -r "$PGHOST"' EXIT
     owner=$(objects database | awk -F '|' '$1 == "TABLE" && !seen++ { print $NF }')
-    createuser --createdb "${owner:=application}" # no superuser, as the real one
+    createuser --createdb "${owner:=application}" # not a superuser, as in production
     export PGUSER="$owner"
-    create restored anyway # This PostgreSQL need not know the vendor's locales.
-    entries EXTENSION > list # A vendor's admin may have made them, and the application uses them.
+    create restored anyway # This image may not have the production server's locale.
+    entries EXTENSION > list # Creating an extension can require a superuser.
     sql --use-list=list | try --dbname=restored --username=superuser 2> /dev/null
     fill restored
     compare restored
-    [ "$is_whole" ] || { echo "the backup does not come back whole" && exit 1; }
+    [ "$is_complete" ] || { echo "IncompleteRestore: parts of the backup were not restored" && exit 1; }
     touch rows
     mv rows before
     echo "SELECT format('SELECT %L, count(*) FROM %s', relid::regclass, relid::regclass)
-      FROM pg_stat_user_tables \\gexec" | ask --dbname=restored --username=superuser \
+      FROM pg_stat_user_tables \\gexec" | query --dbname=restored --username=superuser \
       --command='SET statement_timeout = 0' --file=- > rows
     awk -F '|' '{ rows += $2 } END { print "restored " NR " tables with " rows " rows"; exit !NR }' rows
     awk -F '|' 'NR == FNR { now[$1] = $2; next }
@@ -245,22 +248,22 @@ case $1 in
     ;;
   restore)
     [ -z "${SERVER-}" ] || export PGHOST="${SERVER%:*}" PGPORT="${SERVER#*:}"
-    # The present database may be gone, or be on another server.
+    # The configured database may have been dropped, or may be on another server.
     for PGDATABASE in postgres template1 "$PGDATABASE"; do
-      ask --command='' 2> /dev/null && break
+      query --command='' 2> /dev/null && break
     done
     refuse_a_pooler
     create "$INTO" "${FORCE-}"
-    trap 'dropdb "$INTO"' EXIT # what is half done must not look whole
+    trap 'dropdb "$INTO"' EXIT # Leave no partial restore behind.
     fill "$INTO"
     compare "$INTO"
-    [ "$is_whole${FORCE-}" ] || { echo "the backup does not come back whole" && exit 1; }
+    [ "$is_complete${FORCE-}" ] || { echo "IncompleteRestore: parts of the backup were not restored" && exit 1; }
     trap - EXIT
-    if [ "$is_whole" ]; then
-      rest=$([ ! -s differences ] || echo ", except what is left out above")
+    if [ "$is_complete" ]; then
+      rest=$([ ! -s differences ] || echo ", except those skipped above")
       echo "$INTO on $PGHOST has all rows, tables, keys, indexes, sequences and settings$rest."
     else
-      echo "$INTO on $PGHOST lacks what is missing above."
+      echo "$INTO on $PGHOST is incomplete: see the missing items above."
     fi
     ;;
 esac

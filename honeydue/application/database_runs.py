@@ -133,9 +133,9 @@ def _fix_for(log: str) -> str:
     wait_longer = commands.pulumi("config set --path honeydue:database.backups.lockSeconds 600")
     fixes = {
         "password authentication failed": "correct the database password in the stack config",
-        "is a pooler": f"set honeydue:database.directHost: {BOOK}#set-it-up",
-        "hides rows": "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS",
-        "the dump gave way": (
+        "PooledConnection": f"set honeydue:database.directHost: {BOOK}#set-it-up",
+        "RowLevelSecurity": "ALTER TABLE … NO FORCE ROW LEVEL SECURITY, or ALTER ROLE … BYPASSRLS",
+        "LockConflict": (
             "if a migration needed the lock, rerun the command. If the application often locks "
             "tables, use DELETE instead of TRUNCATE, or let the application wait longer for the "
             f"backup's locks: {wait_longer}"
@@ -147,7 +147,7 @@ def _fix_for(log: str) -> str:
         "permission denied to create database": "on the database server: ALTER ROLE … CREATEDB",
         "already exists": "choose another name, or use that database if an earlier run restored it",
         "No space left on device": f"the database server or the pod needs more disk ({BOOK}#sizes)",
-        "does not come back whole": (
+        "IncompleteRestore": (
             "resolve each ERROR on the server or in the current database. To accept a partial "
             "restore, add --force to `ops database restore`"
         ),

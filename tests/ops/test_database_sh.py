@@ -214,7 +214,10 @@ def test_a_pooler_in_transaction_mode_is_refused_and_no_client_notices(
                     users.submit(subprocess.run, ask, env=environment, stdout=subprocess.DEVNULL)
                 for _ in range(40):
                     done = pods.step("dump", **through)
-                    assert (done.returncode, done.stdout) == (1, "127.0.0.1 is a pooler\n")
+                    assert (done.returncode, done.stdout) == (
+                        1,
+                        "PooledConnection: 127.0.0.1 is a connection pooler\n",
+                    )
             subprocess.run(ask, env=environment, check=True)
         finally:
             pooler.terminate()
@@ -250,7 +253,10 @@ def test_backup_accepts_a_proxied_direct_host_and_refuses_a_pooler_host(
         pods.job("dump", PGHOST="127.0.0.1", PGPORT=port, PGGSSENCMODE="disable")
     for step in ("dump", "restore"):
         done = pods.step(step, PGHOST="ep-a-pooler.vendor.invalid", SESSION_POOLER="true")
-        assert (done.returncode, done.stdout) == (1, "ep-a-pooler.vendor.invalid is a pooler\n")
+        assert (done.returncode, done.stdout) == (
+            1,
+            "PooledConnection: ep-a-pooler.vendor.invalid is a connection pooler\n",
+        )
 
 
 def test_every_backup_of_a_day_is_kept_with_its_purpose(pods: Pods, server: Postgres) -> None:
@@ -281,7 +287,7 @@ def test_a_restored_database_has_the_settings_of_the_old_one(pods: Pods, server:
     server.admin(f"ALTER ROLE {NAME} IN DATABASE {old} SET default_transaction_read_only = on")
     output = pods.job("dump", "restore", "test", PGDATABASE='Shop "1"', INTO="restored")
     server.admin(f"DROP DATABASE {old}")
-    assert "left out, of the vendor or an admin: the setting log_statement" in output
+    assert "skipped, managed by the provider or an admin: the setting log_statement" in output
     names = ("TimeZone", "server_encoding", "default_transaction_read_only")
     query = (
         f"SELECT ascii(n), {', '.join(f'current_setting({name!r})' for name in names)} FROM orders"
@@ -303,7 +309,7 @@ def test_a_key_that_cannot_be_built_is_an_error_unless_forced(pods: Pods, server
     assert "missing: CONSTRAINT public.people people_pkey" in done.stdout
     assert "missing: FK CONSTRAINT public.homes homes_owner_fkey" in done.stdout
     assert server.ask("SELECT count(*) FROM pg_database WHERE datname = 'restored'") == "0"
-    assert "lacks what is missing" in pods.step("restore", INTO="restored", FORCE="yes").stdout
+    assert "is incomplete" in pods.step("restore", INTO="restored", FORCE="yes").stdout
     assert server.ask("SELECT count(*) FROM people", database="restored") == "100000"
 
 
@@ -371,7 +377,7 @@ def test_all_rows_are_restored_even_if_vendor_objects_are_not(pods: Pods, server
     server.ask(gone, user="postgres")
     output = pods.step("restore", INTO="restored").stdout
     for lacks in ("POLICY public.notes theirs", "PUBLICATION sync", "EVENT TRIGGER watch"):
-        assert f"left out, of the vendor or an admin: {lacks}" in output
+        assert f"skipped, managed by the provider or an admin: {lacks}" in output
     assert server.ask("SELECT n, 'notes_pkey'::regclass FROM notes", database="restored")
     assert pods.step("test").returncode == 0
 
@@ -386,7 +392,7 @@ def test_unusual_tables_and_grants_are_fully_restored(pods: Pods, server: Postgr
         "CREATE TABLE \"two\nlines\" AS SELECT 1 AS n; SELECT lo_from_bytea(4242, 'abc')"
     )
     output = pods.job("dump", "restore", INTO="restored")
-    assert "except what is left out above" in output
+    assert "except those skipped above" in output
     question = "SELECT has_table_privilege('reader', 'hashed', 'select'), length(lo_get(4242))"
     assert server.ask(question, database="restored") == "t|3"
     server.ask("CREATE VIEW report AS SELECT query FROM pg_stat_statements")
@@ -427,7 +433,10 @@ def test_a_table_that_hides_rows_is_reported_with_the_role(pods: Pods, server: P
     server.ask("CREATE TABLE notes ()")
     server.ask("ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
     done = pods.step("dump")
-    assert (done.returncode, done.stdout) == (1, "notes hides rows from the role honeydue\n")
+    assert (done.returncode, done.stdout) == (
+        1,
+        "RowLevelSecurity: notes hides rows from the role honeydue\n",
+    )
 
 
 @pytest.mark.parametrize("end", [signal.SIGTERM, signal.SIGKILL])
