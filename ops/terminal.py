@@ -83,8 +83,8 @@ def waiting(what: str, print_line: Report = say) -> Iterator[Report]:
     """Show what the command is waiting for. Inside the block, print only with `say`.
 
     On a terminal, show a spinner, and yield a function that updates the spinner's text. If stdout
-    is not a terminal, print `what` once after a delay. Calling the yielded function then cancels
-    that line.
+    is not a terminal, print `what` once after QUIET_SECONDS, unless the block has exited or called
+    the yielded function by then.
     """
     if not (sys.stdout.isatty() and _console.is_interactive):
         with hiding_waits(), _after(QUIET_SECONDS, partial(print_line, f"{what} …")) as timer:
@@ -188,13 +188,13 @@ def ask(question: str, check: Check, default: str = "", *, hidden: bool = False)
             ) from None
 
 
-def choose(question: str, options: Collection[str], usual: str = "") -> str:
+def choose(question: str, options: Collection[str], preferred: str = "") -> str:
     """Return one of `options`, prompting the operator only if necessary.
 
-    There is no prompt if `usual` is among the options, or if there is only one option.
+    Return `preferred` if it is among the options. Otherwise prompt, unless there is only one.
     """
-    if usual in options:
-        return usual
+    if preferred in options:
+        return preferred
     if len(options) == 1:
         return next(iter(options))
     return ask(f"{question} {', '.join(sorted(options))}", one_of(*options))

@@ -96,7 +96,7 @@ def env() -> None:
 
 @app.command("old")
 def old_command() -> None:
-    """Start an unmanaged cluster to practise a move.
+    """Simulate a hand-built cluster, to practise migrating from it.
 
     See docs/moving-in.md.
     """
@@ -209,7 +209,10 @@ def behave(
     """Commit a simulated fault to the sample application."""
     home = Home.current()
     if serve.stack(home) != STACK:
-        raise RehearsalError("`behave` requires the sample application\n  fix: make reset rehearse")
+        raise RehearsalError(
+            "`behave` requires the sample application, but this rehearsal is a copy of one of "
+            "your stacks\n  fix: make reset rehearse"
+        )
     if images.is_on(home):
         raise RehearsalError(
             "cannot simulate a fault, because this rehearsal runs real containers\n"
@@ -221,4 +224,7 @@ def behave(
     print(f"{service} at commit {images.release(home)}: {KINDS[kind]}")
     print("To deploy it: ops deploy")
     if kind == "answers-500":
-        print("A deploy detects this only with traffic: docs/architecture.md#the-rehearsal")
+        print(
+            "The deploy will detect this fault only if the service is receiving requests. "
+            "See docs/architecture.md#the-rehearsal"
+        )

@@ -191,7 +191,7 @@ def network_options() -> list[str]:
 
 
 def readable(file: Path) -> str:
-    """Return the file's path or, in a container, a host command that prints the file."""
+    """Return how the user can view a file: its path, or `docker exec … cat` in the container."""
     return f"docker exec {NAME} cat {file}" if INSTALLED.exists() else str(file)
 
 

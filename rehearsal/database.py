@@ -42,7 +42,7 @@ def as_postgres(*command: str) -> list[str]:
 class Postgres:
     """A PostgreSQL server with its data in `folder`. `programs` overrides the binary directory.
 
-    With `tls`, an address and a certificate, it also accepts TCP connections, but only with TLS.
+    It listens on a Unix socket. Pass `tls=(address, certificate)` to also accept TLS connections.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class Postgres:
         return self
 
     def create_database(self, name: str) -> None:
-        """Create an empty database of the application, unless it exists."""
+        """Create an empty database owned by the application's role, unless it exists."""
         if name not in self.ask("SELECT datname FROM pg_database", database="postgres").split():
             self.admin(f"CREATE DATABASE {name} OWNER {NAME}")
 
@@ -98,8 +98,8 @@ class Postgres:
                 process.stop()
                 raise RehearsalError(
                     f"PostgreSQL failed to start: {process.reason()}\n"
-                    f"  fix: see {self._folder / 'log'}. If the path of its socket is too long,"
-                    " set HONEYDUE_REHEARSAL_HOME to a shorter one"
+                    f"  fix: see {self._folder / 'log'}. If it says the socket path is too long,"
+                    " set HONEYDUE_REHEARSAL_HOME to a shorter path"
                 )
             time.sleep(0.05)
 

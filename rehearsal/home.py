@@ -51,7 +51,7 @@ class Home:
         self.registry = root / "registry"
         self.logs = root / "logs"
 
-    def machines_own(self, program: str) -> str | None:
+    def system_binary(self, program: str) -> str | None:
         """Find a binary on PATH, ignoring the rehearsal's own `bin` directory."""
         path = [part for part in os.get_exec_path() if Path(part) != self.programs]
         return shutil.which(program, path=os.pathsep.join(path))

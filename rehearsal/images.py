@@ -108,7 +108,7 @@ def turn_on(home: Home) -> None:
     serve.ensure_registry(home)
     write_docker(home, Forge(home, serve.REGISTRY_PORT).build_args)
     os.environ.update(serve.addresses(home))  # Pulumi uses the real registry from now on
-    if trivy := home.machines_own("trivy"):
+    if trivy := home.system_binary("trivy"):
         replace_file(home.programs / "trivy", f'#!/bin/sh\nexec {shlex.quote(trivy)} "$@"\n', 0o755)
     else:
         print("images will not be scanned: trivy is not installed", flush=True)

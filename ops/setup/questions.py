@@ -150,7 +150,7 @@ def about_the_vendors(stack: Stack) -> Iterator[Question]:
 
 def about_the_rest(stack: Stack) -> Iterator[Question]:
     if not stack.outputs():
-        yield Question(K3S, lambda: str(k3s.newest_tried()))
+        yield Question(K3S, lambda: str(k3s.newest_tested()))
     yield Question("honeydue:operator.apiCidrs[0]", answers.own_address)
     yield Question("honeydue:operator.sshPublicKey", lambda: answers.ssh_key(stack))
     yield from _about_the_code(stack)

@@ -107,7 +107,7 @@ def _is_the_first_pod(cluster: Cluster, pod: Pod) -> bool:
 
 
 def _memory(stats: Any) -> tuple[int, int]:
-    """Return the used and the free memory, in bytes."""
+    """Return the used and the free bytes of memory from an entry of the kubelet's stats."""
     memory = stats.get("memory", {})
     return memory.get("workingSetBytes", 0), memory.get("availableBytes", 0)
 

@@ -39,7 +39,7 @@ TEST_LIMIT: Final = timedelta(hours=200)
 
 @dataclass(frozen=True)
 class ResticSnapshot:
-    """A restic snapshot of a backup or of a restore test.
+    """A restic snapshot that holds a database backup, or the result of a test restore of one.
 
     For a backup, `note` is the database size. For a restore test, it describes the rows that have
     disappeared since the previous test.
@@ -55,7 +55,7 @@ class ResticSnapshot:
 def snapshots(stack: Stack) -> dict[str, list[ResticSnapshot]]:
     """Return the restic snapshots in the backup bucket, newest first.
 
-    The key BACKUP has the database backups, and the key TEST has the results of restore tests.
+    They are grouped by path: BACKUP for database backups, TEST for the results of restore tests.
     """
     settings = stack.settings.backups
     if not settings:
@@ -163,5 +163,5 @@ def _losses(by_path: Mapping[str, Sequence[ResticSnapshot]], since: datetime) ->
     if by_path[TEST] and (lost := by_path[TEST][0].note):
         verify = commands.ops("database verify")
         fix = f"restore a backup: {BOOK}; if you deleted the rows on purpose: {verify}"
-        cause = "the latest verified backup lacks rows that the previous one had"
+        cause = "the latest restore test found fewer rows than the test before it"
         yield Finding("the database", "lost rows", lost, cause, fix)

@@ -43,8 +43,8 @@ Inputs = Mapping[str, Any]
 class Existing:
     """A resource that exists at Hetzner or Cloudflare. `id` is in the format that Pulumi uses.
 
-    `missing` describes the ownership labels or comment that the resource does not have. It is empty
-    if this stack owns the resource.
+    A stack marks its resources with labels or a comment. `missing` describes the marks that this
+    resource lacks, and is empty if this stack owns it.
     """
 
     id: str
@@ -62,7 +62,8 @@ class Vendors:
     def unavailable(self, types: Iterable[str] = VENDORS) -> dict[str, OpsError]:
         """Probe the vendor APIs that these resource types need, with a short timeout.
 
-        Return the error of each API that is unreachable or rejects the token, by type prefix.
+        Return an error for each API that is unreachable or rejects the token. The keys are Pulumi
+        type prefixes, such as `hcloud:`.
         """
         settings = self._settings
         probes: dict[str, Callable[[], object]] = {
@@ -91,7 +92,7 @@ class Vendors:
             "cloudflare:index/dnsRecord:DnsRecord": self._record,
             "cloudflare:index/ruleset:Ruleset": self._ruleset,
             "cloudflare:index/originCaCertificate:OriginCaCertificate": self._certificate,
-            "cloudflare:index/zeroTrustAccessApplication:ZeroTrustAccessApplication": self._login,
+            "cloudflare:index/zeroTrustAccessApplication:ZeroTrustAccessApplication": self._access,
         }.get(type_)
         return find(inputs) if find else None
 
@@ -126,7 +127,7 @@ class Vendors:
     def _records(self) -> list[Record]:
         return self._cloudflare.records()
 
-    def _login(self, inputs: Inputs) -> Existing | None:
+    def _access(self, inputs: Inputs) -> Existing | None:
         """Find the Cloudflare Access application for a host. Each host has at most one."""
         id_ = self._cloudflare.access_application_id(inputs["domain"])
         return Existing(id=id_) if id_ else None

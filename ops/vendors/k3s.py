@@ -49,7 +49,7 @@ def newest(channel: str, *known: K3s) -> K3s:
     return latest
 
 
-def newest_tried() -> K3s:
+def newest_tested() -> K3s:
     """Return the latest patch release of the newest minor version that has been tested."""
     return newest(max(SUPPORTED_UNTIL, key=minor))
 

@@ -40,9 +40,10 @@ TOKENS: Final = {
 def complete_state(stack: Stack) -> None:
     """Update Pulumi's state to match the resources that exist at Hetzner and Cloudflare.
 
-    No cloud resource is changed, and it is safe to interrupt and rerun this. An unavailable vendor
-    API is skipped, unless Pulumi plans to create resources at that vendor or has a pending
-    operation there.
+    No cloud resource is changed, and it is safe to interrupt and rerun this.
+
+    If a vendor's API is unavailable, raise OpsError if Pulumi has a pending operation there or
+    plans to create resources there. Otherwise skip that vendor.
     """
     print("Comparing Pulumi's state with Hetzner and Cloudflare …", flush=True)
     vendors = Vendors(stack)
@@ -129,8 +130,8 @@ def _name_conflict(resource: Resource, existing: Existing) -> OpsError:
     return OpsError(
         f"{kind} {_name(resource)} cannot be created: resource {existing.id} already has that "
         f"name, and is missing the {existing.missing} that would mark it as this stack's",
-        "rename or delete it in the vendor's console or, if it does belong to this stack, add "
-        "what is missing. Then rerun the command",
+        f"in the vendor's console, add the {existing.missing} if that resource belongs to this "
+        "stack; otherwise rename or delete it. Then rerun the command",
     )
 
 

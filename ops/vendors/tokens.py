@@ -17,8 +17,8 @@ PERMISSIONS: Final = (
 
 
 def require_cloudflare_permissions(cloudflare: Cloudflare) -> None:
-    """Raise OpsError if a permission is missing that every stack needs."""
+    """Raise OpsError if the Cloudflare token cannot edit DNS records or certificates."""
     missing = {*cloudflare.missing_permissions()} & {"DNS Edit", "SSL and Certificates Edit"}
     if missing:
-        what = f"the token is missing the permission {', '.join(sorted(missing))}"
+        what = f"the Cloudflare token is missing the permission {', '.join(sorted(missing))}"
         raise OpsError(what, f"add it at {TOKENS}")

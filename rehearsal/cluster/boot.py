@@ -149,7 +149,7 @@ def k3s_config(kind: type[Config], disk: Disk, machine: Machine) -> Config:
         ("node-external-ip", config.node_external_ip, machine.public_ipv4),
     ):
         if wanted != actual:
-            raise BootError(f"{CONFIG}: {name} is {wanted}, this machine's address is {actual}")
+            raise BootError(f"{CONFIG}: {name} is {wanted}, but this machine's address is {actual}")
         if isinstance(config, ServerConfig) and wanted not in config.tls_san:
             raise BootError(f"{CONFIG}: tls-san is missing {wanted}, which clients connect to")
     authority = disk.path(f"{TLS}/server-ca.crt").read_bytes()
@@ -167,7 +167,7 @@ def _check_kernel(disk: Disk) -> None:
     for key, wanted in KERNEL_DEFAULTS.items():
         if given.get(key) != wanted:
             raise BootError(
-                f"{CONFIG}: with protect-kernel-defaults a kubelet does not start unless {key} is"
+                f"{CONFIG}: protect-kernel-defaults is on, so the kubelet requires that {key} is"
                 f" {wanted}, but /etc/sysctl.d sets {given.get(key, 'nothing')}"
             )
 

@@ -147,7 +147,7 @@ class Api(Https):
         self.call("PATCH", path, body, "application/strategic-merge-patch+json")
 
     def apply(self, path: str, body: dict[str, Any]) -> None:
-        """Apply server-side as K3s's deploy controller, without forcing field conflicts."""
+        """Server-side apply the object as the field manager `k3s`. Fail on a field conflict."""
         self.call("PATCH", f"{path}?fieldManager=k3s&force=false", body, APPLY)
 
 

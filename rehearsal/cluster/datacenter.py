@@ -110,7 +110,7 @@ class LocalDatacenter:
         return [n for n in self.nodes() if n is not node and n.machine.network_id == network]
 
     def kubelets(self, node: K3sNode) -> Kubelets:
-        """Return the pod routing data that all kubelets in this node's cluster share.
+        """Return the state that this cluster's simulated kubelets share to route traffic to pods.
 
         It is kept per private network, because two clusters may use the same pod IPs.
         """

@@ -42,7 +42,7 @@ class PoweredOff(Exception):  # noqa: N818 - control flow, not an error
     pass
 
 
-class Around(Protocol):
+class NodeEnvironment(Protocol):
     """The interface through which a simulated node finds other nodes and shared data.
 
     LocalDatacenter in rehearsal/cluster/datacenter.py implements it.
@@ -62,7 +62,7 @@ class K3sNode:
     such as its private IP.
     """
 
-    def __init__(self, machine: Machine, folder: Path, logs: Path, around: Around) -> None:
+    def __init__(self, machine: Machine, folder: Path, logs: Path, around: NodeEnvironment) -> None:
         self.machine = machine
         self.folder = folder
         self.disk = Disk(folder / "disk")
@@ -282,7 +282,7 @@ class K3sNode:
             resuming = [n.machine.name for n in neighbours if n.has_etcd_data()]
             if self._layout.config.cluster_init and not resuming:
                 return None
-            whom = ", ".join(resuming) or "the bootstrap node or another server"
+            whom = ", ".join(resuming) or "the bootstrap node or another control plane node"
             self.say(f"waiting for {whom} to respond")
             self._pause()
 
@@ -324,10 +324,10 @@ class K3sNode:
     def _run_etcd(self, member: str, cluster: Mapping[str, str], *, joins: bool = False) -> None:
         """Start this node's etcd, and wait until it is a voting member.
 
-        A joining member is restarted once it has received the cluster's data snapshot, to save
-        time. Receiving the snapshot resets its connections, which loses the request that announces
-        the member to the cluster. Without a restart, etcd would retry only after 5 s plus two
-        election timeouts (9 s here, 15 s in K3s).
+        A joining member announces itself to the cluster, but that request is lost when the data
+        snapshot arrives and resets its connections. etcd would retry only after 5 s plus two
+        election timeouts (9 s here, 15 s in K3s). To skip that wait, restart etcd as soon as it
+        has the snapshot.
         """
         command = commands.etcd(self._layout, member, cluster, joins)
         process = self._run("etcd", command)
@@ -419,7 +419,7 @@ class K3sNode:
             if name != self.machine.name and "deletionTimestamp" in node["metadata"]:
                 for member in etcd.members():
                     if _is_of(name, member):
-                        self.say(f"the Node {name} is deleted: removing its etcd member")
+                        self.say(f"the Node {name} was deleted: removing its etcd member")
                         etcd.call("POST", "/v3/cluster/member/remove", {"ID": member["ID"]})
                 api.patch(f"/api/v1/nodes/{name}", {"metadata": {"finalizers": None}})
 

@@ -101,7 +101,7 @@ class Supervised:
             status = self._run()
             if self._stopping.is_set():
                 return
-            self._ended = f"{self.name} exited ({status}): {last_log_lines(self._log)}"
+            self._ended = f"{self.name} exited ({status}): {_last_log_line(self._log)}"
             self._on_restart(f"{self._ended}; restarting in {backoff:g} s")
             self._stopping.wait(backoff)
             backoff = min(backoff * 2, LAST_BACKOFF)
@@ -155,7 +155,7 @@ def answers(host: str, port: int, path: str) -> bool:
     return not response.is_error
 
 
-def last_log_lines(log: Path) -> str:
+def _last_log_line(log: Path) -> str:
     """Return the last non-blank line of a log."""
     try:
         with log.open("rb") as file:

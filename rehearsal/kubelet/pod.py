@@ -188,8 +188,8 @@ class Pod:
             code = self._run(container, failure)
             ended = {"exitCode": code, "reason": "Error" if code else "Completed"}
             ended |= {"startedAt": began, "finishedAt": now()}
-            if (last_log_lines := self.folder / container.spec["name"]).is_file():
-                ended["message"] = last_log_lines.read_text()
+            if (message_file := self.folder / container.spec["name"]).is_file():
+                ended["message"] = message_file.read_text()
             # Kubernetes reports a completed init container as ready.
             done = not code and container is not self._main
             container.becomes({"terminated": ended}, ready=done)

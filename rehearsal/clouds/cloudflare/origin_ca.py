@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, load_pem_priv
 from cryptography.x509.oid import NameOID
 
 from rehearsal.clouds.cloudflare.dialect import PAGES, page, success
-from rehearsal.clouds.cloudflare.zones import one_of, zone_of
+from rehearsal.clouds.cloudflare.zones import register_get_and_delete, zone_of
 from rehearsal.clouds.http import Call, Refusal, Reply, RestApi, State
 from rehearsal.cluster.certificates import self_signed, sign
 
@@ -22,7 +22,7 @@ VALIDITIES: Final = (7, 30, 90, 365, 730, 1095, 5475)  # days
 
 def declare(app: RestApi) -> None:
     missing = (404, "1101", "Failed to read certificate from Database")
-    one_of(app, "certificates", "/certificates", *missing)
+    register_get_and_delete(app, "certificates", "/certificates", *missing)
 
     @app.route("POST", "/certificates")
     def create_certificate(

@@ -12,7 +12,7 @@ from typing import Any, Final, Literal, NotRequired, Unpack
 from typing_extensions import TypedDict
 
 from rehearsal.clouds.cloudflare.dialect import PAGES, page, success, timestamp
-from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
+from rehearsal.clouds.cloudflare.zones import Record, register_get_and_delete, zone_of
 from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
 APPS: Final = "/zones/<zone_id>/access/apps"
@@ -57,7 +57,7 @@ class Ruleset(TypedDict):
 def declare(app: RestApi) -> None:
     _declare_rulesets(app)
     missing = (404, "11021", "access.api.error.unknown_application")
-    find = one_of(app, "access_apps", APPS, *missing)
+    find = register_get_and_delete(app, "access_apps", APPS, *missing)
 
     @app.route("POST", APPS)
     def create_app(call: Call, **body: Unpack[AccessApplication]) -> Reply:
@@ -93,7 +93,9 @@ def _with_destinations(body: AccessApplication) -> Record:
 
 
 def _declare_rulesets(app: RestApi) -> None:
-    find = one_of(app, "rulesets", RULESETS, 404, "10001", "could not find ruleset")
+    find = register_get_and_delete(
+        app, "rulesets", RULESETS, 404, "10001", "could not find ruleset"
+    )
 
     @app.route("POST", RULESETS)
     def create_ruleset(call: Call, **body: Unpack[Ruleset]) -> Reply:

@@ -9,7 +9,7 @@ from typing import Any, Final, Required, Unpack
 from typing_extensions import TypedDict
 
 from rehearsal.clouds.cloudflare.dialect import PAGES, invalid_inputs, page, success, timestamp
-from rehearsal.clouds.cloudflare.zones import Record, one_of, zone_of
+from rehearsal.clouds.cloudflare.zones import Record, register_get_and_delete, zone_of
 from rehearsal.clouds.http import Call, Refusal, Reply, RestApi
 
 PATH: Final = "/zones/<zone_id>/dns_records"
@@ -101,7 +101,7 @@ def full_name(name: str, zone: str) -> str:
 
 def declare(app: RestApi) -> None:
     missing = (404, "81044", "Record does not exist.")
-    find = one_of(app, "records", PATH, *missing, query=_SHADOW)
+    find = register_get_and_delete(app, "records", PATH, *missing, query=_SHADOW)
 
     @app.route("GET", PATH, query={"name.exact", "type", *PAGES, *_SHADOW})
     def list_records(call: Call) -> Reply:

@@ -49,7 +49,7 @@ def zone_of(call: Call, zone_id: str | None = None) -> Record:
     return zone
 
 
-def one_of(
+def register_get_and_delete(
     app: RestApi,
     kind: str,
     path: str,

@@ -191,12 +191,12 @@ class Cloud:
     def collection(
         self,
         kind: str,
-        leave: Callable[[Call, Record], Any] = lambda _call, _record: None,
+        on_delete: Callable[[Call, Record], Any] = lambda _call, _record: None,
         shown: Callable[[Call, Record], Record] = lambda _call, record: record,
     ) -> None:
         """Register the read, update, delete and protection endpoints for a kind of resource.
 
-        `leave` is called before a resource is deleted. It returns the response body, or raises
+        `on_delete` runs before a resource is deleted. It returns the response body, or raises
         Refusal to reject the deletion. `shown` converts a stored resource to its API format.
         """
         singular = KINDS[kind]
@@ -217,7 +217,7 @@ class Cloud:
             record = self.unlocked(call, kind)
             if record.get("protection", {}).get("delete"):
                 raise refuse("protected", f"{singular} deletion is protected")
-            response = leave(call, record)
+            response = on_delete(call, record)
             del call.state[kind][str(record["id"])]
             return Reply(response)
 
