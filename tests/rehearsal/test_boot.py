@@ -58,7 +58,7 @@ def test_an_agent_boots_but_rejects_server_only_options(tmp_path: Path) -> None:
         ),
         ("node-ip: 10.10.1.11", "node-ip: 10.10.1.99", "node-ip is 10.10.1.99, but this machine's"),
         (" 203.0.113.1\n", " 203.0.113.9\n", "node-external-ip is 203.0.113.9"),
-        ("kernel.panic = 10", "kernel.panic = 5", "unless kernel.panic is 10"),
+        ("kernel.panic = 10", "kernel.panic = 5", "requires that kernel.panic is 10"),
     ],
 )
 def test_invalid_user_data_is_refused_with_its_cause(
