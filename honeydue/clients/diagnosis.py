@@ -25,7 +25,7 @@ from honeydue.clients.objects import (
     container_statuses,
     filled,
     has_ended,
-    is_ours,
+    in_app_namespace,
     is_terminating,
     is_true,
     label,
@@ -255,7 +255,7 @@ class _Pod:
     def _restarting(self) -> Finding | None:
         """Report a pod that keeps crashing but looks healthy between crashes."""
         pod = self.pod.to_dict()
-        if not is_ours(self.pod) or not health.keeps_restarting(pod, self.now):
+        if not in_app_namespace(self.pod) or not health.keeps_restarting(pod, self.now):
             return None
         return self._finding("keeps restarting", "", health.describe_restarts(pod))
 
@@ -336,7 +336,7 @@ class _Pod:
         """Create a finding for this pod. Without a `fix`, a rollback is advised."""
         name = name_of(self.pod)
         service = label(self.pod) or name
-        if not is_ours(self.pod):  # Releases do not change K3s's system pods.
+        if not in_app_namespace(self.pod):  # Releases do not change K3s's system pods.
             fix = f"kubectl -n {namespace_of(self.pod)} describe pod {name}"
         finding = Finding(
             service, symptom, short(message), cause, fix, critical, permanent, pods=(name,)

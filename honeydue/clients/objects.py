@@ -66,7 +66,7 @@ def namespace_of(item: Object) -> str:
     return metadata(item).namespace or NAMESPACE
 
 
-def is_ours(item: Object) -> bool:
+def in_app_namespace(item: Object) -> bool:
     """Return True if the Kubernetes object is in the application's namespace."""
     return namespace_of(item) == NAMESPACE
 

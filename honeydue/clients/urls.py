@@ -56,7 +56,7 @@ class UrlResult:
     connected: bool = True  # False if this machine could not connect to the host
 
     @property
-    def by_application(self) -> bool:
+    def reached_cluster(self) -> bool:
         """True unless the request failed on its way to the cluster.
 
         Cloudflare reports such failures with statuses from 520 up. The exception is 524, which

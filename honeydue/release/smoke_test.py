@@ -118,7 +118,7 @@ def run(
 
 def _timeout(result: UrlResult, new_hosts: Collection[str]) -> float:
     is_new = urlsplit(result.url).hostname in new_hosts
-    return NEW_HOST_SECONDS if is_new and not result.by_application else urls.TIMEOUT_SECONDS
+    return NEW_HOST_SECONDS if is_new and not result.reached_cluster else urls.TIMEOUT_SECONDS
 
 
 def judge(results: list[UrlResult], failing_before: Collection[str]) -> list[str]:

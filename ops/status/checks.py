@@ -19,7 +19,14 @@ from honeydue.clients.diagnosis import Fact, Finding, diagnose, is_one_off, rebu
 from honeydue.clients.durations import ago
 from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import last_log_lines, masking
-from honeydue.clients.objects import created, is_ours, is_terminating, label, name_of, status_of
+from honeydue.clients.objects import (
+    created,
+    in_app_namespace,
+    is_terminating,
+    label,
+    name_of,
+    status_of,
+)
 from honeydue.config import messages, parsing, settings
 from honeydue.config.versions import SUPPORTED_UNTIL
 from honeydue.errors import OpsError, UnreachableError
@@ -183,7 +190,7 @@ def broken_urls(snapshot: Snapshot) -> Iterator[Finding]:
             fix = "open the URL from another network, such as on your phone"
             yield Finding(result.url, "no response", result.error, cause, fix)
         elif result.error:
-            by_pod = result.by_application and result.status != 404
+            by_pod = result.reached_cluster and result.status != 404
             fix = _service_fix(result.service_name, snapshot) if by_pod else commands.ops("repair")
             yield Finding(result.url, "fails", "", result.error, fix)
 
@@ -280,7 +287,7 @@ def _unavailable(snapshot: Snapshot, explained: set[str]) -> Iterator[Finding]:
     Skip those in `explained`, for which a more specific problem was already found.
     """
     pods = [pod.to_dict() for pod in snapshot.objects.pods]
-    for deployment in filter(is_ours, snapshot.objects.deployments):
+    for deployment in filter(in_app_namespace, snapshot.objects.deployments):
         name = name_of(deployment)
         if name not in explained and health.is_unavailable(
             deployment.to_dict(), pods, datetime.now(UTC)

@@ -16,7 +16,7 @@ from honeydue.clients import urls
 from honeydue.clients.diagnosis import Fact, Finding
 from honeydue.clients.kubernetes import TAG_ANNOTATION
 from honeydue.clients.log_lines import sanitize
-from honeydue.clients.objects import annotation, filled, is_ours, name_of
+from honeydue.clients.objects import annotation, filled, in_app_namespace, name_of
 from honeydue.clients.waiting import waiting_for
 from honeydue.config import stacks
 from honeydue.config.changes import value
@@ -148,7 +148,7 @@ def _services(snapshot: Snapshot) -> dict[str, Deployment | DaemonSet]:
     workloads = {
         name_of(workload): workload
         for workload in listed
-        if name_of(workload) == "traefik" or is_ours(workload)
+        if name_of(workload) == "traefik" or in_app_namespace(workload)
     }
     order = [
         *snapshot.services,

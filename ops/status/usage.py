@@ -23,7 +23,7 @@ from honeydue.clients.kubernetes import NAMESPACE
 from honeydue.clients.log_lines import sanitize
 from honeydue.clients.objects import (
     created,
-    is_ours,
+    in_app_namespace,
     is_terminating,
     is_true,
     label,
@@ -65,7 +65,7 @@ def _node(name: str, summary: Any) -> Iterator[Finding]:
 
 def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
     """Report a Redis that rejects writes, or soon will."""
-    own = [pod for pod in pods if is_ours(pod) and label(pod) == REDIS.name]
+    own = [pod for pod in pods if in_app_namespace(pod) and label(pod) == REDIS.name]
     for pod in [one for one in own if is_true(one, "Ready") and not is_terminating(one)][:1]:
         command = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
         done = kubectl(cluster, "--request-timeout=10s", *command, typed=b"")
@@ -84,7 +84,7 @@ def lost_keys(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
     for pod in pods:
         running = main_state(pod).running
         started = running.startedAt if running else None
-        is_redis = is_ours(pod) and label(pod) == REDIS.name
+        is_redis = in_app_namespace(pod) and label(pod) == REDIS.name
         if is_redis and started and datetime.now(UTC) - started < timedelta(days=1):
             log = cluster.log(name_of(pod), limitBytes=200_000)
             for line in re.findall(r"(?m)^damaged file: (.*)", log):
@@ -122,7 +122,7 @@ def _warning(
 
 def evictions(pods: Iterable[Pod]) -> Iterator[Finding]:
     """Report evicted pods. Other checks miss an eviction once the pod has been replaced."""
-    for pod in filter(is_ours, pods):
+    for pod in filter(in_app_namespace, pods):
         if status_of(pod).reason == "Evicted":
             cause = sanitize(status_of(pod).message or "the kubelet reported no reason")
             fix = (
