@@ -18,10 +18,10 @@ from honeydue.health import Expiry
 def expiries(
     config: Config, kubeconfigs: Mapping[str, str], shell: commands.Shell
 ) -> Iterator[Expiry]:
-    """Yield the expiry date of each CA and kubeconfig, and of support for the nodes' OS.
+    """Yield when each CA and kubeconfig expires, and when the nodes' OS reaches end of life.
 
     `kubeconfigs` maps each person to their kubeconfig. Each result includes a renewal command,
-    which targets the stack and directory in `shell`.
+    which `shell` formats for the operator's stack and project directory.
     """
     up = shell.command("pulumi", "up")
     configure = shell.command("pulumi", "config set --path")

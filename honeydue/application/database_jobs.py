@@ -44,7 +44,7 @@ STEPS: Final = {
 
 
 class Database(pulumi.ComponentResource):
-    """The backup CronJobs with their script and Secrets. Empty if there are no `credentials`."""
+    """The backup CronJobs with their script and Secrets. Empty if backups are disabled."""
 
     def __init__(
         self,

@@ -38,9 +38,10 @@ class Origin(Protocol):
 class IngressArgs:
     """The inputs of the Ingress component.
 
-    `origin` is the origin certificate in `strict` mode; without it, the nodes serve plain HTTP.
-    `routes` maps each route to its middleware names. Each value of `services` resolves when that
-    service is ready. `after` resolves when Traefik is running and has loaded the middlewares.
+    `origin` is the origin certificate in `strict` SSL mode. If None, the nodes serve plain HTTP.
+    `routes` maps each route to its middleware names. `services` and `after` are Pulumi
+    dependencies: they delay an Ingress until its service is ready and Traefik has loaded the
+    middlewares.
     """
 
     namespace: Namespace

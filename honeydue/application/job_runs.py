@@ -50,7 +50,7 @@ def follow(
     """Yield the Job's progress once a second, up to and including its final state.
 
     Raises OpsError if the Job is deleted, if a permanent error keeps its pod from starting, or if
-    it has been idle for `start_seconds`.
+    `is_active` (by default, whether a pod has started) stays False for `start_seconds`.
     """
     started_at = time.monotonic()
     active_at = started_at

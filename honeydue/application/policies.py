@@ -41,8 +41,9 @@ class Policies(pulumi.ComponentResource):
 def disruption_budgets(declared: Services) -> dict[str, policy.PodDisruptionBudgetSpecArgsDict]:
     """Return the PodDisruptionBudget spec of each workload, by name.
 
-    `maxUnavailable` stays valid when the replica count changes. A drain may evict a singleton, but
-    waits for `preDeploy` and `ops run` pods, which may be running a migration.
+    A drain may evict one pod of each service at a time, even if it is the only one. It must wait
+    for `preDeploy` and `ops run` pods, which may be running a migration. Replicated services use
+    `maxUnavailable`, because it does not depend on the replica count.
     """
     budgets: dict[str, policy.PodDisruptionBudgetSpecArgsDict] = {
         service.name: {"min_available": 0} if service.singleton else {"max_unavailable": 1}

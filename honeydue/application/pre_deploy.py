@@ -51,7 +51,10 @@ def run(cluster: Cluster, service: Service, report: Report) -> None:
 def _follow(cluster: Cluster, job: Job, title: str, report: Report) -> None:
     mask = masking(cluster)
     stop = f"kubectl -n {NAMESPACE} delete job {name_of(job)}"
-    hint = f"If the Job hangs, the service may need an `entrypoint`. To stop the Job: {stop}"
+    hint = (
+        "If the image's ENTRYPOINT starts a server instead of the command, set "
+        f"`preDeploy.entrypoint`. To stop the Job: {stop}"
+    )
     for progress in job_runs.follow(cluster, job, title):
         if is_true(progress.job, "Complete"):
             return

@@ -30,7 +30,7 @@ from honeydue.kubernetes.namespace import Namespace
 
 @dataclass(frozen=True, kw_only=True)
 class RedisArgs:
-    """The inputs of the Redis component. `after` must exist before the Redis pod starts."""
+    """The inputs of the Redis component. `after` is added to its Deployment's `depends_on`."""
 
     namespace: Namespace
     settings: RedisSettings

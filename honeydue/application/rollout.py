@@ -61,7 +61,7 @@ After = Sequence[Done]
 
 
 class Steps(Protocol):
-    """The release steps that run between resource updates. release/run.py implements them."""
+    """Hooks that run during `pulumi up`, such as migrations. Implemented in release/run.py."""
 
     def back_up(self, digests: Mapping[str, pulumi.Output[str]], last: pulumi.Resource) -> Done: ...
 
@@ -81,7 +81,7 @@ class Steps(Protocol):
 
 
 def workload_annotations(spec: Mapping[str, Any]) -> dict[str, pulumi.Input[str]]:
-    """Return annotations that record a workload's spec hash and skip the provider's await."""
+    """Return a workload's annotations: a hash of its spec, and `pulumi.com/skipAwait`."""
     resolved: pulumi.Output[Any] = pulumi.Output.from_input(spec)
     digest = resolved.apply(lambda known: content_hash({"pod": json.dumps(known, sort_keys=True)}))
     return {**SKIP_AWAIT, SPEC_HASH: digest}
@@ -105,10 +105,10 @@ def declared_identity(name: str) -> list[str | None]:
 
 
 def live_revisions(deployments: Iterable[Deployment]) -> set[int]:
-    """Return the revision numbers of the deploys that these Deployments have fully rolled out.
+    """Return the release history number of the deploy that last changed each Deployment.
 
-    The numbers refer to this project's release history, and come from an annotation on each
-    Deployment. A Deployment that has not yet replaced all of its old pods is ignored.
+    These are this project's revisions, not those of Kubernetes. A Deployment that has not yet
+    replaced all of its old pods is ignored.
     """
     numbers = {annotation(one, CHANGED_BY) for one in deployments if _has_replaced_its_pods(one)}
     return {int(number) for number in numbers if number.isdecimal()}
@@ -334,6 +334,6 @@ def require_no_singleton_on_lost_node(cluster: Cluster, name: str) -> None:
             raise OpsError(
                 f"{node} is not Ready and still has a pod of {name}, which blocks its rollout",
                 f"{commands.ops('status')}\n"
-                "       If you cannot wait, and that server is powered off or deleted: "
+                "       To unblock it now (only if that server is powered off or deleted): "
                 f"kubectl -n {NAMESPACE} delete pod {name_of(pod)} --force",
             )

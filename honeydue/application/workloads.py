@@ -214,19 +214,19 @@ class Workloads(pulumi.ComponentResource):
         return [role, binding, account]
 
 
-def service_ports(own: int, exposed: Sequence[int], before: Ports) -> Ports:
+def service_ports(main: int, exposed: Sequence[int], previous: Ports) -> Ports:
     """Return a Kubernetes Service's ports, each mapped to its name and target port.
 
-    Port 80 and the application's main port, `own`, both route to the container's `http` port.
+    Port 80 and the application's `main` port both route to the container's `http` port.
     `exposed` lists additional ports.
 
-    The previous deploy's ports, `before`, are kept because clients may still connect to them.
+    The `previous` deploy's ports are kept because clients may still connect to them.
     Keeping them is safe, because NetworkPolicies decide which connections are allowed.
     """
-    ports: Ports = {80: ("http", "http"), **before}
-    for port in (own, *exposed):
+    ports: Ports = {80: ("http", "http"), **previous}
+    for port in (main, *exposed):
         name = ports[port][0] if port in ports else f"port-{port}"
-        ports[port] = name, "http" if port == own else port
+        ports[port] = name, "http" if port == main else port
     return ports
 
 

@@ -55,9 +55,9 @@ def node_of_record(record: Record | Mapping[str, Any]) -> str:
 
 
 def public_name(record: Record | Mapping[str, Any]) -> str:
-    """Return the hostname that users reach a DNS record at, such as `api.example.com`.
+    """Return a DNS record's public hostname, such as `api.example.com`.
 
-    This strips the node name that is prefixed to the record while its node is out of rotation.
+    If the record was renamed to stop traffic to its node (see `parked_name`), strip that prefix.
     """
     return str(dict(record)["name"]).removeprefix(f"{node_of_record(record)}.")
 
@@ -78,7 +78,7 @@ class Cloudflare:
     """The API of one Cloudflare zone. Every method can raise RefusedError or UnreachableError."""
 
     def __init__(self, token: str, zone_id: str = "", *, optional: bool = False) -> None:
-        """Create a client. With `optional`, requests time out in seconds and are not retried."""
+        """Create a client. `optional` is for nonessential requests: short timeout, no retries."""
         # The import takes 0.3 seconds, and most previews send no request to Cloudflare.
         import cloudflare  # noqa: PLC0415
 
@@ -201,7 +201,10 @@ def _explain(error: APIError, task: str) -> OpsError:
     if status in (401, 403):  # An unknown token and a missing permission get the same response.
         needed = next(PERMISSIONS[part] for part in PERMISSIONS if part in error.request.url.path)
         set_token = commands.pulumi("config set --secret honeydue:cloudflareToken")
-        fix = f"at {TOKENS}, give the token {needed}. If the token is not listed there: {set_token}"
+        fix = (
+            f"at {TOKENS}, give the token {needed} permission. "
+            f"If the token no longer exists, create one and run: {set_token}"
+        )
         return RefusedError(what, fix, "forbidden")
     code = "not_found" if status == 404 else "invalid_input"
     return RefusedError(what, f"correct that error at {CONSOLE}, then try again", code)

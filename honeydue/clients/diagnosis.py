@@ -64,7 +64,7 @@ class Finding:
 
     `symptom` and `message` correspond to a Kubernetes reason and message. `critical` means that
     users or data are at risk, and `permanent` that waiting will not help. `log` holds the first
-    pod's last log lines.
+    affected pod's last log lines.
     """
 
     about: str
@@ -133,7 +133,7 @@ def _pull_rules(node: str) -> Sequence[Explanation]:
             r"refused|timeout|no route|unreachable|EOF|reset|deadline exceeded|\b(429|50[0234])\b|"
             r"no such host|server misbehaving|x509:|tls: ",
             "the node cannot reach the registry",
-            "start the registry; Kubernetes will retry automatically",
+            "check that the registry is up; Kubernetes will retry automatically",
         ),
         Explanation(
             "not found|NotFound|manifest unknown|does not exist|name unknown",
@@ -154,7 +154,7 @@ def _start_rules() -> Sequence[Explanation]:
         ),
         Explanation(
             r"root|executable file not found|no such file|permission denied|exec format error",
-            "the image cannot be started: its user must be numeric and its command must exist",
+            "the image cannot be started: it needs a numeric, non-root USER and a valid command",
             permanent=True,
         ),
     )
@@ -164,7 +164,7 @@ _SCHEDULING_RULES: Final = (
     Explanation(
         "Insufficient (memory|cpu|ephemeral-storage)",
         "no Ready node has enough free resources for the pod",
-        "restore the missing node, or add one: docs/book/02-nodes-and-network.md#add-capacity",
+        "restore any failed node, or add one: docs/book/02-nodes-and-network.md#add-capacity",
     ),
     Explanation(
         "", "the pod cannot be scheduled: a node may be missing or cordoned", "kubectl get nodes"
@@ -214,9 +214,10 @@ def is_one_off(pod: Pod) -> bool:
 
 
 def _should_be_ready(pod: Pod, lost: set[str]) -> bool:
-    """Return True unless the pod has ended, is terminating, is one-off, or is on a lost node.
+    """Return True if the pod is expected to be Ready.
 
-    `lost` holds the names of the nodes that are not Ready. They are reported separately.
+    Finished, terminating and `ops run` pods are exempt. So are pods on the NotReady nodes in
+    `lost`, because those nodes are reported separately.
     """
     return not (has_ended(pod) or is_terminating(pod) or is_one_off(pod) or node_of(pod) in lost)
 
@@ -387,7 +388,7 @@ def _deployment(deployment: Deployment) -> Finding | None:
         return None
     name = name_of(deployment)
     if is_in_canary(deployment):
-        cause = "one unverified pod serves traffic. If no deploy is running, one was interrupted"
+        cause = "a running or interrupted deploy has an unverified canary pod serving traffic"
         return _default_to_rollback(Finding(name, "paused for a canary", "", cause, ""))
     cause = "its rollout is paused, so new releases will not be rolled out"
     return Finding(name, "paused", "", cause, f"{_KUBECTL} rollout resume deploy/{name}")

@@ -44,7 +44,7 @@ class Hetzner:
     """The API of one Hetzner project. Every method can raise RefusedError or UnreachableError."""
 
     def __init__(self, token: str, *, optional: bool = False) -> None:
-        """Create a client. With `optional`, requests fail within seconds if Hetzner is down."""
+        """Create a client. `optional` is for nonessential requests, and makes them fail fast."""
         self._token = token
         self._optional = optional
         self._url = os.environ.get("HCLOUD_ENDPOINT") or URL
@@ -127,7 +127,7 @@ class Hetzner:
             self.power(server, "poweron")
 
     def protect(self, resource: Server | PrimaryIP, *, on: bool) -> None:
-        """Turn delete protection on or off, unless `resource` already shows that value."""
+        """Turn delete protection on or off. Do nothing if it is already in that state."""
         if is_protected(resource) == on:
             return
         if isinstance(resource, Server):  # Hetzner requires both flags to be equal.

@@ -20,6 +20,6 @@ def warn_of_a_newer_cli() -> None:
         if "does not satisfy" not in str(error):
             return
         pulumi.log.warn(
-            f"Your Pulumi CLI is newer than {newest}, so errors may include a traceback until "
-            f"you run: {commands.make('update setup')}"
+            f"Your Pulumi CLI is newer than {newest}, which this project uses, so errors may "
+            f"include a traceback. To update the project: {commands.make('update setup')}"
         )

@@ -35,7 +35,7 @@ def amend_all(amend: Amend) -> None:
 
 
 def amend_subtree(amend: Amend) -> pulumi.ResourceOptions:
-    """Return resource options that apply the transformation `amend` to a resource tree."""
+    """Return options that apply the transformation `amend` to a resource and its children."""
     return pulumi.ResourceOptions(transformations=[amend])
 
 

@@ -66,9 +66,9 @@ class Credentials:
 
     @property
     def docker_config(self) -> str:
-        """The contents of ~/.docker/config.json after `docker login`. The kubelet also uses it.
+        """The credentials as a Docker config.json, for Docker and for image pull Secrets.
 
-        In DOCKER_AUTH_CONFIG, Docker ignores an entry that has any field other than `auth`.
+        Only `auth` is set, because Docker ignores a DOCKER_AUTH_CONFIG entry with other fields.
         """
         key = _DOCKER_HUB if self.server == "docker.io" else self.server
         return json.dumps({"auths": {key: {"auth": self._basic}}})
@@ -118,7 +118,7 @@ class Credentials:
         from honeydue.clients.registry_token import fetch_token, realm_of  # noqa: PLC0415 - slow
 
         if url.startswith("https:") and not realm_of(challenge).startswith("https://"):
-            raise InsecureLoginError("it requested the credentials without TLS, so none were sent")
+            raise InsecureLoginError("its login URL is not HTTPS, so no credentials were sent")
         token = fetch_token(challenge, self.username, self.token, self.timeout)
         if not token:
             raise CredentialsError("it rejected the credentials")
@@ -140,7 +140,7 @@ def read_only_credentials(settings: Settings) -> Credentials | None:
 def pull_failure(image: str, own: Credentials | None) -> str:
     """Return why a digest-pinned image cannot be pulled from this machine, or "" if it can.
 
-    As on a node, the stack's credentials (`own`) are used only for their own registry.
+    `own` is the login for the stack's registry. Other registries are queried anonymously.
     """
     server, _, name = image.partition("/")
     if not (name and re.search(r"[.:]|^localhost$", server)):

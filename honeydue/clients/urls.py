@@ -57,10 +57,10 @@ class UrlResult:
 
     @property
     def reached_cluster(self) -> bool:
-        """True unless the request failed on its way to the cluster.
+        """True if the request got through Cloudflare to the cluster.
 
-        Cloudflare reports such failures with statuses from 520 up. The exception is 524, which
-        means that the request arrived, but the pod did not respond in time.
+        Cloudflare returns 520 or higher when it cannot reach the cluster. A 524 counts as reached:
+        the request arrived, but the pod did not respond in time.
         """
         return self.connected and (self.status < 520 or self.status == 524)
 

@@ -51,8 +51,8 @@ class HostClaim:
     def warnings(self, others: Sequence[Record]) -> list[str]:
         """Return warnings about the DNS records in `others` that use this stack's hostnames.
 
-        Two conflicts raise OpsError instead. One is a record of another stack, unless this stack is
-        production. The other is a record that no stack created, if `dns.manageZone` is false.
+        Raises OpsError instead if a non-production stack conflicts with another stack, or if
+        `dns.manageZone` is false and the record was created outside this project.
         """
         warnings = []
         for host in self.hosts:
@@ -88,7 +88,8 @@ class HostClaim:
             return f"{problem}, which receives part of your traffic\n  fix: {fix}"
         raise OpsError(
             f"{problem}: each stack would receive some of the other's traffic",
-            f"in Pulumi.{self.stack}.yaml, specify hosts without the domain and remove dns.suffix\n"
+            f"in Pulumi.{self.stack}.yaml, specify hosts without the domain and remove dns.suffix, "
+            f"so that `api` becomes `api-{stacks.suffix(self.stack)}`\n"
             f"  If that stack no longer exists, delete its records at {CONSOLE}",
         )
 
