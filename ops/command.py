@@ -129,25 +129,25 @@ Function = TypeVar("Function", bound=Callable[..., Any])
 class Commands(typer.Typer):
     """The Typer application of one command module.
 
-    `first` is a preflight check that runs before each of its commands.
+    `preflight` is a check that runs before each of its commands.
     """
 
     def __init__(
-        self, first: Callable[[Stack], None] | None = check, *, needs_cluster: bool = True
+        self, preflight: Callable[[Stack], None] | None = check, *, needs_cluster: bool = True
     ) -> None:
         super().__init__(
             pretty_exceptions_enable=False,  # it would show local variables, and secrets in them
             rich_markup_mode=None,
             add_completion=False,
         )
-        self._first = first
+        self._preflight = preflight
         self._needs_cluster = needs_cluster
 
     def _check(self, stack: Stack) -> None:
         overrides.refuse_for_a_real_stack(stack.name)
         _require_running_rehearsal()
-        if self._first:
-            self._first(stack)
+        if self._preflight:
+            self._preflight(stack)
         if self._needs_cluster:
             _require_firewall_access(stack)
 

@@ -262,7 +262,7 @@ class ReleaseRun:
                     "cannot deploy a rename"
                 )
                 raise OpsError(what, _FULL_RUN)
-            succession.make_room(self._cluster, service, old, report)
+            succession.stop_predecessors(self._cluster, service, old, report)
 
         return self._steps.add_blocking(work, after)
 

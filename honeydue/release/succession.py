@@ -82,7 +82,9 @@ def _singletons(cluster: Cluster) -> tuple[set[str], set[str]]:
     return running, {name_of(item) for item in live if rollout.is_singleton(item)}
 
 
-def make_room(cluster: Cluster, service: Service, old: Iterable[str], report: Report) -> None:
+def stop_predecessors(
+    cluster: Cluster, service: Service, old: Iterable[str], report: Report
+) -> None:
     """Stop the `old` workloads, which may be this service under a previous name.
 
     This keeps two copies of the service from running at once. Raises OpsError.

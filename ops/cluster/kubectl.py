@@ -15,13 +15,13 @@ from honeydue.clients.processes import started
 
 
 def kubectl(
-    cluster: Kubernetes, *arguments: str, typed: bytes
+    cluster: Kubernetes, *arguments: str, stdin: bytes
 ) -> subprocess.CompletedProcess[bytes]:
-    """Run kubectl with `typed` as its stdin, and capture its output."""
+    """Run kubectl with the given standard input, and capture its output."""
     with started_kubectl(
         cluster, *arguments, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as process:
-        output, errors = process.communicate(typed)
+        output, errors = process.communicate(stdin)
     return subprocess.CompletedProcess(arguments, process.returncode, output, errors)
 
 

@@ -18,7 +18,7 @@ Address = Annotated[
     typer.Argument(help="The public IPv4 address to allow.", show_default="this machine's address"),
 ]
 
-app = Commands(first=None, needs_cluster=False)
+app = Commands(preflight=None, needs_cluster=False)
 
 
 @app.add

@@ -34,7 +34,7 @@ The servers will be created in {}, and cannot be relocated. Choose a location ne
 crossing an ocean adds 100 ms to each query. Valid values of honeydue:cluster.location:
 {}."""
 
-app = Commands(first=None, needs_cluster=False)  # The stack may not exist yet.
+app = Commands(preflight=None, needs_cluster=False)  # The stack may not exist yet.
 
 
 @app.add

@@ -13,7 +13,7 @@ from honeydue.release.history import Revision
 from ops.command import Commands, StackOption
 from ops.terminal import paint, say, table
 
-app = Commands(first=None, needs_cluster=False)
+app = Commands(preflight=None, needs_cluster=False)
 _HEAD = ("Revision", "Time (UTC)", "User", "Action", "Status", "Commit", "Backup", "Details")
 _COLORS = {"deployed": "green", "failed": "red", "pending": "yellow"}
 

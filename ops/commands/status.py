@@ -5,7 +5,7 @@ from __future__ import annotations
 from ops.command import Commands, StackOption, check_this_machine
 from ops.status.health import read, screen
 
-app = Commands(first=check_this_machine, needs_cluster=False)
+app = Commands(preflight=check_this_machine, needs_cluster=False)
 
 
 @app.add

@@ -52,7 +52,7 @@ class OldApplication:
             Workload(cluster, self.objects, manifest)
             for kind in workloads.KINDS
             for manifest in self.objects[kind].values()
-            if not self.is_derived(manifest)
+            if not self.has_owner(manifest)
         ]
         if not (primary := self.behind(entrance.service)):
             what = (
@@ -62,14 +62,14 @@ class OldApplication:
         self.primary = primary
 
     def rules_for(self, host: str) -> list[IngressRule]:
-        return routes.in_force(self.rules, host, tls=self.tls)
+        return routes.effective_rules(self.rules, host, tls=self.tls)
 
     def behind(self, service: str) -> Workload | None:
         """Return the workload that a Service selects, preferring the one with the most replicas."""
         selected = [w for w in self.workloads if service in map(name_of, w.services)]
         return max(selected, key=lambda w: w.manifest["spec"].get("replicas", 1), default=None)
 
-    def is_derived(self, item: Object) -> bool:
+    def has_owner(self, item: Object) -> bool:
         """Return whether a Kubernetes object has an owner in the application's namespace."""
         owners = item["metadata"].get("ownerReferences") or ()
         return any(owner["name"] in self.objects.get(owner["kind"], ()) for owner in owners)
@@ -325,13 +325,13 @@ class OldApplication:
         credentials += [
             ("", text.strip()) for n, text in values if re.search("(?i)REDIS.*(PASS|AUTH)", n)
         ]
-        of_the_url = [int(url[4] or 0) for url in urls[:1]]
+        from_url = [int(url[4] or 0) for url in urls[:1]]
         numbers = [int(text) for name, text in values if name == "REDIS_DB" and text.isdigit()]
         metadata = self.redis_service["metadata"]
         server = RedisServer.behind(
             self.cluster, metadata["namespace"], metadata["name"], credentials
         )
-        server.find_the_main_database(of_the_url, numbers)
+        server.find_the_main_database(from_url, numbers)
         return server
 
     def _values_of_the_primary(self) -> Iterator[tuple[str, str]]:

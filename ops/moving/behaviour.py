@@ -145,7 +145,7 @@ def as_a_user(url: str) -> Reply:
 
 
 @contextmanager
-def before_users_come(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
+def standby_fetcher(cluster: Cluster, settings: Settings) -> Iterator[Fetch]:
     """Yield a function that requests a URL from the new cluster before DNS points to it.
 
     The requests go through Cloudflare to alternative host names, whose ingress routes exist only

@@ -208,7 +208,7 @@ class Mover:
             return
         with phase("comparing the responses of both clusters"):
             replies = behaviour.of_the_old_cluster(hosts, old.rules, settings)
-            with behaviour.before_users_come(self._new.cluster, settings) as fetch:
+            with behaviour.standby_fetcher(self._new.cluster, settings) as fetch:
                 differences = behaviour.compare(replies, fetch, self._accepted, seconds=3)
         if accepted := [str(difference) for difference in differences if difference.id in ids]:
             self._accepted += accepted

@@ -19,7 +19,7 @@ _WITH_PORT: Final = re.compile(rf"{_HOST}:(\d{{1,5}})\b(?!\S*@)|(?i:(?<![\w-])po
 _WITHOUT_PORT: Final = re.compile(rf"\b([a-z]+)[\w+]*://(?:\S*@)?{_HOST}(?![\w.:-]|\S*@)")
 
 
-def filled(text: str, values: Mapping[str, str]) -> str:
+def expand_variables(text: str, values: Mapping[str, str]) -> str:
     """Expand each `$(NAME)` that is defined in `values`, as Kubernetes does."""
     return re.sub(r"\$\((\w+)\)", lambda name: values.get(name[1], name[0]), text)
 
@@ -32,10 +32,10 @@ def named_ports(values: Mapping[str, str], more: Iterable[str] = ()) -> set[int]
     """
     ports = []
     for name, value in values.items():
-        if re.search("(_|^PG)PORT$", name) and filled(value, values).isdecimal():
-            ports.append(int(filled(value, values)))
+        if re.search("(_|^PG)PORT$", name) and expand_variables(value, values).isdecimal():
+            ports.append(int(expand_variables(value, values)))
     texts = [*values.values(), *more]
-    for text in (filled(text, values) for text in texts):
+    for text in (expand_variables(text, values) for text in texts):
         ports += [int(after_host or other) for after_host, other in _WITH_PORT.findall(text)]
         ports += [_SCHEMES.get(scheme, HTTPS) for scheme in _WITHOUT_PORT.findall(text)]
         if re.search(r"\bhost=", text) and "port=" not in text:  # libpq's other form

@@ -63,9 +63,9 @@ class RunningContainer:
     pod: Object
     name: str
 
-    def run(self, *command: str, typed: bytes = b"") -> CompletedProcess[bytes]:
+    def run(self, *command: str, stdin: bytes = b"") -> CompletedProcess[bytes]:
         where = (name_of(self.pod), "-n", self.pod["metadata"]["namespace"], "-c", self.name)
-        return kubectl(self.cluster.client, "exec", "--stdin", *where, "--", *command, typed=typed)
+        return kubectl(self.cluster.client, "exec", "--stdin", *where, "--", *command, stdin=stdin)
 
     def variables(self, process: str = "self") -> dict[str, str]:
         """Return a process's environment variables, or an empty dict if the image has no `cat`.

@@ -59,10 +59,12 @@ class RedisServer:
         port = ports[0] if isinstance(ports[0], int) and 6379 not in ports else 6379
         return cls(RunningContainer(cluster, pods[-1], name), credentials, port)
 
-    def find_the_main_database(self, of_the_url: Sequence[int], others: Sequence[int]) -> None:
+    def find_the_main_database(
+        self, from_url: Sequence[int], from_variables: Sequence[int]
+    ) -> None:
         """Determine and remember which numbered Redis database the application uses.
 
-        The candidates come from its Redis URL (`of_the_url`) and from REDIS_DB (`others`). Prefer a
+        The candidates come from its Redis URL and from variables such as REDIS_DB. Prefer a
         database that holds an Asynq task queue, then one that has any keys.
         """
 
@@ -70,8 +72,8 @@ class RedisServer:
             return bool(self._cli("-n", str(number), "KEYS", "asynq:*")), number in used, number > 0
 
         used = self._used()
-        self._main = max([*(of_the_url or [0]), *others], key=rank)
-        self.ignores_its_url = self._main not in of_the_url
+        self._main = max([*(from_url or [0]), *from_variables], key=rank)
+        self.ignores_its_url = self._main not in from_url
 
     def number_in_the_new_cluster(self, number: int) -> int:
         """Convert a Redis database number on this server to the new cluster's, or back.
@@ -102,9 +104,9 @@ class RedisServer:
         `step` selects the script's operation, such as "export", and `given` is its input. Data is
         exchanged as Latin-1 JSON, which can carry arbitrary bytes.
         """
-        typed = json.dumps(given, ensure_ascii=False).encode("latin-1")
+        stdin = json.dumps(given, ensure_ascii=False).encode("latin-1")
         number, text = str(self.number_in_the_new_cluster(database)), _SCRIPTS[script].read_text()
-        response = self._cli("-n", number, "-x", "EVAL", text, "0", step, typed=typed)
+        response = self._cli("-n", number, "-x", "EVAL", text, "0", step, stdin=stdin)
         if not response.startswith((b"[", b"{")):
             fix = (
                 f"raise honeydue:redis.memory, then: {commands.pulumi('up')}"
@@ -117,11 +119,11 @@ class RedisServer:
     def _used(self) -> list[int]:
         return [int(number) for number in re.findall(rb"db(\d+):", self._cli("INFO", "keyspace"))]
 
-    def _cli(self, *arguments: str, typed: bytes = b"") -> bytes:
+    def _cli(self, *arguments: str, stdin: bytes = b"") -> bytes:
         user = ["--user", self._user] if self._user and self.password else []
-        typed = f"{self.password}\n".encode() + typed
+        stdin = f"{self.password}\n".encode() + stdin
         result = self._container.run(
-            "sh", "-c", _CLI, "sh", "-p", str(self._port), *user, *arguments, typed=typed
+            "sh", "-c", _CLI, "sh", "-p", str(self._port), *user, *arguments, stdin=stdin
         )
         return (result.stderr if result.returncode else result.stdout).strip()
 

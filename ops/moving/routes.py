@@ -54,7 +54,7 @@ def rules_of(cluster: Cluster) -> list[IngressRule]:
     ]
 
 
-def in_force(rules: Sequence[IngressRule], host: str, *, tls: bool) -> list[IngressRule]:
+def effective_rules(rules: Sequence[IngressRule], host: str, *, tls: bool) -> list[IngressRule]:
     """Return the effective rule for each path of this host."""
 
     def rank(rule: IngressRule) -> tuple[bool, bool, bool, int]:

@@ -103,7 +103,7 @@ class Subtraction:
         for kind in sorted(old.objects, key=lambda kind: (kind not in compare, kind)):
             for name, item in old.objects[kind].items():
                 if (
-                    not old.is_derived(item)
+                    not old.has_owner(item)
                     and kind not in workloads.KINDS
                     and (kind, name) not in self._used
                 ):

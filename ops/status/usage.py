@@ -68,7 +68,7 @@ def redis(cluster: Cluster, pods: Iterable[Pod]) -> Iterator[Finding]:
     own = [pod for pod in pods if in_app_namespace(pod) and label(pod) == REDIS.name]
     for pod in [one for one in own if is_true(one, "Ready") and not is_terminating(one)][:1]:
         command = ("exec", "-n", NAMESPACE, name_of(pod), "--", "timeout", "5", "redis-cli", "INFO")
-        done = kubectl(cluster, "--request-timeout=10s", *command, typed=b"")
+        done = kubectl(cluster, "--request-timeout=10s", *command, stdin=b"")
         if info := health.read_redis_info(done.stdout.decode(errors="replace")):
             yield from map(Finding.of, health.redis_problems(info, info))
         else:

@@ -62,12 +62,12 @@ def create(cluster: Cluster, name: str, schedule: str = "", **pod: Any) -> None:
     cluster.request("POST", path(CronJob if schedule else Deployment), manifest)
 
 
-def make_room(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None:
+def stop_predecessors(cluster: Cluster, name: str, *staying: str, **fields: Any) -> None:
     rows, _ = service_parsing.read(
         {row: {"image": IMAGE, **fields} for row in (name, *staying)}, "", ""
     )
     old = succession.predecessors(cluster, rows[name], rows)
-    succession.make_room(cluster, rows[name], old, no_report)
+    succession.stop_predecessors(cluster, rows[name], old, no_report)
 
 
 def names(cluster: Cluster, kind: type[Pod | Job]) -> set[str]:
@@ -79,9 +79,9 @@ def test_a_renamed_singleton_stops_before_the_new_one_starts(cluster: Cluster) -
     for name in ("mailer", "clock"):
         create(cluster, name)
         rollout.wait(cluster, name, no_report)
-    make_room(cluster, "clock", singleton=True)
+    stop_predecessors(cluster, "clock", singleton=True)
     assert names(cluster, Pod) == {"mailer", "clock"}, "one that runs replaces no other"
-    make_room(cluster, "sender", "clock", singleton=True)
+    stop_predecessors(cluster, "sender", "clock", singleton=True)
     running = cluster.all(Pod, labels={"succession": None}, fields={"status.phase": "Running"})
     assert [*map(label, running)] == ["clock"]
 
@@ -93,7 +93,7 @@ def test_a_singleton_on_a_lost_node_gets_no_successor(cluster: Cluster) -> None:
         until(lambda: "stranded" in names(cluster, Pod))
         for _ in range(2):
             with pytest.raises(OpsError, match="lost is not Ready and still has a pod of stranded"):
-                make_room(cluster, "sender", singleton=True)
+                stop_predecessors(cluster, "sender", singleton=True)
     finally:
         cluster.delete(Node, "lost")
 
@@ -139,7 +139,7 @@ def test_a_schedule_change_does_not_rerun_a_job(cluster: Cluster) -> None:
         create(cluster, name, f"{ran:%M %H} * * *")
         status = {"lastScheduleTime": f"{ran:%Y-%m-%dT%H:%M:00Z}"}
         cluster.patch(CronJobStatus, name, status=status)
-    make_room(cluster, "digest", schedule=schedule)
+    stop_predecessors(cluster, "digest", schedule=schedule)
     for name in ("digest", "unguarded"):
         cluster.patch(CronJob, name, spec={"schedule": schedule})
         cluster.patch(CronJob, name, metadata={"annotations": {"any": "later deploy"}})
@@ -147,7 +147,7 @@ def test_a_schedule_change_does_not_rerun_a_job(cluster: Cluster) -> None:
     time.sleep(1)
     assert "digest" not in names(cluster, Job)
 
-    make_room(cluster, "renamed", "unguarded", schedule=schedule)
+    stop_predecessors(cluster, "renamed", "unguarded", schedule=schedule)
     assert filled(cluster.get(CronJob, "digest").spec).suspend
     assert not filled(cluster.get(CronJob, "unguarded").spec).suspend
 

@@ -28,7 +28,7 @@ def test_usage_errors_and_refusals_have_their_exit_codes(
 def test_a_failure_after_the_first_change_does_not_say_that_production_is_unchanged(
     production: Production, error: Exception
 ) -> None:
-    app = command.Commands(first=None, needs_cluster=False)
+    app = command.Commands(preflight=None, needs_cluster=False)
 
     @app.add
     def fail(stack: command.StackOption) -> None:

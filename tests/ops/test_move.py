@@ -47,9 +47,9 @@ Pair = tuple[LocalRedis, LocalRedis]
 def server(redis: LocalRedis, password: str = PASSWORD) -> RedisServer:
     """Wrap a local Redis as if it ran in a pod."""
 
-    def run(*words: str, typed: bytes = b"") -> subprocess.CompletedProcess[bytes]:
+    def run(*words: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         path = {"PATH": f"{redis.folder}:{os.environ['PATH']}"}
-        return subprocess.run(words, env=path, input=typed, capture_output=True, check=False)
+        return subprocess.run(words, env=path, input=stdin, capture_output=True, check=False)
 
     return RedisServer(mock.Mock(run=run), [("", "stale"), ("default", password)], int(redis.port))
 
@@ -111,15 +111,15 @@ def test_keys_are_copied_with_their_expiry_and_existing_keys_are_kept(pair: Pair
     assert copy.left_out == {"celery": "list"}
 
 
-@pytest.mark.parametrize(("of_the_url", "others"), [([2], [1]), ([0], [2]), ([], [2])])
+@pytest.mark.parametrize(("from_url", "others"), [([2], [1]), ([0], [2]), ([], [2])])
 def test_the_applications_database_becomes_the_first_whichever_variable_it_reads(
-    pair: Pair, of_the_url: list[int], others: list[int]
+    pair: Pair, from_url: list[int], others: list[int]
 ) -> None:
     old, new = pair
     old.ask("-n", "2", "LPUSH", "asynq:{default}:pending", "1")
     old.ask("SET", "of-another-service", "1")
     source = server(old)
-    source.find_the_main_database(of_the_url, others)
+    source.find_the_main_database(from_url, others)
     copy = RedisCopy(source, server(new))
     copy.move_tasks()
     copy.copy_keys(with_queues=True)
